@@ -461,7 +461,7 @@ fn load(
 /// The revision of the changes that an entry made, which must be the one after `revision`.
 fn next_revision(revision: i64, id: log::LogId, changes: &RevisionEvents) -> io::Result<i64> {
     let made = changes.revision;
-    if made == revision + 1 {
+    if changes.follows(revision) {
         return Ok(made);
     }
     Err(out_of_order(format!(

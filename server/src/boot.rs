@@ -271,6 +271,7 @@ pub async fn start(
     #[allow(clippy::disallowed_methods)] // The one draw that is not replayed.
     let options = NodeOptions {
         has_joined,
+        salvage_dir: Some(config.data_dir.join("diverged")),
         ..self::options(config, identity, members, rand::random())
     };
     let parts = Parts {
@@ -354,6 +355,7 @@ pub fn options(
             seed,
         },
         auth: config.auth.clone(),
+        salvage_dir: None,
     }
 }
 

@@ -130,7 +130,16 @@ async fn accuse(core: &Core, members: &[u64]) {
             member,
             "found data inconsistency with peers: a member's data differs from the majority's"
         );
-        match core.propose(ITSELF, DataDiffers { member_id }).await {
+        match core
+            .propose(
+                ITSELF,
+                DataDiffers {
+                    member_id,
+                    bump_revision_by: 0,
+                },
+            )
+            .await
+        {
             Ok(_) => {}
             Err(ProposeError::MembersTooOld) => tracing::error!(
                 member,

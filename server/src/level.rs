@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Of this release.
-pub const LEVEL: u32 = 9;
+pub const LEVEL: u32 = 10;
 /// From which on clients may have to say who they are.
 pub const WITH_USERS: u32 = 2;
 /// From which on members come and go.
@@ -34,6 +34,10 @@ pub const WITH_GUARDS: u32 = 7;
 pub const WITH_CALLS: u32 = 8;
 /// From which on the leases of calls end with them.
 pub const WITH_ENDED_LEASES: u32 = 9;
+/// First feature level that supports automatic divergence detection and revision bumps.
+pub const WITH_DIVERGENCE_CHECKS: u32 = 10;
+/// First feature level at which keys that the server attaches to a lease need no permission from the lease's owner.
+pub const WITH_SERVER_KEYS: u32 = 10;
 
 /// Stands before the level in the version that a member publishes.
 const MARK: &str = "+level.";
@@ -91,7 +95,10 @@ pub fn needed_by(op: &Op) -> u32 {
         | Op::RoleGrantPermission(_)
         | Op::RoleRevokePermission(_)
         | Op::AssignToken(_) => WITH_USERS,
-        Op::DataDiffers(_) => WITH_DATA_CHECKS,
+        Op::DataDiffers(found) if found.bump_revision_by == 0 => WITH_DATA_CHECKS,
+        Op::DataDiffers(_) | Op::BumpRevision(_) | Op::CompareState(_) | Op::Invalidate(_) => {
+            WITH_DIVERGENCE_CHECKS
+        }
         Op::V2Change(change) if v2::is_private(&change.key) => WITH_V2_USERS,
         Op::V2Change(_) | Op::V2Expire(_) => WITH_V2,
         Op::AddGuard(_) | Op::RemoveGuard(_) | Op::GrantLease(_) | Op::KeepHistory(_) => {

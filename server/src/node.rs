@@ -9,6 +9,7 @@ pub(crate) mod recovery;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
@@ -87,6 +88,8 @@ pub struct NodeOptions {
     pub raft: RaftOptions,
     /// How users are known.
     pub auth: AuthOptions,
+    /// Where the state of a diverged member is saved before it is replaced. `None` in simulation.
+    pub salvage_dir: Option<PathBuf>,
 }
 
 /// What a member stands on: the seams.

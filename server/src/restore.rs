@@ -147,6 +147,7 @@ fn replace(
         removed: Vec::new(),
     };
     let hash = StoredStateHash {
+        is_comparable: false,
         log_id: Some(BEGINNING),
         // The same where, and only where, the same was restored.
         hash: cluster.cluster_id,

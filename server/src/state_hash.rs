@@ -113,7 +113,7 @@ impl Inner {
 /// If the row cannot be decoded.
 pub fn known(row: Option<Bytes>, applied: LogId) -> io::Result<Option<StateHash>> {
     let Some(row) = row else { return Ok(None) };
-    let StoredStateHash { log_id, hash } = StoredStateHash::decode(row)
+    let StoredStateHash { log_id, hash, .. } = StoredStateHash::decode(row)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     let is_current = log_id == Some(applied);
     Ok(is_current.then_some(StateHash { id: applied, hash }))
@@ -158,7 +158,14 @@ impl Extend<'_> {
         self.inner.running?;
         let StateHash { id, hash } = *self.inner.recent.back()?;
         let log_id = Some(id);
-        Some(StoredStateHash { log_id, hash }.encode_to_vec())
+        Some(
+            StoredStateHash {
+                log_id,
+                hash,
+                is_comparable: false,
+            }
+            .encode_to_vec(),
+        )
     }
 }
 

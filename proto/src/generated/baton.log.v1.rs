@@ -20,7 +20,7 @@ pub struct Command {
     pub time: u64,
     #[prost(
         oneof = "command::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -104,6 +104,13 @@ pub mod command {
         /// Since level 9.
         #[prost(message, tag = "34")]
         EndLeases(super::EndLeases),
+        /// Since level 10.
+        #[prost(message, tag = "35")]
+        BumpRevision(super::BumpRevision),
+        #[prost(message, tag = "36")]
+        CompareState(super::CompareState),
+        #[prost(message, tag = "37")]
+        Invalidate(super::Invalidate),
     }
 }
 /// On whose behalf something is asked.
@@ -156,15 +163,43 @@ pub struct StoredAuth {
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
-/// The running hash over the state begins anew with this entry, on all members alike: proposed by a member
-/// that does not know it, because its state was written by a version that kept none. Changes nothing else.
+/// Restarts the running state hash on all members. Proposed only by releases below level 10; see CompareState.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BeginStateHash {}
-/// The data of a member differ from those that a majority holds. It ends, and takes over the data of another at its next start.
+/// Starts a full comparison: every member computes a digest of its stored state as of this entry. Changes no data.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareState {
+    /// Also restarts the running state hash, which is comparable between members from this entry on.
+    #[prost(bool, tag = "1")]
+    pub restart_hash: bool,
+}
+/// Raises the CORRUPT alarm for a member that has diverged from the majority. The member stops serving and resynchronizes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataDiffers {
     #[prost(uint64, tag = "1")]
     pub member_id: u64,
+    /// Number of revisions to skip, to get past every fencing token that the member issued. Since level 10.
+    #[prost(uint64, tag = "2")]
+    pub bump_revision_by: u64,
+}
+/// Skips revisions, so that later fencing tokens exceed those of a lost cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BumpRevision {
+    #[prost(uint64, tag = "1")]
+    pub by: u64,
+    /// Also compacts the history up to the new revision, so that watchers of the lost cluster reload.
+    #[prost(bool, tag = "2")]
+    pub mark_compacted: bool,
+}
+/// Invalidates what a lost cluster may have handed out. Appended during disaster recovery, never proposed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Invalidate {
+    /// Added to every counter.
+    #[prost(int64, tag = "1")]
+    pub bump_counters: i64,
+    /// Revokes the leases of all holders and waiters.
+    #[prost(bool, tag = "2")]
+    pub revoke_holds: bool,
 }
 /// From here on, whoever changes a key that begins with `prefix` has to hold `lock`. Takes the place of an earlier guard there.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -408,14 +443,16 @@ pub mod entry {
         Membership(super::Membership),
     }
 }
-/// The running hash over the state, with the entry it is of: known to be out of date where that is not the
-/// last applied one.
+/// The running state hash after the entry `log_id`, which must be the last applied entry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredStateHash {
     #[prost(message, optional, tag = "1")]
     pub log_id: ::core::option::Option<LogId>,
     #[prost(fixed64, tag = "2")]
     pub hash: u64,
+    /// The hash was restarted by a CompareState entry, so no earlier release has contributed to it. Since level 10.
+    #[prost(bool, tag = "3")]
+    pub is_comparable: bool,
 }
 /// A lease as the state store keeps it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -320,6 +320,119 @@ impl<'de> serde::Deserialize<'de> for BeginStateHash {
         deserializer.deserialize_struct("baton.log.v1.BeginStateHash", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for BumpRevision {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.by != 0 {
+            len += 1;
+        }
+        if self.mark_compacted {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.BumpRevision", len)?;
+        if self.by != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("by", ToString::to_string(&self.by).as_str())?;
+        }
+        if self.mark_compacted {
+            struct_ser.serialize_field("markCompacted", &self.mark_compacted)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for BumpRevision {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "by",
+            "mark_compacted",
+            "markCompacted",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            By,
+            MarkCompacted,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "by" => Ok(GeneratedField::By),
+                            "markCompacted" | "mark_compacted" => Ok(GeneratedField::MarkCompacted),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = BumpRevision;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.BumpRevision")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<BumpRevision, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut by__ = None;
+                let mut mark_compacted__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::By => {
+                            if by__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("by"));
+                            }
+                            by__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::MarkCompacted => {
+                            if mark_compacted__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("markCompacted"));
+                            }
+                            mark_compacted__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(BumpRevision {
+                    by: by__.unwrap_or_default(),
+                    mark_compacted: mark_compacted__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.BumpRevision", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for Call {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -747,6 +860,15 @@ impl serde::Serialize for Command {
                 command::Op::EndLeases(v) => {
                     struct_ser.serialize_field("endLeases", v)?;
                 }
+                command::Op::BumpRevision(v) => {
+                    struct_ser.serialize_field("bumpRevision", v)?;
+                }
+                command::Op::CompareState(v) => {
+                    struct_ser.serialize_field("compareState", v)?;
+                }
+                command::Op::Invalidate(v) => {
+                    struct_ser.serialize_field("invalidate", v)?;
+                }
             }
         }
         struct_ser.end()
@@ -819,6 +941,11 @@ impl<'de> serde::Deserialize<'de> for Command {
             "keepHistory",
             "end_leases",
             "endLeases",
+            "bump_revision",
+            "bumpRevision",
+            "compare_state",
+            "compareState",
+            "invalidate",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -858,6 +985,9 @@ impl<'de> serde::Deserialize<'de> for Command {
             GrantLease,
             KeepHistory,
             EndLeases,
+            BumpRevision,
+            CompareState,
+            Invalidate,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -914,6 +1044,9 @@ impl<'de> serde::Deserialize<'de> for Command {
                             "grantLease" | "grant_lease" => Ok(GeneratedField::GrantLease),
                             "keepHistory" | "keep_history" => Ok(GeneratedField::KeepHistory),
                             "endLeases" | "end_leases" => Ok(GeneratedField::EndLeases),
+                            "bumpRevision" | "bump_revision" => Ok(GeneratedField::BumpRevision),
+                            "compareState" | "compare_state" => Ok(GeneratedField::CompareState),
+                            "invalidate" => Ok(GeneratedField::Invalidate),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -1189,6 +1322,27 @@ impl<'de> serde::Deserialize<'de> for Command {
                             op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::EndLeases)
 ;
                         }
+                        GeneratedField::BumpRevision => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("bumpRevision"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::BumpRevision)
+;
+                        }
+                        GeneratedField::CompareState => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("compareState"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::CompareState)
+;
+                        }
+                        GeneratedField::Invalidate => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("invalidate"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::Invalidate)
+;
+                        }
                     }
                 }
                 Ok(Command {
@@ -1204,6 +1358,98 @@ impl<'de> serde::Deserialize<'de> for Command {
         deserializer.deserialize_struct("baton.log.v1.Command", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for CompareState {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.restart_hash {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.CompareState", len)?;
+        if self.restart_hash {
+            struct_ser.serialize_field("restartHash", &self.restart_hash)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for CompareState {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "restart_hash",
+            "restartHash",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            RestartHash,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "restartHash" | "restart_hash" => Ok(GeneratedField::RestartHash),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = CompareState;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.CompareState")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<CompareState, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut restart_hash__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::RestartHash => {
+                            if restart_hash__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("restartHash"));
+                            }
+                            restart_hash__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(CompareState {
+                    restart_hash: restart_hash__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.CompareState", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for DataDiffers {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -1215,11 +1461,19 @@ impl serde::Serialize for DataDiffers {
         if self.member_id != 0 {
             len += 1;
         }
+        if self.bump_revision_by != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.DataDiffers", len)?;
         if self.member_id != 0 {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("memberId", ToString::to_string(&self.member_id).as_str())?;
+        }
+        if self.bump_revision_by != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("bumpRevisionBy", ToString::to_string(&self.bump_revision_by).as_str())?;
         }
         struct_ser.end()
     }
@@ -1233,11 +1487,14 @@ impl<'de> serde::Deserialize<'de> for DataDiffers {
         const FIELDS: &[&str] = &[
             "member_id",
             "memberId",
+            "bump_revision_by",
+            "bumpRevisionBy",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             MemberId,
+            BumpRevisionBy,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -1260,6 +1517,7 @@ impl<'de> serde::Deserialize<'de> for DataDiffers {
                     {
                         match value {
                             "memberId" | "member_id" => Ok(GeneratedField::MemberId),
+                            "bumpRevisionBy" | "bump_revision_by" => Ok(GeneratedField::BumpRevisionBy),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -1280,6 +1538,7 @@ impl<'de> serde::Deserialize<'de> for DataDiffers {
                     V: serde::de::MapAccess<'de>,
             {
                 let mut member_id__ = None;
+                let mut bump_revision_by__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::MemberId => {
@@ -1290,10 +1549,19 @@ impl<'de> serde::Deserialize<'de> for DataDiffers {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::BumpRevisionBy => {
+                            if bump_revision_by__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("bumpRevisionBy"));
+                            }
+                            bump_revision_by__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(DataDiffers {
                     member_id: member_id__.unwrap_or_default(),
+                    bump_revision_by: bump_revision_by__.unwrap_or_default(),
                 })
             }
         }
@@ -1879,6 +2147,120 @@ impl<'de> serde::Deserialize<'de> for GrantLease {
             }
         }
         deserializer.deserialize_struct("baton.log.v1.GrantLease", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for Invalidate {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.bump_counters != 0 {
+            len += 1;
+        }
+        if self.revoke_holds {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.Invalidate", len)?;
+        if self.bump_counters != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("bumpCounters", ToString::to_string(&self.bump_counters).as_str())?;
+        }
+        if self.revoke_holds {
+            struct_ser.serialize_field("revokeHolds", &self.revoke_holds)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for Invalidate {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "bump_counters",
+            "bumpCounters",
+            "revoke_holds",
+            "revokeHolds",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            BumpCounters,
+            RevokeHolds,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "bumpCounters" | "bump_counters" => Ok(GeneratedField::BumpCounters),
+                            "revokeHolds" | "revoke_holds" => Ok(GeneratedField::RevokeHolds),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = Invalidate;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.Invalidate")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<Invalidate, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut bump_counters__ = None;
+                let mut revoke_holds__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::BumpCounters => {
+                            if bump_counters__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("bumpCounters"));
+                            }
+                            bump_counters__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::RevokeHolds => {
+                            if revoke_holds__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("revokeHolds"));
+                            }
+                            revoke_holds__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(Invalidate {
+                    bump_counters: bump_counters__.unwrap_or_default(),
+                    revoke_holds: revoke_holds__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.Invalidate", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for KeepHistory {
@@ -3786,6 +4168,9 @@ impl serde::Serialize for StoredStateHash {
         if self.hash != 0 {
             len += 1;
         }
+        if self.is_comparable {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.StoredStateHash", len)?;
         if let Some(v) = self.log_id.as_ref() {
             struct_ser.serialize_field("logId", v)?;
@@ -3794,6 +4179,9 @@ impl serde::Serialize for StoredStateHash {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("hash", ToString::to_string(&self.hash).as_str())?;
+        }
+        if self.is_comparable {
+            struct_ser.serialize_field("isComparable", &self.is_comparable)?;
         }
         struct_ser.end()
     }
@@ -3808,12 +4196,15 @@ impl<'de> serde::Deserialize<'de> for StoredStateHash {
             "log_id",
             "logId",
             "hash",
+            "is_comparable",
+            "isComparable",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             LogId,
             Hash,
+            IsComparable,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -3837,6 +4228,7 @@ impl<'de> serde::Deserialize<'de> for StoredStateHash {
                         match value {
                             "logId" | "log_id" => Ok(GeneratedField::LogId),
                             "hash" => Ok(GeneratedField::Hash),
+                            "isComparable" | "is_comparable" => Ok(GeneratedField::IsComparable),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -3858,6 +4250,7 @@ impl<'de> serde::Deserialize<'de> for StoredStateHash {
             {
                 let mut log_id__ = None;
                 let mut hash__ = None;
+                let mut is_comparable__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::LogId => {
@@ -3874,11 +4267,18 @@ impl<'de> serde::Deserialize<'de> for StoredStateHash {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::IsComparable => {
+                            if is_comparable__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isComparable"));
+                            }
+                            is_comparable__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(StoredStateHash {
                     log_id: log_id__,
                     hash: hash__.unwrap_or_default(),
+                    is_comparable: is_comparable__.unwrap_or_default(),
                 })
             }
         }

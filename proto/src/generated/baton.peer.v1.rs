@@ -111,7 +111,7 @@ pub struct Call {
     pub id: u64,
     #[prost(
         oneof = "call::Question",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16"
     )]
     pub question: ::core::option::Option<call::Question>,
 }
@@ -145,6 +145,10 @@ pub mod call {
         ChangeMembers(super::ChangeMembersRequest),
         #[prost(message, tag = "14")]
         DataHash(super::DataHashRequest),
+        #[prost(message, tag = "15")]
+        RunningHash(super::StateHashRequest),
+        #[prost(message, tag = "16")]
+        StateDigest(super::StateHashRequest),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -153,7 +157,7 @@ pub struct Reply {
     pub id: u64,
     #[prost(
         oneof = "reply::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub answer: ::core::option::Option<reply::Answer>,
 }
@@ -188,6 +192,8 @@ pub mod reply {
         ChangeMembers(super::ChangeMembersResponse),
         #[prost(message, tag = "14")]
         DataHash(super::DataHashResponse),
+        #[prost(message, tag = "15")]
+        StateHash(super::StateHashResponse),
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -379,6 +385,25 @@ pub struct DataHashResponse {
     pub compact_revision: i64,
     #[prost(uint32, tag = "2")]
     pub hash: u32,
+}
+/// Asks for a hash of the state after the log entry `index`, once the receiver has applied it. A full digest exists only for
+/// a CompareState entry. Since level 10.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateHashRequest {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StateHashResponse {
+    /// Absent if the member's running hash is not comparable.
+    #[prost(fixed64, optional, tag = "1")]
+    pub hash: ::core::option::Option<u64>,
+    /// Revision of the store after the entry.
+    #[prost(int64, tag = "2")]
+    pub revision: i64,
+    /// Changes whenever the member loads its state: at a restart, and when it installs a snapshot.
+    #[prost(fixed64, tag = "3")]
+    pub incarnation: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRenewRequest {

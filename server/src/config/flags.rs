@@ -105,6 +105,13 @@ pub(super) const OWN: &[Flag] = &[
         "Memory for values of more than 64 bytes. Those that don't fit are read from disk. 0 keeps none, short ones neither.",
     ),
     flag(
+        "keep-holds-on-disconnect",
+        "false",
+        Bool,
+        Obeyed,
+        "Keep a hold until its promised time when its client disconnects, instead of releasing it.",
+    ),
+    flag(
         "discovery-srv-nameserver",
         "",
         Text,
@@ -128,6 +135,27 @@ pub(super) const UNSAFE: &[Flag] = &[
         Bool,
         Obeyed,
         "Continue without the other members, which are lost for good. Give it for one start only.",
+    ),
+    flag(
+        "force-new-cluster-bump-amount",
+        "0",
+        Uint,
+        Obeyed,
+        "With --force-new-cluster, skip this many revisions so that fencing tokens do not repeat.",
+    ),
+    flag(
+        "force-new-cluster-bump-counters",
+        "0",
+        Uint,
+        Obeyed,
+        "With --force-new-cluster, add this amount to every counter so that ID ranges do not repeat.",
+    ),
+    flag(
+        "force-new-cluster-revoke-holds",
+        "false",
+        Bool,
+        Obeyed,
+        "With --force-new-cluster, revoke all holds, because some may have ended in the lost part of the log.",
     ),
     flag(
         "unsafe-no-fsync",

@@ -80,6 +80,14 @@ pub struct Config {
     pub member_rules: MemberRules,
     /// The other members are lost for good: it goes on without them.
     pub force_new_cluster: bool,
+    /// Number of revisions to skip with `force_new_cluster`.
+    pub force_new_cluster_bump: u64,
+    /// Amount to add to every counter with `force_new_cluster`.
+    pub force_new_cluster_bump_counters: i64,
+    /// Whether `force_new_cluster` revokes all holds.
+    pub force_new_cluster_revoke_holds: bool,
+    /// Whether a hold outlives its client's connection until the time that was promised.
+    pub keep_holds_on_disconnect: bool,
 
     /// Time between two heartbeats of the leader.
     pub heartbeat_interval: Duration,
@@ -338,6 +346,10 @@ fn resolve(settings: Settings) -> Result<Config, String> {
             learners_max: settings.within("max-learners")?,
         },
         force_new_cluster: settings.is_on("force-new-cluster"),
+        force_new_cluster_bump: settings.within("force-new-cluster-bump-amount")?,
+        force_new_cluster_bump_counters: settings.within("force-new-cluster-bump-counters")?,
+        force_new_cluster_revoke_holds: settings.is_on("force-new-cluster-revoke-holds"),
+        keep_holds_on_disconnect: settings.is_on("keep-holds-on-disconnect"),
         heartbeat_interval,
         election_timeout,
         // To etcd 0 means the default.

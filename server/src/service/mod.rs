@@ -80,6 +80,8 @@ pub struct Limits {
     pub min_lease_ttl: i64,
     /// The same for leases that the member renews itself.
     pub min_hold_ttl: Duration,
+    /// Whether a hold outlives its client's connection until the time that was promised.
+    pub keep_holds_on_disconnect: bool,
     /// Time between two progress notifications of a watch.
     pub watch_progress_interval: Duration,
     /// How fast compacted history is removed.
@@ -104,6 +106,7 @@ impl Limits {
             quota_bytes: config.quota_backend_bytes,
             min_lease_ttl: min_lease_ttl(config.election_timeout, config.heartbeat_interval),
             min_hold_ttl: config.heartbeat_interval * 3,
+            keep_holds_on_disconnect: config.keep_holds_on_disconnect,
             watch_progress_interval: config.watch_progress_notify_interval,
             compaction_pace: Pace {
                 batch: config.compaction.batch,

@@ -270,9 +270,8 @@ impl WatchHub {
                     EventKind::Delete => deletes += 1,
                 }
             }
-            assert_eq!(
-                revision.revision,
-                inner.published + 1,
+            assert!(
+                revision.follows(inner.published),
                 "revisions are published one after the other"
             );
             if !inner.watchers.is_empty() {

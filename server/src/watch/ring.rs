@@ -122,7 +122,7 @@ pub(crate) fn encode_event(
     wire.freeze()
 }
 
-/// Recent revisions without a gap. Written by the apply loop, read by everyone.
+/// All recent revisions, in order. Their numbers are consecutive except at a revision bump. Written by the apply loop.
 ///
 /// ```text
 /// first ............ flushed ............ last
@@ -140,7 +140,7 @@ pub struct Ring {
 #[derive(Debug)]
 struct Inner {
     revisions: VecDeque<Arc<Recorded>>,
-    /// Revision of the front of `revisions`, or of the next push where it is empty.
+    /// Every revision from here on is in `revisions`, unless a bump skipped it.
     first: i64,
     /// Every revision up to here can be read from the state store.
     flushed: i64,
@@ -149,24 +149,33 @@ struct Inner {
 }
 
 impl Inner {
-    fn next(&self) -> i64 {
-        self.first + self.revisions.len() as i64
+    fn last(&self) -> i64 {
+        let newest = self.revisions.back();
+        newest.map_or(self.first - 1, |newest| newest.revision())
+    }
+
+    /// Position of the oldest revision that is not below `revision`. `None` if that may have been evicted.
+    fn position(&self, revision: i64) -> Option<usize> {
+        let offset = usize::try_from(revision.checked_sub(self.first)?).ok()?;
+        Some(match self.revisions.get(offset) {
+            Some(found) if found.revision() == revision => offset,
+            _ => self.revisions.partition_point(|r| r.revision() < revision),
+        })
     }
 
     fn get(&self, revision: i64) -> Option<&Arc<Recorded>> {
-        let offset = usize::try_from(revision.checked_sub(self.first)?).ok()?;
-        self.revisions.get(offset)
+        let found = self.revisions.get(self.position(revision)?)?;
+        (found.revision() == revision).then_some(found)
     }
 
     fn evict(&mut self, limits: RingLimits) {
-        while (self.bytes > limits.bytes || self.revisions.len() > limits.revisions)
-            && self.first <= self.flushed
-        {
-            let Some(oldest) = self.revisions.pop_front() else {
+        while self.bytes > limits.bytes || self.revisions.len() > limits.revisions {
+            let flushed = self.flushed;
+            let Some(oldest) = self.revisions.pop_front_if(|r| r.revision() <= flushed) else {
                 return;
             };
             self.bytes -= oldest.bytes;
-            self.first += 1;
+            self.first = oldest.revision() + 1;
         }
     }
 }
@@ -194,9 +203,8 @@ impl Ring {
     pub fn push(&self, events: Arc<RevisionEvents>) {
         let recorded = Arc::new(Recorded::new(events));
         let mut inner = self.inner.write();
-        assert_eq!(
-            recorded.revision(),
-            inner.next(),
+        assert!(
+            recorded.events.follows(inner.last()),
             "revisions are recorded one after the other"
         );
         inner.bytes += recorded.bytes;
@@ -242,19 +250,10 @@ impl Ring {
     /// (or not yet) here.
     pub fn read(&self, from: i64, to: i64, limit: usize) -> Option<Vec<Arc<Recorded>>> {
         let inner = self.inner.read();
-        let offset = usize::try_from(from.checked_sub(inner.first)?).ok()?;
-        if offset >= inner.revisions.len() {
-            return None;
-        }
-        let wanted = usize::try_from(to - from + 1).ok()?.min(limit);
-        Some(
-            inner
-                .revisions
-                .range(offset..)
-                .take(wanted)
-                .cloned()
-                .collect(),
-        )
+        let position = inner.position(from).filter(|_| from <= inner.last())?;
+        let wanted = inner.revisions.range(position..).take(limit);
+        let wanted = wanted.take_while(|recorded| recorded.revision() <= to);
+        Some(wanted.cloned().collect())
     }
 }
 

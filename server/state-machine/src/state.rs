@@ -10,8 +10,8 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::log::command::Op;
 use baton_proto::log::{
-    Caller, Command, EndLeases, EndedLease, Expire, GrantLease, LeaseTime, Membership, Publish,
-    V2Change,
+    Caller, Command, DataDiffers, EndLeases, EndedLease, Expire, GrantLease, LeaseTime, Membership,
+    Publish, V2Change,
 };
 use bytes::Bytes;
 
@@ -145,7 +145,7 @@ impl State {
         let caller = command.caller.as_ref();
         let auth = &mut self.auth;
         match &command.op {
-            None | Some(Op::BeginStateHash(_)) => Ok(Response::Done),
+            None | Some(Op::BeginStateHash(_) | Op::CompareState(_)) => Ok(Response::Done),
             Some(Op::Put(request)) => self.put(caller, request, answering, changes),
             Some(Op::DeleteRange(request)) => {
                 self.delete_range(caller, request, answering, changes)
@@ -169,7 +169,15 @@ impl State {
             Some(Op::RoleGrantPermission(request)) => auth.grant_permission(request, changes),
             Some(Op::RoleRevokePermission(request)) => auth.revoke_permission(request, changes),
             Some(Op::AssignToken(request)) => auth.assign_token(request, changes),
-            Some(Op::DataDiffers(found)) => self.data_differs(found.member_id, changes),
+            Some(Op::DataDiffers(found)) => self.data_differs(found, answering, changes),
+            Some(Op::BumpRevision(bump)) => {
+                self.bump_revision(bump.by, 0, answering, changes);
+                if bump.mark_compacted {
+                    self.compact_to(self.revision, changes);
+                }
+                Ok(Response::Done)
+            }
+            Some(Op::Invalidate(request)) => self.invalidate(request, answering, changes),
             Some(Op::V2Change(change)) => self.change_v2(change, changes),
             Some(Op::V2Expire(expire)) => {
                 self.alarms.admit()?;
@@ -288,10 +296,14 @@ impl State {
         if revision > self.revision {
             return Err(ApplyError::FutureRevision);
         }
+        self.compact_to(revision, changes);
+        Ok(Response::Compact(CompactionResponse { header: None }))
+    }
+
+    fn compact_to(&mut self, revision: i64, changes: &mut Changes) {
         self.compact_revision = revision;
         changes.rows.push(rows::compact_revision(revision));
         changes.effects.push(Effect::Compacted { revision });
-        Ok(Response::Compact(CompactionResponse { header: None }))
     }
 
     fn lease_grant(
@@ -377,7 +389,7 @@ impl State {
     }
 
     /// Removes a lease and its keys, all in one revision. False if there is no such lease.
-    fn end_lease(&mut self, id: i64, changes: &mut Changes) -> bool {
+    pub(crate) fn end_lease(&mut self, id: i64, changes: &mut Changes) -> bool {
         let Some(lease) = self.leases.revoke(id) else {
             return false;
         };
@@ -405,7 +417,13 @@ impl State {
         Ok(Response::Alarm(response))
     }
 
-    fn data_differs(&mut self, member: u64, changes: &mut Changes) -> Result<Response, ApplyError> {
+    fn data_differs(
+        &mut self,
+        found: &DataDiffers,
+        answering: Answering<'_>,
+        changes: &mut Changes,
+    ) -> Result<Response, ApplyError> {
+        let member = found.member_id;
         let is_member = self.members.all().contains_key(&member);
         if let Some(row) = is_member
             .then(|| self.alarms.set_differing(member))
@@ -414,6 +432,7 @@ impl State {
             changes.rows.push(row);
             changes.effects.push(Effect::AlarmsChanged);
             changes.effects.push(Effect::DataDiffers { member });
+            self.bump_revision(found.bump_revision_by, member, answering, changes);
         }
         Ok(Response::Done)
     }

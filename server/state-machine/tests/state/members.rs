@@ -120,13 +120,13 @@ fn who_is_no_member_publishes_nothing() {
 fn one_whose_data_differ_is_named_and_the_others_go_on() {
     let mut world = World::new();
     set(&mut world, &membership(&[1, 2, 3], &[]));
-    let found = world.apply(DataDiffers { member_id: 2 });
+    let found = world.apply(diverged(2));
     assert_eq!(
         found.effects,
         [Effect::AlarmsChanged, Effect::DataDiffers { member: 2 }]
     );
-    assert_eq!(world.apply(DataDiffers { member_id: 2 }).effects, []);
-    assert_eq!(world.apply(DataDiffers { member_id: 9 }).effects, []);
+    assert_eq!(world.apply(diverged(2)).effects, []);
+    assert_eq!(world.apply(diverged(9)).effects, []);
     assert!(world.state.alarms().contains(&(2, AlarmType::Corrupt)));
     assert_eq!(world.reloaded(), world.state);
     assert!(world.apply(put("k", "v")).outcome.is_ok());
@@ -139,4 +139,11 @@ fn one_whose_data_differ_is_named_and_the_others_go_on() {
     let left = set(&mut world, &membership(&[1, 3], &[]));
     assert_eq!(left, [Effect::MembersChanged, Effect::AlarmsChanged]);
     assert!(world.state.alarms().is_empty());
+}
+
+fn diverged(member_id: u64) -> DataDiffers {
+    DataDiffers {
+        member_id,
+        bump_revision_by: 0,
+    }
 }

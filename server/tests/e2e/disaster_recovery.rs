@@ -1,0 +1,1 @@
+//! Fencing tokens, counters and leases after a restore or `--force-new-cluster`.

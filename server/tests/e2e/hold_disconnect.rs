@@ -1,0 +1,1 @@
+//! What happens to a hold when its client disconnects.

@@ -1,0 +1,1 @@
+//! Holds under narrow roles, and when their user loses permission.

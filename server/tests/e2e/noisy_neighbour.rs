@@ -1,0 +1,1 @@
+//! Leases survive another client's heavy requests.

@@ -1,0 +1,1 @@
+//! Who may call each RPC and HTTP route.
