@@ -18,13 +18,15 @@
 //! - `stall:MS`, `stall:MS:N`: whoever reaches the point waits MS milliseconds, the first N times only. Where the code is not
 //!   asynchronous this stops the thread: of the log or the flusher, or, at points of the apply loop, whichever applies.
 //!
+//! The list may also name a mutant with the action `plant`, which activates it in a running member: `skip-entry=plant`.
+//!
 //! A name or an action that does not exist is refused: a fault that silently does nothing would look like a
 //! server that withstands it.
 //!
 //! In a simulation all members share a thread, and its process must live on: [`simulate`] puts a function of the simulation in
 //! the place of all actions.
 
-pub use baton_state_machine::planted::{Mutant, planted};
+pub use baton_state_machine::planted::{Mutant, planted, planted_once};
 
 macro_rules! points {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {

@@ -53,9 +53,8 @@ pub fn start() -> Result<(), String> {
         arm(&points).map_err(|error| format!("{POINTS}: {error}"))?;
     }
     if let Ok(name) = std::env::var(MUTANT) {
-        let mutant = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
-        let mutant = mutant.ok_or_else(|| format!("{MUTANT}: there is no bug {name:?}"))?;
-        plant(Some(*mutant));
+        let mutant = mutant(&name).map_err(|error| format!("{MUTANT}: {error}"))?;
+        plant(Some(mutant));
         tracing::warn!(mutant = name, about = mutant.about(), "a bug is in effect");
     }
     tracing::warn!("this is a build for fault campaigns: it has fault points and planted bugs");
@@ -67,10 +66,25 @@ pub fn start() -> Result<(), String> {
 /// # Errors
 /// It names something that does not exist; then nothing is changed.
 pub fn arm(list: &str) -> Result<(), String> {
-    let named = list.split(',').filter(|item| !item.is_empty()).map(parse);
-    let armed: BTreeMap<u8, Armed> = named.collect::<Result<_, _>>()?;
+    let (mut armed, mut chosen) = (BTreeMap::new(), None);
+    for item in list.split(',').filter(|item| !item.is_empty()) {
+        match item.strip_suffix("=plant") {
+            Some(name) => chosen = Some(mutant(name)?),
+            None => armed.extend([parse(item)?]),
+        }
+    }
     *ARMED.lock() = armed;
+    if chosen.is_some() {
+        plant(chosen);
+    }
     Ok(())
+}
+
+fn mutant(name: &str) -> Result<Mutant, String> {
+    let mutant = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
+    mutant
+        .copied()
+        .ok_or_else(|| format!("there is no bug {name:?}"))
 }
 
 fn parse(item: &str) -> Result<(u8, Armed), String> {

@@ -140,6 +140,16 @@ mutants! {
     /// A member that comes to a running cluster begins one of its own. It acknowledges writes alone, and they are lost when
     /// the others find it.
     JoinerFounds = "joiner-founds",
+    /// A Raft snapshot's rows are ahead of its log position, and the receiver does not check. The receiver applies
+    /// entries twice and diverges.
+    TornSnapshot = "torn-snapshot",
+    /// One member applies one entry twice and diverges.
+    ApplyTwice = "apply-entry-twice",
+    /// One member skips one entry and diverges.
+    SkipEntry = "skip-entry",
+    /// A lease renewal waits for the apply loop. A holder that renews in time loses its lease during another client's
+    /// heavy request.
+    RenewalBehindApply = "renewal-behind-apply",
 }
 
 #[cfg(feature = "planted")]
@@ -156,6 +166,13 @@ mod chosen {
         CHOSEN.load(Ordering::Relaxed) == mutant as u8 + 1
     }
 
+    /// Returns whether the mutant is active and deactivates it, so that it takes effect once each time it is planted.
+    pub fn planted_once(mutant: Mutant) -> bool {
+        let order = Ordering::Relaxed;
+        let taken = CHOSEN.compare_exchange(mutant as u8 + 1, 0, order, order);
+        taken.is_ok()
+    }
+
     /// Puts a bug into effect, in the whole process, in place of the one before.
     pub fn plant(mutant: Option<Mutant>) {
         let number = mutant.map_or(0, |mutant| mutant as u8 + 1);
@@ -164,12 +181,19 @@ mod chosen {
 }
 
 #[cfg(feature = "planted")]
-pub use chosen::{plant, planted};
+pub use chosen::{plant, planted, planted_once};
 
 /// Whether the bug is in effect: never, in this build.
 #[cfg(not(feature = "planted"))]
 #[inline(always)]
 pub const fn planted(_: Mutant) -> bool {
+    false
+}
+
+/// Returns `false`: this build has no mutants.
+#[cfg(not(feature = "planted"))]
+#[inline(always)]
+pub const fn planted_once(_: Mutant) -> bool {
     false
 }
 

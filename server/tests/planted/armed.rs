@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use batond::chaos::{Mutant, Point, arm, point, reach, simulate};
+use batond::chaos::{Mutant, Point, arm, planted_once, point, reach, simulate};
 use tokio::time::Instant;
 
 use crate::ONE_AT_A_TIME;
@@ -35,6 +35,7 @@ fn what_does_not_exist_is_refused() {
     for list in [
         "log.nowhere=crash",
         "log.before_sync",
+        "log.before_sync=plant",
         "log.before_sync=melt",
         "log.before_sync=crash:0",
         "log.before_sync=stall",
@@ -51,6 +52,14 @@ fn a_point_stalls_as_often_as_it_was_armed_to() {
     let times = [(); 3].map(|()| time_at(Point::FlushBeforeSync).as_millis());
     arm("").expect("nothing");
     assert_eq!(times, [200, 200, 0]);
+}
+
+#[test]
+fn a_one_shot_mutant_takes_effect_once_after_it_is_armed() {
+    let _one = ONE_AT_A_TIME.lock();
+    arm("skip-entry=plant").expect("a mutant");
+    let asked = [Mutant::ApplyTwice, Mutant::SkipEntry, Mutant::SkipEntry];
+    assert_eq!(asked.map(planted_once), [false, true, false]);
 }
 
 #[test]
