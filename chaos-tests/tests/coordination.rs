@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Program, poll_again};
+use baton_test_cluster::skip;
 use chaos_tests::check;
 use chaos_tests::client::Client;
 use chaos_tests::history::{
@@ -221,7 +222,7 @@ async fn what_coordination_promises_holds_on_baton() {
 #[tokio::test]
 async fn what_coordination_promises_holds_on_etcd() {
     let Some(etcd) = Program::installed_etcd() else {
-        eprintln!("skipped: no etcd is installed");
+        skip("etcd is not installed");
         return;
     };
     let known = [&TO_THE_DEAD[..], &NEW_TO_LEASES, &[LEFT_OUT]].concat();

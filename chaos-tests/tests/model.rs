@@ -1,10 +1,10 @@
 //! The model and an installed etcd are asked the same.
-#![allow(clippy::print_stderr, reason = "a test says when it is skipped")]
 
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::skip;
 use chaos_tests::check::{agree, effects};
 use chaos_tests::client::{Client, Dial, tcp};
 use chaos_tests::history::{Outcome, Recorder, Request};
@@ -57,7 +57,7 @@ fn refusal(refusal: Refusal) -> &'static str {
 #[tokio::test]
 async fn an_installed_etcd_answers_as_the_model_says() {
     let Some(etcd) = Program::installed_etcd() else {
-        eprintln!("SKIPPED an_installed_etcd_answers_as_the_model_says: no etcd in $PATH");
+        skip("etcd is not installed");
         return;
     };
     let requests = from_environment("BATON_MODEL_REQUESTS", REQUESTS);

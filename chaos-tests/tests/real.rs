@@ -1,6 +1,5 @@
-//! The box, the network, the disks and the faults of real-process mode, each in a box of its own. Where the host cannot make
-//! one, or lacks a tool, a test says so and passes.
-#![allow(clippy::print_stderr, reason = "a test that is skipped says why")]
+//! The box, the network, the disks and the faults of real-process mode, each in a box of its own. A test is skipped if the
+//! host cannot create the namespaces or lacks a tool.
 
 use std::future::Future;
 use std::io::Read;
@@ -9,6 +8,7 @@ use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
+use baton_test_cluster::skip;
 use chaos_tests::check;
 use chaos_tests::history::{FaultStep, History, Phase, Record, Recorder};
 use chaos_tests::plan::{DiskKind, Fault, FileKind, Plan, PlannedFault, Server, Target};
@@ -31,11 +31,17 @@ use tokio::sync::watch;
 const FIRST: Party = Party::Member(1);
 const SECOND: Party = Party::Member(2);
 
+/// Reports a feature that the kernel lacks. Unlike a missing tool, CI cannot install it, so this is never a failure.
+#[allow(clippy::print_stderr, reason = "the test says what it leaves out")]
+fn unsupported(ability: &str, reason: &str) {
+    eprintln!("SKIPPED {ability}, which this kernel does not support: {reason}");
+}
+
 /// Runs `body` in a box: this test's program starts once more, inside, with this test alone.
 fn in_a_box<F: Future<Output = ()>>(test: &str, needed: &[&str], body: impl FnOnce(Boxed) -> F) {
     let lacking = needed.iter().find_map(|name| program(name).err());
     if let Some(reason) = lacking.or_else(boxed::missing) {
-        eprintln!("{test} is skipped: {reason}");
+        skip(reason);
         return;
     }
     if boxed::is_inside() {
@@ -96,7 +102,7 @@ fn delayed_packets_come_late_and_out_of_order() {
     let test = "delayed_packets_come_late_and_out_of_order";
     in_a_box(test, &["ip", "iptables"], |boxed| async move {
         if let Some(reason) = probe::missing(boxed, "delays").await {
-            return eprintln!("{test} is skipped: {reason}");
+            return unsupported("delays", &reason);
         }
         net::build(2).await.unwrap();
         let (delay, jitter) = (Duration::from_millis(60), Duration::from_millis(40));
@@ -149,9 +155,12 @@ fn a_power_cut_loses_what_was_not_synced_and_nothing_else() {
             (DiskKind::Ext4, "power cuts on ext4"),
             (DiskKind::Xfs, "power cuts on XFS"),
         ] {
-            match probe::missing(boxed, ability).await {
-                None => a_power_cut_on(kind).await,
-                Some(reason) => eprintln!("{test}, {kind:?}, is skipped: {reason}"),
+            if let Some(reason) = disk::missing(boxed, kind) {
+                skip(format!("{kind:?}: {reason}"));
+            } else if let Some(reason) = probe::missing(boxed, ability).await {
+                unsupported(ability, &reason);
+            } else {
+                a_power_cut_on(kind).await;
             }
         }
     });
@@ -160,7 +169,7 @@ fn a_power_cut_loses_what_was_not_synced_and_nothing_else() {
 #[test]
 fn everything_in_a_box_ends_with_it_even_if_it_is_killed() {
     if let Some(reason) = boxed::missing() {
-        return eprintln!("skipped: {reason}");
+        return skip(reason);
     }
     let mut inside = boxed::command().unwrap();
     let script = "sleep 1000 & setsid sleep 1000 & echo started; wait";
@@ -183,7 +192,7 @@ fn nothing_in_a_box_reaches_the_network_outside() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         if let Some(reason) = boxed::missing() {
-            return eprintln!("{test} is skipped: {reason}");
+            return skip(reason);
         }
         let mut inside: Command = boxed::command().unwrap();
         inside.arg(std::env::current_exe().unwrap());
@@ -273,7 +282,7 @@ impl Stage {
 fn a_fault_on_a_member_that_ended_by_itself_does_not_hide_that() {
     let test = "a_fault_on_a_member_that_ended_by_itself_does_not_hide_that";
     if let Err(reason) = a_server() {
-        return eprintln!("{test} is skipped: {reason}");
+        return skip(reason);
     }
     in_a_box(test, &["ip", "nft", "nsenter"], |boxed| async move {
         let stage = Stage::build(boxed, 1, DiskKind::Directory).await;
@@ -292,7 +301,7 @@ fn a_fault_on_a_member_that_ended_by_itself_does_not_hide_that() {
 fn a_cut_heals_in_good_order_while_a_damaged_member_is_kept_from_the_others() {
     let test = "a_cut_heals_in_good_order_while_a_damaged_member_is_kept_from_the_others";
     if let Err(reason) = a_server() {
-        return eprintln!("{test} is skipped: {reason}");
+        return skip(reason);
     }
     in_a_box(test, &["ip", "nft", "nsenter"], |boxed| async move {
         let stage = Stage::build(boxed, 3, DiskKind::Directory).await;
@@ -344,13 +353,13 @@ async fn a_power_cut_by_a_fault_on(boxed: Boxed, kind: DiskKind) {
 fn a_power_cut_takes_back_a_new_name_that_was_not_synced() {
     let test = "a_power_cut_takes_back_a_new_name_that_was_not_synced";
     if let Err(reason) = a_server() {
-        return eprintln!("{test} is skipped: {reason}");
+        return skip(reason);
     }
     in_a_box(test, &["ip", "nsenter", "xfs_io"], |boxed| async move {
         for kind in [DiskKind::Ext4, DiskKind::Xfs] {
             match disk::missing(boxed, kind) {
                 None => a_power_cut_by_a_fault_on(boxed, kind).await,
-                Some(reason) => eprintln!("{test}, {kind:?}, is skipped: {reason}"),
+                Some(reason) => skip(format!("{kind:?}: {reason}")),
             }
         }
     });
@@ -361,7 +370,7 @@ fn faults_of_a_plan_are_made_proved_and_healed() {
     let test = "faults_of_a_plan_are_made_proved_and_healed";
     let server = match a_server() {
         Ok(server) => server,
-        Err(reason) => return eprintln!("{test} is skipped: {reason}"),
+        Err(reason) => return skip(reason),
     };
     in_a_box(test, &["ip", "nft", "nsenter"], |boxed| async move {
         let target = Target::Leader;

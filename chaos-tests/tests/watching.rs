@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::skip;
 use chaos_tests::check::watch;
 use chaos_tests::history::History;
 use chaos_tests::plan::Workload;
@@ -21,7 +22,7 @@ fn etcd() -> Option<Program> {
         version.is_ok_and(|output| String::from_utf8_lossy(&output.stdout).contains("3.4.23"))
     });
     if etcd.is_none() {
-        eprintln!("skipped: no etcd 3.4.23 is installed");
+        skip("etcd 3.4.23 is not installed");
     }
     etcd
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
+use baton_test_cluster::skip;
 use baton_test_cluster::watcher::Stream;
 use batond::storage::log::{Driver, Log, LogOptions};
 use batond::storage::{DataDir, Identity, inspect};
@@ -563,10 +564,9 @@ async fn a_spent_quota_refuses_writes_until_space_is_made_and_the_alarm_disarmed
 
 /// Has syncs fail that `strace` is told of, until that has ended the process, and starts it again. Nothing where there is no
 /// `strace`.
-#[allow(clippy::print_stderr, reason = "a test says when it is skipped")]
 async fn outlive_failed_syncs(cluster: &mut Cluster, which: &[String]) -> Result<bool> {
     let Some(strace) = Program::installed("BATON_STRACE", "strace") else {
-        eprintln!("skipped: strace is not installed");
+        skip("strace is not installed");
         return Ok(false);
     };
     let member = &mut cluster.members[0];
@@ -657,7 +657,6 @@ const TWICE_ON_A_SMALL_DISK: &str = r#"
 "#;
 
 #[tokio::test]
-#[allow(clippy::print_stderr, reason = "a test says when it is skipped")]
 async fn a_full_disk_ends_the_process_and_loses_nothing_that_was_acknowledged() -> Result {
     let cluster = Cluster::new(&batond(), 1)?;
     let member = &cluster.members[0];
@@ -671,7 +670,7 @@ async fn a_full_disk_ends_the_process_and_loses_nothing_that_was_acknowledged() 
         .stderr(Stdio::null())
         .spawn();
     let Ok(mut process) = spawned else {
-        eprintln!("skipped: unshare is not installed");
+        skip("unshare is not installed");
         return Ok(());
     };
     let client = member.client();
@@ -704,7 +703,7 @@ async fn a_full_disk_ends_the_process_and_loses_nothing_that_was_acknowledged() 
     process.kill()?;
     process.wait()?;
     let Some(found) = found?? else {
-        eprintln!("skipped: mounting is not allowed");
+        skip("mounting is not allowed");
         return Ok(());
     };
     assert_eq!(fs::read_to_string(&status)?.trim(), "1");

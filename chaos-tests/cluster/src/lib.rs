@@ -10,6 +10,7 @@
 //! * [`etcdctl`] runs the command-line client that users have.
 //! * [`dns`] answers for domains of our own.
 //! * [`machine`] says what all of this runs on.
+//! * [`skip()`] is for tests that lack a tool or a privilege.
 //!
 //! [`inputs`] is for tests without a server: what parsers have to cope with.
 
@@ -20,4 +21,7 @@ pub mod etcdctl;
 pub mod inputs;
 pub mod machine;
 pub mod process;
+mod skip;
 pub mod watcher;
+
+pub use skip::skip;

@@ -1,5 +1,4 @@
 //! The client against real servers: every claim is made of Baton and of etcd.
-#![allow(clippy::print_stderr, reason = "a test says when it is skipped")]
 
 mod failover;
 mod leases;
@@ -15,6 +14,7 @@ use std::time::Duration;
 
 use baton_client::Client;
 use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::skip;
 
 /// Turns a hang into a failure.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -26,7 +26,7 @@ fn baton() -> Option<Program> {
 fn etcd() -> Option<Program> {
     let etcd = Program::installed_etcd();
     if etcd.is_none() {
-        eprintln!("skipped: no etcd is installed");
+        skip("etcd is not installed");
     }
     etcd
 }

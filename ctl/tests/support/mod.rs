@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use baton_test_cluster::process::{Member, Program};
+use baton_test_cluster::skip;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
@@ -32,11 +33,10 @@ pub fn baton() -> Program {
 }
 
 /// A real etcd, if one is installed.
-#[allow(clippy::print_stderr, reason = "a test says when it is skipped")]
 pub fn etcd() -> Option<Program> {
     let program = Program::installed_etcd();
     if program.is_none() {
-        eprintln!("skipped: no etcd is installed");
+        skip("etcd is not installed");
     }
     program
 }
@@ -89,11 +89,10 @@ pub struct Tool {
 
 impl Tool {
     /// The installed etcdctl, if there is one.
-    #[allow(clippy::print_stderr, reason = "a test says when it is skipped")]
     pub fn etcdctl() -> Option<Self> {
         let path = Program::installed("BATON_ETCDCTL", "etcdctl");
         if path.is_none() {
-            eprintln!("skipped: no etcdctl is installed");
+            skip("etcdctl is not installed");
         }
         Some(Self {
             path: path?,

@@ -9,6 +9,7 @@ use baton_client::pb::request_op::Request;
 use baton_client::{Client, Get, Watch, pb};
 use baton_recipes::{Acquire, Error, Hold, Position, Session};
 use baton_test_cluster::process::Program;
+use baton_test_cluster::skip;
 use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -215,11 +216,10 @@ pub fn baton() -> Option<Program> {
 }
 
 /// A real etcd, if one is installed.
-#[allow(clippy::print_stderr, reason = "a test says when it is skipped")]
 pub fn etcd() -> Option<Program> {
     let program = Program::installed_etcd();
     if program.is_none() {
-        eprintln!("skipped: no etcd is installed");
+        skip("etcd is not installed");
     }
     program
 }

@@ -3,7 +3,10 @@
 //! `BATON_DIFF_REQUESTS` sets how many requests are made, `BATON_DIFF_SEED` the seed, which a failure prints;
 //! `BATON_DIFF_SUBJECT` names another server to judge in Baton's place. The long run is
 //! `BATON_DIFF_REQUESTS=100000 cargo test --release -p batond --test differential -- --nocapture`.
-#![allow(clippy::print_stderr, reason = "a test says when it is skipped")]
+#![allow(
+    clippy::print_stderr,
+    reason = "a test prints its seed and what it compared"
+)]
 
 mod compare;
 mod generate;
@@ -13,6 +16,7 @@ mod request;
 mod streams;
 
 use baton_test_cluster::process::Program;
+use baton_test_cluster::skip;
 use lockstep::Plant;
 
 fn number_from_environment(name: &str, default: u64) -> u64 {
@@ -22,18 +26,18 @@ fn number_from_environment(name: &str, default: u64) -> u64 {
     })
 }
 
-/// etcd, or a line that says that the test of this name was skipped.
-fn etcd_for(test: &str) -> Option<Program> {
+/// Returns the installed etcd, or skips the test.
+fn installed_etcd() -> Option<Program> {
     let etcd = Program::installed_etcd();
     if etcd.is_none() {
-        eprintln!("SKIPPED {test}: no etcd in $PATH");
+        skip("etcd is not installed");
     }
     etcd
 }
 
 #[tokio::test]
 async fn baton_answers_random_requests_as_etcd_does() {
-    let Some(etcd) = etcd_for("baton_answers_random_requests_as_etcd_does") else {
+    let Some(etcd) = installed_etcd() else {
         return;
     };
     let seed = number_from_environment("BATON_DIFF_SEED", u64::from(std::process::id()));
@@ -67,7 +71,7 @@ async fn baton_answers_random_requests_as_etcd_does() {
 /// Both servers are etcd, so a difference can only be the planted one.
 #[tokio::test]
 async fn every_planted_difference_is_noticed_in_a_run() {
-    let Some(etcd) = etcd_for("every_planted_difference_is_noticed_in_a_run") else {
+    let Some(etcd) = installed_etcd() else {
         return;
     };
     for plant in [

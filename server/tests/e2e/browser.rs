@@ -4,6 +4,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use baton_test_cluster::process::Program;
+use baton_test_cluster::skip;
 use futures_util::{SinkExt, StreamExt};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -25,10 +26,10 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// Starts the installed Chromium; `None` if there is none, which is said.
-    pub async fn start(test: &str) -> Option<Self> {
+    /// Starts the installed Chromium; skips the test and returns `None` if there is none.
+    pub async fn start() -> Option<Self> {
         let Some(program) = Program::installed("BATON_CHROMIUM", "chromium") else {
-            eprintln!("SKIPPED {test}: no chromium in $PATH");
+            skip("chromium is not installed");
             return None;
         };
         let profile = TempDir::new().expect("a directory");

@@ -2,6 +2,7 @@
 
 use baton_test_cluster::etcdctl::Etcdctl;
 use baton_test_cluster::process::Cluster;
+use baton_test_cluster::skip;
 
 use crate::baton;
 
@@ -13,9 +14,7 @@ async fn etcdctl_takes_urls_for_endpoints_in_every_command_that_dials_one() {
         .expect("the cluster starts");
     let urls = cluster.urls();
     let Some(etcdctl) = Etcdctl::installed(&urls) else {
-        eprintln!(
-            "SKIPPED etcdctl_takes_urls_for_endpoints_in_every_command_that_dials_one: no etcdctl in $PATH"
-        );
+        skip("etcdctl is not installed");
         return;
     };
     let commands: [&[&str]; 7] = [
@@ -55,9 +54,7 @@ async fn etcdctl_takes_the_path_of_a_socket_for_an_endpoint() {
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let socket = format!("unix://{}/b.sock", cluster.directory().display());
     let Some(etcdctl) = Etcdctl::installed(&[&socket]) else {
-        eprintln!(
-            "SKIPPED etcdctl_takes_the_path_of_a_socket_for_an_endpoint: no etcdctl in $PATH"
-        );
+        skip("etcdctl is not installed");
         return;
     };
     let listen = format!("--listen-client-urls={},{socket}", cluster.members[0].url());

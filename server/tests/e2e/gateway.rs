@@ -1,6 +1,7 @@
 //! The services in JSON over plain HTTP.
 
 use baton_test_cluster::process::{Cluster, Member, Program};
+use baton_test_cluster::skip;
 use futures_util::{SinkExt, StreamExt};
 use http_body_util::BodyExt;
 use serde_json::{Value, json};
@@ -91,7 +92,7 @@ fn values(page: &Page) -> Vec<Value> {
 #[tokio::test]
 async fn answers_are_those_of_etcd() {
     let Some(etcd) = Program::installed_etcd() else {
-        eprintln!("SKIPPED answers_are_those_of_etcd: no etcd in $PATH");
+        skip("etcd is not installed");
         return;
     };
     let ours = Cluster::start(&baton(), 1).await.expect("Baton starts");

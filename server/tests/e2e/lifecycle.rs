@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Program, poll_again};
+use baton_test_cluster::skip;
 use batond::storage::RealDisk;
 use batond::storage::log::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
@@ -124,7 +125,7 @@ async fn member_and_cluster_ids_are_the_same_after_a_restart() {
 #[tokio::test]
 async fn ids_are_those_etcd_computes_from_the_same_flags() {
     let Some(etcd) = Program::installed_etcd() else {
-        eprintln!("SKIPPED ids_are_those_etcd_computes_from_the_same_flags: no etcd in $PATH");
+        skip("etcd is not installed");
         return;
     };
     let mut cluster = Cluster::start(&baton(), 1)

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use baton_proto::v3lockpb::LockResponse;
 use baton_test_cluster::process::Program;
+use baton_test_cluster::skip;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::Command;
 use tokio::time::Instant;
@@ -135,7 +136,7 @@ async fn a_member_that_was_restarted_serves_the_lines_it_finds() {
 #[tokio::test]
 async fn calls_and_etcdctl_stand_in_one_line() {
     let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
-        eprintln!("SKIPPED calls_and_etcdctl_stand_in_one_line: no etcdctl in $PATH");
+        skip("etcdctl is not installed");
         return;
     };
     let site = Site::of(1).await;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::skip;
 use bytes::Bytes;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
@@ -146,9 +147,9 @@ async fn revoke_lease_in(cluster: &Cluster, key: &str) {
 
 /// Every contender gets its turn in the order of the line, one at a time, though each holder is killed and, with the
 /// second one, the leader node too. That holder's lease may be left to end by itself; those of the others are revoked.
-async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: bool, test: &str) {
+async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: bool) {
     let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
-        eprintln!("SKIPPED {test}: no etcdctl in $PATH");
+        skip("etcdctl is not installed");
         return;
     };
     let mut cluster = Cluster::start(&baton(), 3)
@@ -186,14 +187,12 @@ async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: b
 /// to live is several elections, also on a busy machine.
 #[tokio::test]
 async fn etcdctl_lock_has_one_holder_at_a_time_in_the_order_of_the_line() {
-    let test = "etcdctl_lock_has_one_holder_at_a_time_in_the_order_of_the_line";
-    each_holds_in_turn("job/", &["lock", "--ttl=10", "job"], true, test).await;
+    each_holds_in_turn("job/", &["lock", "--ttl=10", "job"], true).await;
 }
 
 /// `etcdctl elect` has no flag for its lease of a minute, so `BATON_SLOW_TESTS=1` decides whether it is waited for.
 #[tokio::test]
 async fn etcdctl_elect_has_one_leader_at_a_time_in_the_order_of_the_line() {
-    let test = "etcdctl_elect_has_one_leader_at_a_time_in_the_order_of_the_line";
     let wait = std::env::var_os("BATON_SLOW_TESTS").is_some();
-    each_holds_in_turn("post/", &["elect", "post", "me"], wait, test).await;
+    each_holds_in_turn("post/", &["elect", "post", "me"], wait).await;
 }

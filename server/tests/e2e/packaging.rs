@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use baton_test_cluster::certificates::Authority;
 use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::skip;
 use batond::config::{self, Action};
 use serde_json::Value;
 
@@ -48,7 +49,7 @@ async fn the_packaged_settings_start_a_member() {
 async fn the_packaged_settings_start_an_etcd() {
     match Program::installed_etcd() {
         Some(etcd) => starts_as_packaged(&etcd).await,
-        None => eprintln!("skipped: no etcd is installed"),
+        None => skip("etcd is not installed"),
     }
 }
 

@@ -7,6 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use baton_proto::{etcdserverpb as pb, mvccpb};
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::Cluster;
+use baton_test_cluster::skip;
 use bytes::Bytes;
 
 use crate::baton;
@@ -46,7 +47,7 @@ async fn opens(name: &str) {
         .current_dir(cluster.directory());
     match tar.status() {
         Ok(status) => assert!(status.success(), "tar: {status}"),
-        Err(error) => return eprintln!("SKIPPED {name}: tar cannot be run: {error}"),
+        Err(error) => return skip(format!("cannot run tar: {error}")),
     }
     let unpacked = |name: String| cluster.directory().join(name);
     let expected = std::fs::read_to_string(unpacked(format!("expected-{name}.txt")));

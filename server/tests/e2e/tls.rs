@@ -6,6 +6,7 @@ use std::sync::Arc;
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::etcdctl::Etcdctl;
 use baton_test_cluster::process::{Cluster, free_port, poll_again};
+use baton_test_cluster::skip;
 use batond::config::{self, Action};
 use batond::tls::Tls;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -182,7 +183,7 @@ async fn put_and_get(cluster: &Cluster, flags: &[String]) {
         .map(|member| format!("https://{}", member.address()))
         .collect();
     let Some(etcdctl) = Etcdctl::installed(&urls) else {
-        eprintln!("SKIPPED commands over TLS: no etcdctl in $PATH");
+        skip("etcdctl is not installed");
         return;
     };
     let run = async |command: &[&str]| {
@@ -291,7 +292,7 @@ async fn users_are_known_by_their_certificates() {
     cluster.members[0].start_with(&flags).expect("it starts");
     cluster.members[0].serves().await.expect("it serves");
     let Some(etcdctl) = Etcdctl::installed(&[&url]) else {
-        eprintln!("SKIPPED users_are_known_by_their_certificates: no etcdctl in $PATH");
+        skip("etcdctl is not installed");
         return;
     };
     let run = async |who: &Identity, command: &str| {

@@ -31,8 +31,7 @@ pub fn base64(text: &str) -> String {
 
 #[tokio::test]
 async fn the_page_shows_who_holds_a_lock_and_who_is_next() {
-    let test = "the_page_shows_who_holds_a_lock_and_who_is_next";
-    let Some(mut browser) = Browser::start(test).await else {
+    let Some(mut browser) = Browser::start().await else {
         return;
     };
     let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
@@ -72,8 +71,7 @@ async fn the_page_shows_who_holds_a_lock_and_who_is_next() {
 
 #[tokio::test]
 async fn the_page_shows_who_has_permits_and_takes_them_away() {
-    let test = "the_page_shows_who_has_permits_and_takes_them_away";
-    let Some(mut browser) = Browser::start(test).await else {
+    let Some(mut browser) = Browser::start().await else {
         return;
     };
     let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
@@ -105,7 +103,7 @@ async fn the_page_shows_who_has_permits_and_takes_them_away() {
 
 #[tokio::test]
 async fn users_sign_in_on_the_page() {
-    let Some(mut browser) = Browser::start("users_sign_in_on_the_page").await else {
+    let Some(mut browser) = Browser::start().await else {
         return;
     };
     let cluster = Cluster::start(&baton().flag("--bcrypt-cost=4"), 1)

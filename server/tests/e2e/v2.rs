@@ -3,6 +3,7 @@
 use std::process::Command;
 
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
+use baton_test_cluster::skip;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -223,7 +224,7 @@ fn random_request(random: &mut SmallRng) -> Sent {
 #[tokio::test]
 async fn answers_are_those_of_etcd_with_the_v2_api() {
     let Some(etcd) = Program::installed_etcd() else {
-        eprintln!("SKIPPED answers_are_those_of_etcd_with_the_v2_api: no etcd in $PATH");
+        skip("etcd is not installed");
         return;
     };
     let ours = Cluster::start(&with_v2(baton()).flag("--bcrypt-cost=4"), 1).await;
@@ -284,7 +285,7 @@ async fn answers_are_those_of_etcd_with_the_v2_api() {
 #[tokio::test]
 async fn an_etcdctl_of_the_v2_api_works() {
     let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
-        eprintln!("SKIPPED an_etcdctl_of_the_v2_api_works: no etcdctl in $PATH");
+        skip("etcdctl is not installed");
         return;
     };
     let cluster = Cluster::start(&with_v2(baton()), 1)
