@@ -1,44 +1,44 @@
-# The settings of batond, read when it starts: after a change, `systemctl restart batond`.
+# Configuration for batond. It is read at startup, so run `systemctl restart batond` after a change.
 #
-# Keys are the names of flags: `man batond` has them all. etcd reads this file as well. With a config file, batond ignores
-# flags and the environment.
+# Keys are flag names; see `man batond`. The format is the same as etcd's. When batond is started with a config file, it
+# ignores all other flags and environment variables.
 
-# The member's name, unique in its cluster.
+# Name of this member. Must be unique in the cluster.
 name: default
 
-# On a local disk. The time a write takes is mostly the time this disk takes to sync.
+# Use a local disk: its fsync time dominates write latency.
 data-dir: /var/lib/baton
 
-# Where clients connect. For clients on other machines, listen on this machine's address and advertise it, but not before you
-# have read about TLS below: without it, whoever reaches the port can read and write everything.
+# Client traffic. To serve other machines, listen on and advertise this machine's address. Configure TLS (below) first:
+# without it, anyone who can reach the port can read and write all data.
 listen-client-urls: http://127.0.0.1:2379
 advertise-client-urls: http://127.0.0.1:2379
 
-# Where the other members connect.
+# Peer (Raft) traffic between members.
 listen-peer-urls: http://127.0.0.1:2380
 initial-advertise-peer-urls: http://127.0.0.1:2380
 
-# The members of a new cluster, the same line for each of them. With three, one may fail:
+# The members of a new cluster. Use the same value on every member. Three members tolerate one failure:
 #   initial-cluster: n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380
-# Only the first start reads these three. A member that joins a running cluster needs the state "existing".
+# These three settings are read only at the first start. To join a running cluster, set the state to "existing".
 initial-cluster: default=http://127.0.0.1:2380
 initial-cluster-token: baton
 initial-cluster-state: new
 
-# How long older values of keys can be read. Without this, history grows for ever.
+# How long to retain key history. Without automatic compaction, history grows until the quota is reached.
 auto-compaction-mode: periodic
 auto-compaction-retention: 24h
 
-# Bytes of data at which writes are refused.
+# Storage quota in bytes. Exceeding it raises the NOSPACE alarm and rejects writes.
 quota-backend-bytes: 2147483648
 
 # debug, info, warn or error.
 log-level: info
 
-# Metrics and health checks on a port of their own.
+# Serve metrics and health checks on a separate port.
 #listen-metrics-urls: http://127.0.0.1:2381
 
-# TLS. Write https:// instead of http:// in the addresses above, too.
+# TLS. Also change http:// to https:// in the URLs above.
 #client-transport-security:
 #  cert-file: /etc/baton/server.pem
 #  key-file: /etc/baton/server-key.pem

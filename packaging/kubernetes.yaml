@@ -1,7 +1,7 @@
 # A cluster of three members: kubectl apply -f packaging/kubernetes.yaml
 #
-# Clients in the cluster connect to http://baton.NAMESPACE:2379. There is no TLS and there are no users yet: a NetworkPolicy
-# should say who may connect (docs/security.md has the flags for both).
+# Clients in the cluster connect to http://baton.NAMESPACE:2379. TLS and authentication are off, so restrict access
+# with a NetworkPolicy, or enable them as described in docs/security.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -12,7 +12,7 @@ spec:
   ports:
     - { name: client, port: 2379 }
 ---
-# Gives each member a name of its own. Members have to find each other before they are ready.
+# Gives each member a stable DNS name. Peers must resolve each other before they become ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -27,7 +27,7 @@ spec:
     - { name: peer, port: 2380 }
     - { name: metrics, port: 2381 }
 ---
-# Of three members, one may be missing.
+# Evict at most one member at a time, to preserve quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -45,7 +45,7 @@ metadata:
 spec:
   serviceName: baton-members
   replicas: 3
-  # None is ready before two have found each other.
+  # No member becomes ready until a quorum is running, so start them all at once.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: baton }
@@ -56,9 +56,9 @@ spec:
         prometheus.io/scrape: "true"
         prometheus.io/port: "2381"
     spec:
-      # Kubernetes would describe the services in variables that begin with BATON_, and those are settings of batond.
+      # Service links would inject BATON_* variables, which batond reads as flags.
       enableServiceLinks: false
-      # A node that fails takes one member with it. To try it on a single node, remove this.
+      # One member per node, so that a node failure costs one member. Remove this to test on a single node.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -73,7 +73,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: batond
-          # Built from packaging/Containerfile, and pushed to where your cluster pulls from.
+          # Build this image from packaging/Containerfile and push it to your registry.
           image: baton:0.1.0
           env:
             - { name: NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
@@ -93,7 +93,7 @@ spec:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
             - { name: metrics, containerPort: 2381 }
-          # The first start waits for other members.
+          # The first start blocks until a quorum is running.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2
