@@ -1,42 +1,14 @@
-//! State stores: the real one on a real directory, the simulated one, and the same promises of both.
+//! Crash recovery and disk usage of the state stores. The contract that both share is in `contract.rs`.
 
 use std::fs;
-use std::io;
-use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 
 use baton_state_machine::{RowChange, Table};
-use batond::storage::{FjallStore, MemStore, SCAN_BYTES, StateError, StateStore};
+use batond::storage::{FjallStore, MemStore, StateError, StateStore};
 use bytes::Bytes;
 
-fn key(number: u32) -> Bytes {
-    Bytes::copy_from_slice(&number.to_be_bytes())
-}
-
-fn put(table: Table, number: u32) -> RowChange {
-    RowChange {
-        table,
-        key: key(number),
-        value: Some(Bytes::from(vec![number as u8; 100])),
-    }
-}
-
-fn remove(table: Table, number: u32) -> RowChange {
-    RowChange {
-        value: None,
-        ..put(table, number)
-    }
-}
-
-/// Keys of a table, as numbers.
-fn keys(store: &dyn StateStore, table: Table) -> Vec<u32> {
-    let rows = store
-        .scan(table, Bound::Unbounded, usize::MAX)
-        .expect("scan");
-    let number = |key: &Bytes| u32::from_be_bytes(key[..].try_into().expect("four bytes"));
-    rows.iter().map(|(key, _)| number(key)).collect()
-}
+use crate::rows::{block_on, key, keys, put, remove};
 
 fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("create");
@@ -49,90 +21,6 @@ fn copy_tree(from: &Path, to: &Path) {
             fs::copy(entry.path(), target).expect("copy");
         }
     }
-}
-
-/// Every promise that does not need a crash.
-fn keeps_the_promises_of_a_state_store(store: Arc<dyn StateStore>) {
-    let shared = store;
-    let store = &*shared;
-    store
-        .write(vec![
-            put(Table::Rev, 1),
-            put(Table::Rev, 2),
-            put(Table::Meta, 9),
-        ])
-        .expect("write");
-    let before = store.snapshot();
-    store
-        .write(vec![remove(Table::Rev, 1), put(Table::Rev, 3)])
-        .expect("write");
-    assert_eq!(keys(store, Table::Rev), [2, 3]);
-    assert_eq!(keys(store, Table::Meta), [9], "tables do not mix");
-    assert!(store.get(Table::Rev, &key(1)).expect("get").is_none());
-    assert!(
-        before.get(Table::Rev, &key(1)).expect("get").is_some(),
-        "a snapshot stands still"
-    );
-    let after = key(2);
-    let rows = store
-        .scan(Table::Rev, Bound::Excluded(&after), 10)
-        .expect("scan");
-    assert_eq!(rows.len(), 1);
-    assert_eq!(
-        store
-            .scan(Table::Rev, Bound::Unbounded, 1)
-            .expect("scan")
-            .len(),
-        1
-    );
-
-    let large = |number| RowChange {
-        value: Some(Bytes::from(vec![0; SCAN_BYTES])),
-        ..put(Table::Meta, number)
-    };
-    store.write(vec![large(10), large(11)]).expect("write");
-    let page = store.scan(Table::Meta, Bound::Unbounded, 10).expect("scan");
-    assert_eq!(page.len(), 2, "a page of large rows is short");
-
-    let row = |table, number| Ok((table, key(number), Bytes::from_static(b"new")));
-    let rows = [row(Table::Rev, 7), row(Table::Rev, 8), row(Table::Meta, 1)];
-    store.replace(&mut rows.into_iter()).expect("replace");
-    assert_eq!(keys(store, Table::Rev), [7, 8]);
-    assert_eq!(keys(store, Table::Meta), [1]);
-    assert!(
-        before.get(Table::Rev, &key(1)).expect("get").is_some(),
-        "a snapshot outlives a replacement"
-    );
-
-    let broken = [
-        row(Table::Rev, 20),
-        Err(io::Error::other("connection lost")),
-    ];
-    store
-        .replace(&mut broken.into_iter())
-        .expect_err("the rows end in an error");
-    assert_eq!(
-        keys(store, Table::Rev),
-        [7, 8],
-        "a failed replacement changes nothing"
-    );
-    store.write(vec![put(Table::Rev, 9)]).expect("write");
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let reclaimed = runtime.block_on(async { Arc::clone(&shared).reclaim().await });
-    reclaimed.expect("reclaim");
-    store.sync().expect("sync");
-    assert_eq!(keys(store, Table::Rev), [7, 8, 9]);
-}
-
-#[test]
-fn the_store_on_disk_keeps_its_promises() {
-    let dir = tempfile::tempdir().expect("tempdir");
-    keeps_the_promises_of_a_state_store(Arc::new(FjallStore::open(dir.path()).expect("open")));
-}
-
-#[test]
-fn the_simulated_store_keeps_its_promises() {
-    keeps_the_promises_of_a_state_store(Arc::new(MemStore::new()));
 }
 
 #[test]
@@ -251,9 +139,7 @@ fn a_reclaimed_store_takes_no_more_than_its_rows_however_much_went_through_it() 
     store
         .write(vec![remove(Table::Rev, 1), put(Table::Rev, 2)])
         .expect("write");
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let reclaimed = runtime.block_on(async { Arc::clone(&store).reclaim().await });
-    reclaimed.expect("reclaim");
+    block_on(|| Arc::clone(&store).reclaim()).expect("reclaim");
     let bytes = store.disk_bytes();
     assert!(bytes < 1 << 20, "{bytes} bytes");
 }
@@ -302,9 +188,7 @@ fn a_hole_in_what_was_not_synced_takes_nothing_with_it_that_was() {
 fn damage_before_what_was_flushed_is_not_taken_for_a_write_that_was_not_synced() {
     let dir = tempfile::tempdir().expect("tempdir");
     let store = Arc::new(with_batches(dir.path()));
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let reclaimed = runtime.block_on(async { Arc::clone(&store).reclaim().await });
-    reclaimed.expect("reclaim");
+    block_on(|| Arc::clone(&store).reclaim()).expect("reclaim");
     drop(store);
     damage(&dir.path().join("state-1/0.jnl"), |bytes| {
         let value = bytes.windows(100).position(|bytes| bytes == [50; 100]);
