@@ -1,4 +1,4 @@
-//! Every flag there is: what it is called, what it defaults to, and what it does here.
+//! The table of all flags, with their names, defaults and effects, and the `--help` text.
 
 mod clustering;
 mod corruption;
@@ -84,7 +84,7 @@ pub(super) const COMMANDS: &[Flag] = &[
         "",
         Text,
         Obeyed,
-        "YAML file with flag names as keys. All other flags and the environment are then ignored.",
+        "Read settings from a YAML file whose keys are flag names. All other flags and environment variables are ignored.",
     ),
 ];
 
@@ -95,14 +95,14 @@ pub(super) const OWN: &[Flag] = &[
         "0",
         Uint,
         Obeyed,
-        "Threads that serve clients, at most. 0 means one for each core.",
+        "Maximum number of threads that serve client requests. 0 means one per CPU core.",
     ),
     flag(
         "value-cache-bytes",
         "33554432",
         Kind::Bytes,
         Obeyed,
-        "Memory for values of more than 64 bytes. Those that don't fit are read from disk. 0 keeps none, short ones neither.",
+        "Size of the cache for values larger than 64 bytes. A miss reads from disk. 0 keeps no values in memory, not even small ones.",
     ),
     flag(
         "keep-holds-on-disconnect",
@@ -116,7 +116,7 @@ pub(super) const OWN: &[Flag] = &[
         "",
         Text,
         Obeyed,
-        "DNS server to ask, as IP:PORT, instead of those in /etc/resolv.conf.",
+        "DNS server (IP:PORT) to query for SRV records instead of the servers in /etc/resolv.conf.",
     ),
     // etcd has it in its config file alone.
     flag(
@@ -124,7 +124,7 @@ pub(super) const OWN: &[Flag] = &[
         "",
         Text,
         Obeyed,
-        "Let in only clients whose certificate has one of these common names.",
+        "Comma-separated common names (CN). A client certificate must have one of them.",
     ),
 ];
 
@@ -134,7 +134,7 @@ pub(super) const UNSAFE: &[Flag] = &[
         "false",
         Bool,
         Obeyed,
-        "Continue without the other members, which are lost for good. Give it for one start only.",
+        "Form a single-member cluster from this member's data after a permanent loss of quorum. Use it for one start only.",
     ),
     flag(
         "force-new-cluster-bump-amount",
@@ -161,14 +161,14 @@ pub(super) const UNSAFE: &[Flag] = &[
         "unsafe-no-fsync",
         "false",
         Bool,
-        Inert("the log is always synced"),
+        Inert("the Raft log is always fsynced"),
         "",
     ),
 ];
 
 /// The flags by the headings they have in `--help`.
 const SECTIONS: &[(&str, &[Flag])] = &[
-    ("Start", COMMANDS),
+    ("General", COMMANDS),
     ("Member", MEMBER),
     ("Clustering", CLUSTERING),
     ("Discovery", DISCOVERY),
@@ -218,26 +218,27 @@ pub(super) const USAGE: &str = "\
 Usage:
 
   batond [flags]
-    Start a member.
+    Start a member of a Baton cluster.
 
   batond inspect <data-dir> [--entries]
-    Show vote, log and state in a data directory as JSON.
+    Print the Raft vote, log and applied state of a data directory as JSON.
 
   batond --version
-    Show the version.
+    Print the version.
 
   batond -h | --help
-    Show all flags.
+    Print all flags.
 
   batond --config-file <file>
-    Start with the settings of a YAML file. All other flags and the environment are then ignored.
+    Start with the settings in a YAML file, ignoring all other flags and environment variables.
 ";
 
 /// The flags that do something, by section, and the names of those that are only accepted.
 pub(super) fn help() -> String {
     let mut text = format!(
-        "{USAGE}\nEvery flag can also be set in the environment: ETCD_DATA_DIR or BATON_DATA_DIR \
-         for --data-dir.\nThe flags are those of etcd, with the same meanings and defaults.\n"
+        "{USAGE}\nEvery flag can also be set with an environment variable, such as ETCD_DATA_DIR or \
+         BATON_DATA_DIR for --data-dir.\nFlags have the same names and meanings as in etcd. \
+         The flags under \"Baton\" are read only from BATON_ variables.\n"
     );
     let mut accepted = Vec::new();
     for (title, flags) in SECTIONS {
@@ -256,7 +257,7 @@ pub(super) fn help() -> String {
             }
         }
     }
-    text.push_str("\nAccepted for compatibility with etcd, without effect:\n");
+    text.push_str("\nAccepted for etcd compatibility and ignored:\n");
     for name in accepted {
         text.push_str(&format!("  --{name}\n"));
     }

@@ -1,4 +1,4 @@
-//! Logs, metrics and traces.
+//! Logging, metrics and tracing flags.
 
 use super::Effect::{Inert, Obeyed};
 use super::{Flag, flag};
@@ -12,41 +12,41 @@ pub(in crate::config) const MONITORING: &[Flag] = &[
         "zap",
         Text,
         Obeyed,
-        "Only 'zap' is supported: structured logs.",
+        "Logger implementation. Only 'zap' (structured logging) is supported.",
     ),
     flag(
         "log-level",
         "info",
         Text,
         Obeyed,
-        "debug, info, warn, error, panic or fatal.",
+        "Minimum log level: debug, info, warn, error, panic or fatal.",
     ),
     flag(
         "log-format",
         "",
         Text,
         Obeyed,
-        "'json', or 'text' (etcd: 'console'). Empty means text on a terminal, else json.",
+        "Log format: 'json' or 'text' (alias 'console'). Defaults to text on a terminal and json otherwise.",
     ),
     flag(
         "log-outputs",
         "default",
         Text,
         Obeyed,
-        "stderr (the default), stdout or files, separated by commas.",
+        "Comma-separated log destinations: stderr (the default), stdout or file paths.",
     ),
     flag(
         "enable-log-rotation",
         "false",
         Bool,
-        Inert("rotate log files with another program"),
+        Inert("use an external tool such as logrotate to rotate log files"),
         "",
     ),
     flag(
         "log-rotation-config-json",
         "",
         Text,
-        Inert("rotate log files with another program"),
+        Inert("use an external tool such as logrotate to rotate log files"),
         "",
     ),
     flag(
@@ -54,20 +54,20 @@ pub(in crate::config) const MONITORING: &[Flag] = &[
         "basic",
         Text,
         Obeyed,
-        "'basic', or 'extensive' to add histograms of how long calls take.",
+        "Metrics detail: 'basic', or 'extensive' to add RPC latency histograms.",
     ),
     flag(
         "listen-metrics-urls",
         "",
         Text,
         Obeyed,
-        "Additional URLs for /metrics and the health checks.",
+        "Additional URLs that serve /metrics and the health checks.",
     ),
     flag(
         "enable-pprof",
         "false",
         Bool,
-        Inert("there are no profiles over HTTP"),
+        Inert("pprof endpoints are not implemented"),
         "",
     ),
     flag(
@@ -110,28 +110,28 @@ pub(in crate::config) const MONITORING: &[Flag] = &[
         "true",
         Bool,
         Obeyed,
-        "Serve every RPC over plain HTTP as well, in JSON, under /v3/.",
+        "Serve the HTTP/JSON gateway: etcd's API under /v3/ and Baton's under /v1/.",
     ),
     flag(
         "enable-ui",
         "true",
         Bool,
         Obeyed,
-        "Serve a page for browsers under /ui/. It needs --enable-grpc-gateway.",
+        "Serve the web UI under /ui/. Requires --enable-grpc-gateway.",
     ),
     flag(
         "warning-apply-duration",
         "100ms",
         Duration,
         Obeyed,
-        "Log changes that take longer to apply, as 'apply request took too long'.",
+        "Log 'apply request took too long' when applying a request takes longer than this.",
     ),
     flag(
         "warning-unary-request-duration",
         "300ms",
         Duration,
         Obeyed,
-        "Log calls that take longer, as 'request stats'. 0 means never.",
+        "Log 'request stats' when a unary RPC takes longer than this. 0 disables the warning.",
     ),
     flag(
         "downgrade-check-time",
@@ -145,6 +145,6 @@ pub(in crate::config) const MONITORING: &[Flag] = &[
         "",
         Text,
         Obeyed,
-        "etcd's feature gates. CompactHashCheck and InitialCorruptCheck are obeyed, the others have no effect.",
+        "etcd feature gates, as NAME=true|false pairs. Only CompactHashCheck and InitialCorruptCheck have an effect.",
     ),
 ];

@@ -1,11 +1,11 @@
-//! Names that older releases and deployments use.
+//! Flags of older etcd releases that existing deployments still pass.
 
 use super::Effect::{Inert, OldNameOf, Refused};
 use super::{Flag, flag};
 use crate::config::value::Kind::{self, Bool, Duration, Text, Uint};
 
-const CHECKPOINT: &str = "a lease has its full time to live again after a change of leader";
-const GONE: &str = "it has no meaning any more, in etcd either";
+const CHECKPOINT: &str = "every lease restarts its full TTL after a leader change";
+const GONE: &str = "the flag is obsolete, in etcd as well";
 
 pub(in crate::config) const OLD: &[Flag] = &[
     old(
@@ -118,24 +118,24 @@ pub(in crate::config) const OLD: &[Flag] = &[
         "experimental-txn-mode-write-with-shared-buffer",
         "true",
         Bool,
-        Inert("there is no such buffer"),
+        Inert("Baton has no shared transaction buffer"),
         "",
     ),
     flag(
         "experimental-stop-grpc-service-on-defrag",
         "false",
         Bool,
-        Inert("defragmentation blocks nothing"),
+        Inert("defragmentation does not block requests"),
         "",
     ),
     flag(
         "experimental-enable-v2v3",
         "",
         Text,
-        Inert("the v2 API has keys of its own"),
+        Inert("the v2 API uses a separate keyspace"),
         "",
     ),
-    flag("proxy", "off", Text, Refused("this is not a proxy"), ""),
+    flag("proxy", "off", Text, Refused("Baton has no proxy mode"), ""),
     flag("proxy-failure-wait", "5000", Uint, Inert(GONE), ""),
     flag("proxy-refresh-interval", "30000", Uint, Inert(GONE), ""),
     flag("proxy-dial-timeout", "1000", Uint, Inert(GONE), ""),
