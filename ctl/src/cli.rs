@@ -17,6 +17,7 @@ use crate::commands::{
 };
 use crate::failure::{BAD_ARGUMENTS, Failure, Result};
 use crate::flags::{self, Flags};
+use crate::help;
 use crate::output::{self, Output, complain};
 
 /// What a command works with.
@@ -30,7 +31,7 @@ pub struct Context {
     pub output: Output,
 }
 
-/// The command line of Baton. It has every command of etcdctl, with the same names and flags.
+/// Command-line client for Baton: locks, leader election, job queues and every etcdctl command.
 #[derive(Debug, Parser)]
 #[command(
     name = "batonctl",
@@ -40,14 +41,15 @@ pub struct Context {
     max_term_width = 100,
     after_help = "\
 Examples:
+  batonctl lock nightly-report -- ./report.sh
+  batonctl elect scheduler -- ./scheduler
+  batonctl run --singleton --cron '*/5 * * * *' -- ./report.sh
   batonctl put greeting hello
-  batonctl get greeting
   batonctl watch --prefix config/
-  batonctl lock nightly-report -- ./report.sh      run a command while holding a lock
-  batonctl elect scheduler -- ./scheduler          run a command while leading
 
-`batonctl COMMAND --help` has more of them. `batonctl options` lists the flags that every command takes. Each of those can
-also be set in the environment: BATONCTL_ENDPOINTS or ETCDCTL_ENDPOINTS for --endpoints."
+Run `batonctl COMMAND --help` for details and more examples, and `batonctl options` for all global
+flags, including TLS. A global flag can also be set with an environment variable, such as
+BATONCTL_ENDPOINTS or ETCDCTL_ENDPOINTS for --endpoints."
 )]
 struct Cli {
     #[command(flatten)]
@@ -113,7 +115,7 @@ enum Command {
     Completion(completion::Completion),
     #[command(hide = true)]
     Man(man::Man),
-    /// List the flags that every command takes
+    /// List all global flags
     Options,
     Version(version::Version),
 }
@@ -200,8 +202,9 @@ pub fn say_where_help_is(failure: &Failure) {
     }
 }
 
-fn command_tree() -> clap::Command {
-    flags::as_in_go(Cli::command())
+/// Returns the definition of all commands and flags.
+pub fn command_tree() -> clap::Command {
+    help::with_grouped_commands(flags::as_in_go(Cli::command()))
 }
 
 /// `None` if all that was asked for was help, which is printed.
@@ -281,7 +284,9 @@ fn explain(
             };
             let suggested = suggested.filter(|name| name.len() + 1 >= unknown.len());
             let near = nearest(command, arguments, &unknown);
-            let suggested = near.or_else(|| suggested.cloned());
+            let cron = unknown == "cron" && path == command.get_name();
+            let cron = cron.then(|| "run --singleton --cron".to_owned());
+            let suggested = cron.or(near).or_else(|| suggested.cloned());
             let suggested = suggested.map_or_else(String::new, |name| meant(&name));
             format!("unknown command {unknown:?} for {path:?}{suggested}")
         }

@@ -18,10 +18,10 @@ use crate::output::{Format, Output};
 const CONNECTION: &str = "Connection";
 const OUTPUT: &str = "Output";
 
-/// Flags every command takes, in etcdctl's spelling.
+/// Global flags, named as in etcdctl.
 #[derive(Args, Clone, Debug)]
 pub struct Flags {
-    /// Addresses of the cluster's members, separated by commas
+    /// Comma-separated addresses of the cluster's members
     #[arg(
         long,
         global = true,
@@ -31,19 +31,19 @@ pub struct Flags {
     )]
     pub endpoints: Vec<String>,
 
-    /// Find the endpoints in the DNS SRV records of this domain
+    /// Discover the endpoints from the DNS SRV records of this domain
     #[arg(short = 'd', long, global = true, hide = true, value_name = "DOMAIN", help_heading = CONNECTION)]
     pub discovery_srv: Option<String>,
 
-    /// Suffix of the service name in these records, for a domain with several clusters
+    /// Suffix for the SRV service name, to distinguish several clusters in one domain
     #[arg(long, global = true, hide = true, value_name = "NAME", default_value = "", help_heading = CONNECTION)]
     pub discovery_srv_name: String,
 
-    /// Ask this DNS server (IP:PORT) instead of those in /etc/resolv.conf
+    /// DNS server (IP:PORT) to query instead of the servers in /etc/resolv.conf
     #[arg(long, global = true, hide = true, value_name = "ADDRESS", help_heading = CONNECTION)]
     pub discovery_srv_nameserver: Option<SocketAddr>,
 
-    /// Accept unencrypted endpoints from DNS; with =false, refuse them, and servers' certificates have to name the domain
+    /// Accept plaintext endpoints from DNS; if false, require TLS and a server certificate that is valid for the domain
     #[arg(
         long,
         global = true,
@@ -58,47 +58,47 @@ pub struct Flags {
     )]
     pub insecure_discovery: bool,
 
-    /// Time limit for connecting
+    /// Timeout for establishing a connection
     #[arg(long, global = true, default_value = "2s", value_parser = go::parse_duration, help_heading = CONNECTION)]
     pub dial_timeout: Duration,
 
-    /// Time limit for each request that is not meant to wait
+    /// Timeout for each non-blocking request
     #[arg(long, global = true, default_value = "5s", value_parser = go::parse_duration, help_heading = CONNECTION)]
     pub command_timeout: Duration,
 
-    /// Ping the server after this long without a word from it
+    /// Idle time before a keepalive ping is sent to the server
     #[arg(long, global = true, hide = true, default_value = "2s", value_parser = go::parse_duration, help_heading = CONNECTION)]
     pub keepalive_time: Duration,
 
-    /// Close the connection if a ping is not answered within this time
+    /// Time to wait for the reply to a keepalive ping before closing the connection
     #[arg(long, global = true, hide = true, default_value = "6s", value_parser = go::parse_duration, help_heading = CONNECTION)]
     pub keepalive_timeout: Duration,
 
-    /// Size limit for requests, in bytes (0: 2 MiB)
+    /// Maximum request size in bytes (0: 2 MiB)
     #[arg(long, global = true, hide = true, default_value = "0", value_parser = go::size_flag, help_heading = CONNECTION)]
     pub max_request_bytes: usize,
 
-    /// Size limit for answers, in bytes (0: no limit)
+    /// Maximum response size in bytes (0: unlimited)
     #[arg(long, global = true, hide = true, default_value = "0", value_parser = go::size_flag, help_heading = CONNECTION)]
     pub max_recv_bytes: usize,
 
-    /// Trust servers with certificates from these authorities (PEM file); endpoints are then https:// by default
+    /// CA bundle (PEM) for verifying servers; makes https:// the default scheme
     #[arg(long, global = true, hide = true, value_name = "FILE", help_heading = CONNECTION)]
     pub cacert: Option<PathBuf>,
 
-    /// Client certificate (PEM file)
+    /// Client certificate (PEM)
     #[arg(long, global = true, hide = true, value_name = "FILE", help_heading = CONNECTION)]
     pub cert: Option<PathBuf>,
 
-    /// Private key of the client certificate (PEM file)
+    /// Private key (PEM) for --cert
     #[arg(long, global = true, hide = true, value_name = "FILE", help_heading = CONNECTION)]
     pub key: Option<PathBuf>,
 
-    /// Accept any server certificate: for tests only
+    /// Skip verification of server certificates (for testing only)
     #[arg(long, global = true, hide = true, help_heading = CONNECTION)]
     pub insecure_skip_tls_verify: bool,
 
-    /// Do not encrypt connections to endpoints without http:// or https://; with =false, encrypt them
+    /// Use plaintext for endpoints without a scheme; if false, use TLS
     #[arg(
         long,
         global = true,
@@ -112,15 +112,15 @@ pub struct Flags {
     )]
     pub insecure_transport: Option<bool>,
 
-    /// User to log in as: NAME:PASSWORD, or NAME to be asked for the password
+    /// User to authenticate as: NAME:PASSWORD, or NAME to prompt for the password
     #[arg(long, global = true, help_heading = CONNECTION)]
     pub user: Option<String>,
 
-    /// Password of --user, which is then only the name
+    /// Password for --user; the whole value of --user is then the name
     #[arg(long, global = true, hide = true, help_heading = CONNECTION)]
     pub password: Option<String>,
 
-    /// JSON Web Token to log in with, instead of --user
+    /// JSON Web Token to authenticate with, instead of --user
     #[arg(long, global = true, hide = true, value_name = "TOKEN", help_heading = CONNECTION)]
     pub auth_jwt_token: Option<String>,
 
@@ -132,7 +132,7 @@ pub struct Flags {
     #[arg(long, global = true, help_heading = OUTPUT)]
     pub hex: bool,
 
-    /// Print the flags and the client's log on standard error
+    /// Print the effective flags and the client's debug log to standard error
     #[arg(long, global = true, hide = true, help_heading = OUTPUT)]
     pub debug: bool,
 }

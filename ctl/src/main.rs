@@ -1,5 +1,5 @@
-//! `batonctl`: the command line. Everything etcdctl does, under its names and in its formats, and what etcdctl
-//! lacks: commands that run under a lock or while being the leader, and a look at who waits for whom.
+//! `batonctl`, the command-line client. It implements etcdctl's commands and output formats, and adds commands for
+//! locks, elections, queues and the other recipes.
 
 mod built;
 mod cli;
@@ -8,6 +8,7 @@ mod failure;
 mod flags;
 mod go;
 mod guard;
+mod help;
 mod output;
 mod progress;
 mod signals;

@@ -10,19 +10,19 @@ use crate::cli::Context;
 use crate::failure::{Failure, Result};
 use crate::output::Answer;
 
-/// List and clear alarms, such as the one for a full store
+/// List and clear alarms (NOSPACE, CORRUPT)
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-After the alarm NOSPACE, a cluster accepts no writes except deletions. Delete keys or raise --quota-backend-bytes, then clear
-the alarm.
+While the NOSPACE alarm is active, the cluster rejects all writes except deletes. Free space or
+raise --quota-backend-bytes, then clear the alarm.
 
 Examples:
   batonctl alarm list
-  batonctl compaction 1000          the history counts, too
+  batonctl compaction 1000          # history counts towards the quota
   batonctl defrag --cluster
   batonctl alarm disarm")]
 pub enum Alarm {
-    /// List the alarms that are raised
+    /// List active alarms
     List {
         #[arg(hide = true)]
         arguments: Vec<OsString>,

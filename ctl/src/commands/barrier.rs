@@ -10,37 +10,38 @@ use crate::cli::Context;
 use crate::failure::{Failure, Result};
 use crate::output;
 
-/// Barriers: scripts wait at a closed one until someone opens it
+/// Block processes at a barrier until it is opened
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A barrier is open until someone closes it, and stays closed until someone opens it, no matter who.
+A barrier starts out open. Any client can close or open it, and it stays closed even if the client
+that closed it exits.
 
 Example:
   batonctl barrier close migrated
-  batonctl barrier wait migrated && ./start-server      on each server
-  batonctl barrier open migrated                        when the migration is done")]
+  batonctl barrier wait migrated && ./start-server      # on each server
+  batonctl barrier open migrated                        # after the migration")]
 pub enum Barrier {
-    /// Close a barrier: everyone who comes from now on waits
+    /// Close a barrier, so that `barrier wait` blocks
     Close {
-        /// The name of the barrier, which is its key
+        /// Barrier name, which is also its key
         name: String,
     },
-    /// Open a barrier: everyone who is waiting goes on
+    /// Open a barrier and release all waiters
     Open {
-        /// The name of the barrier, which is its key
+        /// Barrier name, which is also its key
         name: String,
     },
     /// Wait until a barrier is open
     Wait {
-        /// The name of the barrier, which is its key
+        /// Barrier name, which is also its key
         name: String,
-        /// Stop waiting after this time, with exit code 75
+        /// Give up after this long and exit with code 75
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         timeout: Option<Duration>,
     },
     /// Show whether a barrier is open or closed
     Status {
-        /// The name of the barrier, which is its key
+        /// Barrier name, which is also its key
         name: String,
     },
 }

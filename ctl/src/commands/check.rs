@@ -15,52 +15,63 @@ use crate::go;
 use crate::output;
 use crate::progress::waiting;
 
-/// Check how fast a cluster is, or how much memory it needs
+/// Load-test a cluster's write performance or memory use
 #[derive(Debug, Subcommand)]
 pub enum Check {
     Perf(Perf),
     Datascale(Datascale),
 }
 
-/// Write for a minute at a set rate, and judge throughput and latency
+/// Write at a fixed rate for one minute and check throughput and latency
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Loads: s is 150 writes a second from 50 clients, m 1000 from 200, l 8000 from 500, xl 15000 from 1000. Passes if 90% of that
-rate is reached, no write takes more than 0.5 s, and the standard deviation is below 0.1 s.
+Loads:
+  s       150 writes per second from 50 clients
+  m     1,000 writes per second from 200 clients
+  l     8,000 writes per second from 500 clients
+  xl   15,000 writes per second from 1,000 clients
+
+The check passes if throughput reaches 90% of the target, no write takes longer than 0.5s, and the
+standard deviation of latency is below 0.1s.
 
 Example:
   batonctl check perf --load=m --auto-compact")]
 pub struct Perf {
-    /// Load: s, m, l or xl
+    /// Workload size: s, m, l or xl
     #[arg(long, default_value = "s")]
     load: String,
-    /// Prefix of the keys that are written, and deleted afterwards
+    /// Prefix for the test keys, which are deleted afterwards
     #[arg(long, default_value = "/etcdctl-check-perf/")]
     prefix: String,
     #[command(flatten)]
     tidying: Tidying,
 }
 
-/// Write many keys, and tell how much more memory the first endpoint takes
+/// Write many keys and report the memory growth of the first endpoint
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Loads: s is 10,000 keys from 50 clients, m 100,000 from 200, l 1,000,000 from 500, xl 3,000,000 from 1000. A key and its value have
-512 bytes each, so xl takes more than the default quota.
+Loads:
+  s       10,000 keys from 50 clients
+  m      100,000 keys from 200 clients
+  l    1,000,000 keys from 500 clients
+  xl   3,000,000 keys from 1,000 clients
+
+Keys and values are 512 bytes each, so xl exceeds the default quota.
 
 Example:
   batonctl check datascale --load=m --auto-compact")]
 pub struct Datascale {
-    /// Load: s, m, l or xl
+    /// Workload size: s, m, l or xl
     #[arg(long, default_value = "s")]
     load: String,
-    /// Prefix of the keys that are written, and deleted afterwards
+    /// Prefix for the test keys, which are deleted afterwards
     #[arg(long, default_value = "/etcdctl-check-datascale/")]
     prefix: String,
     #[command(flatten)]
     tidying: Tidying,
 }
 
-/// What is done when the keys are deleted.
+/// Cleanup to run after the test keys are deleted.
 #[derive(Args, Debug)]
 struct Tidying {
     /// Compact the store afterwards

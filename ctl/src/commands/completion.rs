@@ -6,7 +6,7 @@ use clap_complete::Shell;
 use crate::failure::Result;
 use crate::output;
 
-/// Print a completion script for a shell
+/// Print a shell completion script
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -15,7 +15,7 @@ Examples:
   batonctl completion fish > ~/.config/fish/completions/batonctl.fish
   batonctl completion powershell >> $PROFILE")]
 pub struct Completion {
-    /// The shell
+    /// Shell to generate the script for
     shell: Shell,
 }
 

@@ -23,59 +23,64 @@ use crate::output::{self, Answer, Column, complain, json_line, table_or_columns,
 use crate::signals::Signals;
 use crate::supervise::Story;
 
-/// Run a command while leading
+/// Run a command while leader of an election
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl elect [options] <NAME> [VALUE] -- COMMAND...\n       batonctl elect [options] <NAME> <VALUE>\n       batonctl elect --listen <NAME>\n       batonctl elect --candidates <NAME>\n       batonctl elect --hand-over [--force] <NAME> <VALUE>",
     after_help = "\
-Stands for election, runs the command while it leads, resigns, and exits with the command's exit code. VALUE is what
-observers see; by default, who and where the candidate is. If the lead is lost, the command is stopped in the same way as by
-`batonctl lock`, and batonctl exits with code 76; with --repeat it stands again, however long the server is out of reach.
-Without a command, it prints its key and value once it leads, and leads until it gets SIGINT (Ctrl-C) or SIGTERM.
+Campaigns, runs the command while this candidate is the leader, resigns, and exits with the
+command's exit code. VALUE is published to observers; by default, it identifies the candidate.
+Without a command, prints its key and value once elected, and leads until SIGINT (Ctrl-C) or
+SIGTERM.
 
-The candidate that came first leads next. Among candidates with a --priority, it is the one with the lowest. They lead after all
-that have none, and never depose the leader.
+If leadership is lost, the command is stopped as in `batonctl lock`, and batonctl exits with code
+76. With --repeat, it campaigns again instead, however long the cluster is unreachable.
 
-With --hand-over, the leader stops its command, and then the candidate with this VALUE leads: there is a leader at any time, and
-never two. The candidate needs a --priority, whatever that is. Leaders run by `batonctl elect` do as they are asked. Programs may
-not, and --force doesn't ask: then the old leader may not have stopped yet when the new one begins, and only fenced writes are safe
-from the two.
+Candidates are elected in FIFO order. Candidates with a --priority come after all candidates without
+one, lowest number first. A priority never preempts the current leader.
 
-The command finds in its environment:
-  BATON_FENCING_TOKEN            greater than that of every earlier leader
-  BATON_ELECTION_NAME, BATON_LOCK_KEY, BATON_ELECTION_VALUE
+--hand-over asks the leader to stop its command and transfers leadership atomically to the candidate
+with the given VALUE, which must have a --priority. Leaders run by `batonctl elect` always comply;
+other programs may not. --force transfers without asking, so the old leader may still be running
+when the new one starts. Only fenced writes are safe during that overlap.
+
+Environment of the command:
+  BATON_FENCING_TOKEN     Greater than the token of every earlier leader
+  BATON_ELECTION_NAME     Name of the election
+  BATON_ELECTION_VALUE    Value published by this leader
+  BATON_LOCK_KEY          Key of this leader
 
 Examples:
   batonctl elect scheduler -- ./scheduler
   batonctl elect scheduler 10.0.0.7:8080 --repeat -- ./scheduler --port 8080
   batonctl elect scheduler 10.0.0.8:8080 --priority=2 --repeat -- ./scheduler --port 8080
-  batonctl elect --listen scheduler             print the leader, and each new one
-  batonctl elect --candidates scheduler         show who leads, and who does next
+  batonctl elect --listen scheduler             # print the leader and every change
+  batonctl elect --candidates scheduler         # show the leader and its successors
   batonctl elect --hand-over scheduler 10.0.0.8:8080"
 )]
 pub struct Elect {
-    /// The name of the election, and what observers see
+    /// Election name, and the value to publish
     #[arg(value_name = "NAME [VALUE]", hide = true)]
     arguments: Vec<OsString>,
-    /// Run while it leads
+    /// Command to run while this candidate is the leader
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Only watch: print each leader
+    /// Observe without campaigning: print the leader and every change
     #[arg(short, long)]
     listen: bool,
-    /// Only show who leads and who waits to lead, the next one first
+    /// Show the leader and the waiting candidates, in order of succession
     #[arg(long, conflicts_with = "listen")]
     candidates: bool,
-    /// Have the candidate with this VALUE lead in place of the present leader
+    /// Transfer leadership to the candidate with this VALUE
     #[arg(long, conflicts_with_all = ["listen", "candidates", "priority", "repeat"])]
     hand_over: bool,
-    /// With --hand-over: do not ask the leader
+    /// With --hand-over, transfer leadership without asking the leader
     #[arg(long, requires = "hand_over")]
     force: bool,
-    /// Lead before candidates with a greater number: 0 goes first, 65535 last
+    /// Priority, from 0 (elected first) to 65535 (elected last)
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["listen", "candidates"])]
     priority: Option<u16>,
-    /// Stand for election again if the lead, or the place in line for it, is lost
+    /// Campaign again after losing leadership or the position in the queue
     #[arg(long)]
     repeat: bool,
     #[command(flatten)]

@@ -19,9 +19,9 @@ use crate::progress::waiting;
 Examples:
   batonctl endpoint health --cluster
   batonctl endpoint status --cluster -w table
-  batonctl endpoint hashkv --cluster          equal hashes mean equal data")]
+  batonctl endpoint hashkv --cluster          # equal hashes mean equal data")]
 pub struct Endpoint {
-    /// Ask every member of the cluster, not only those of --endpoints
+    /// Query every cluster member, not just --endpoints
     #[arg(long, global = true)]
     cluster: bool,
     #[command(subcommand)]
@@ -30,13 +30,13 @@ pub struct Endpoint {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Check whether each endpoint can commit
+    /// Check that each endpoint serves linearizable reads and has no alarms
     Health,
-    /// Show version, size, leader and progress of each endpoint
+    /// Show each endpoint's version, database size, leader and Raft progress
     Status,
-    /// Show a hash of the keys and their history at each endpoint
+    /// Show a hash of each endpoint's keys and history
     Hashkv {
-        /// Hash up to this revision (0: the latest)
+        /// Hash up to this revision (0: latest)
         #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag)]
         rev: i64,
     },

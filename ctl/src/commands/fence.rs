@@ -14,10 +14,10 @@ use crate::go;
 /// Where a command finds the keys of the further locks that it runs under, one a line.
 pub const OTHER_KEYS: &str = "BATON_OTHER_LOCK_KEYS";
 
-/// The condition that a lock is still held by who it was given to.
+/// Makes a write conditional on a fencing token.
 #[derive(Args, Debug)]
 pub struct Fence {
-    /// Write only while a lock is held: the one that this command runs under, or the one with this KEY@TOKEN
+    /// Write only if a lock is still held: the lock that this command runs under, or the one identified by KEY@TOKEN
     #[arg(
         long,
         value_name = "KEY@TOKEN",

@@ -9,19 +9,20 @@ use crate::failure::{Failure, Result};
 use crate::output::json_line;
 use crate::signals::Signals;
 
-/// Print all values under a prefix as a line of JSON, and again whenever one of them changes
+/// Print all values under a prefix as JSON, and again on every change
 #[derive(Args, Debug)]
 #[command(after_help = "\
-For scripts that want to know their configuration at any time. Values that are changed in one transaction come together. Of
-several changes in a short time, the later ones may come alone. While no server can be reached, it waits. What is no text is left
-out.
+Prints one line of JSON for each state of the prefix, which suits scripts that need live
+configuration. Values changed in one transaction appear together. Changes in quick succession may
+be coalesced, so a script can miss intermediate states. Values that are not UTF-8 are omitted. If
+no server is reachable, the command waits and reconnects.
 
 Example:
   batonctl follow config/mail/ | while read -r config; do
       echo \"$(jq -r .workers <<< \"$config\") workers\"
   done")]
 pub struct Follow {
-    /// What the keys begin with, such as config/mail/. They are printed without it
+    /// Key prefix, such as config/mail/, which is stripped from the output
     prefix: String,
 }
 

@@ -16,7 +16,7 @@ use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
 use crate::signals::Signals;
 use crate::supervise::Story;
 
-/// Groups: programs that know who else is there
+/// Join, list and watch groups of live processes
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -25,44 +25,48 @@ Examples:
   batonctl group watch groups/workers")]
 pub enum Group {
     Join(Join),
-    /// Show the members of a group, with what they tell the others
+    /// List the members of a group and their values
     List {
-        /// The name of the group
+        /// Group name
         name: String,
     },
-    /// Show the members of a group, and then every change
+    /// List the members of a group, then stream changes
     #[command(after_help = "\
-Prints a line for each member that is there, and one whenever a member comes, tells something else or leaves. With -w json, it
-prints all members in one line, as `group list` does, and again after every change.")]
+Prints one line for each current member, then one line whenever a member joins, changes its value
+or leaves. With -w json, prints the whole membership on one line, as `group list` does, and again
+after every change.")]
     Watch {
-        /// The name of the group
+        /// Group name
         name: String,
     },
 }
 
-/// Be a member of a group for as long as a command runs
+/// Join a group for as long as a command runs
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl group join [options] <NAME> <MEMBER> [VALUE] [-- COMMAND...]",
     after_help = "\
-Without a command, the member stays until this batonctl is ended.
+Without a command, the member stays in the group until batonctl is terminated.
 
-With one, its exit code is the command's. SIGINT and SIGTERM have the member leave first, and then go to the command. If no server
-can be reached, the command runs on, and the member joins again later. Give each member a name that it keeps when it is started
-again: then it isn't listed twice."
+With a command, batonctl exits with the command's exit code. On SIGINT or SIGTERM, it leaves the
+group first and then forwards the signal. If the cluster becomes unreachable, the command keeps
+running and the member rejoins later.
+
+Use a member name that is stable across restarts, so that a restarted process is not listed twice."
 )]
 pub struct Join {
-    /// The name of the group
+    /// Group name
     name: String,
-    /// The name of the member
+    /// Member name
     member: String,
-    /// What it tells the others
+    /// Value to publish to the group, such as an address
     #[arg(default_value = "", hide_default_value = true)]
     value: OsString,
-    /// The program that is the member
+    /// Command to run
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Time for which the member is still listed after a crash: seconds, or 1m30s. The server has a minimum, which is 2s by default
+    /// Lease TTL, which is how long a crashed member stays listed: seconds, or a duration such as 1m30s. The server
+    /// enforces a minimum (2s by default)
     #[arg(long, default_value = "10", value_name = "TIME", value_parser = seconds)]
     ttl: Duration,
     /// Print errors only

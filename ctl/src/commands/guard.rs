@@ -6,29 +6,30 @@ use crate::cli::Context;
 use crate::failure::Result;
 use crate::output::{self, Column, json_line, table_or_columns};
 
-/// Guards: the server refuses to change keys under a prefix for anyone who doesn't hold a lock
+/// Make the server reject writes under a prefix from anyone but a lock's holder
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-Whatever client it is, a write has to prove that the lock is held: `batonctl put --fence` does, in a command that runs under the
-lock. The server looks at it when the write is applied, so a holder that has lost the lock can't write any more.
+A write to a guarded key must carry the current holder's fencing token, whichever client sends it.
+In a command that runs under the lock, `batonctl put --fence` adds the token. The server checks the
+token when it applies the write, so a holder that has lost the lock can no longer write.
 
 Examples:
   batonctl guard add reports/ locks/reports
   batonctl lock locks/reports -- sh -c 'batonctl put --fence reports/1 \"$(date)\"'")]
 pub enum Guard {
-    /// Refuse writes under a prefix unless the lock is held. Replaces an earlier guard of the prefix
+    /// Require a lock for writes under a prefix, replacing any existing guard on that prefix
     Add {
-        /// What the guarded keys begin with
+        /// Key prefix to guard
         prefix: String,
-        /// The name of the lock or election
+        /// Name of the lock or election that writers must hold
         lock: String,
     },
-    /// Let everybody write under a prefix again
+    /// Remove the write guard from a prefix
     Remove {
-        /// The prefix of the guard
+        /// Guarded key prefix
         prefix: String,
     },
-    /// List all guards
+    /// List all write guards
     List,
 }
 

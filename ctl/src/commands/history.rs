@@ -10,21 +10,21 @@ use crate::cli::Context;
 use crate::failure::{Failure, Result};
 use crate::output::{self, Column, json_line, table_or_columns};
 
-/// Show who held a lock or led, and when
+/// Show the past holders of a lock or leaders of an election
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Nothing is recorded until you say how many holds to remember. Compaction doesn't touch the record. The times are those of the
-members that were asked.
+Recording is off until you enable it with --keep. Compaction does not affect the records.
+Timestamps come from the clock of the member that served each request.
 
 Examples:
   batonctl history --keep=10000
   batonctl history nightly-report
-  batonctl history -w json > holds.json        all locks and elections")]
+  batonctl history -w json > holds.json        # all locks and elections")]
 pub struct History {
-    /// The name of the lock or election; without one, all
+    /// Lock or election name [default: all]
     #[arg(default_value = "", hide_default_value = true)]
     name: String,
-    /// Record all holds from now on, and remember the last COUNT. 0 ends that, and forgets all
+    /// Start recording and retain the last COUNT holds; 0 stops recording and deletes all records
     #[arg(long, value_name = "COUNT", conflicts_with = "name")]
     keep: Option<u32>,
 }

@@ -19,33 +19,33 @@ use crate::go;
 use crate::output::{self, Answer, Format, complain};
 use crate::progress::waiting;
 
-/// Write a key and its value
+/// Set the value of a key
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl put [options] <KEY> <VALUE>   (VALUE can come from standard input)",
     after_help = "\
-A value that begins with '-' needs '--' before it: batonctl put <KEY> -- <VALUE>
+Put '--' before a value that starts with '-': batonctl put <KEY> -- <VALUE>
 
 Examples:
   batonctl put greeting hello
   batonctl put --lease=32695410dcc0ca06 worker/1 alive
   batonctl put config < config.json
-  batonctl put --fence result 42            in a command run by `batonctl lock`: only while the lock is held"
+  batonctl put --fence result 42      # under `batonctl lock`: write only if the lock is still held"
 )]
 pub struct Put {
-    /// The key, and its value
+    /// Key and value
     #[arg(value_name = "KEY [VALUE]", hide = true)]
     arguments: Vec<OsString>,
-    /// ID of a lease (in hexadecimal); the key is deleted when the lease ends
+    /// Attach the key to this lease (hexadecimal ID); the key is deleted when the lease ends
     #[arg(long, default_value = "0", hide_default_value = true)]
     lease: String,
-    /// Print the previous key and value, too
+    /// Also print the previous key and value
     #[arg(long)]
     prev_kv: bool,
-    /// Keep the current value
+    /// Keep the key's current value
     #[arg(long)]
     ignore_value: bool,
-    /// Keep the current lease
+    /// Keep the key's current lease
     #[arg(long)]
     ignore_lease: bool,
     #[command(flatten)]
@@ -116,32 +116,32 @@ impl Put {
 Examples:
   batonctl get greeting
   batonctl get --prefix config/ --keys-only
-  batonctl get --rev=42 greeting                  as it was at revision 42
-  batonctl get '' --prefix -w fields --count-only     how many keys there are"
+  batonctl get --rev=42 greeting                      # the value at revision 42
+  batonctl get '' --prefix -w fields --count-only     # count all keys"
 )]
 pub struct Get {
-    /// The key, and the end of a range of keys, which is not part of it
+    /// Key, and optionally the exclusive end of a range
     #[arg(value_name = "KEY [RANGE_END]", hide = true)]
     arguments: Vec<OsString>,
-    /// Linearizable (l), or serializable (s): read from one member, which may be behind
+    /// Read consistency: l (linearizable) or s (serializable, may be stale)
     #[arg(long, default_value = "l")]
     consistency: String,
     /// Sort order: ASCEND or DESCEND
     #[arg(long, default_value = "", hide_default_value = true)]
     order: String,
-    /// What to sort by: CREATE, KEY, MODIFY, VALUE or VERSION
+    /// Sort field: CREATE, KEY, MODIFY, VALUE or VERSION
     #[arg(long, default_value = "", hide_default_value = true)]
     sort_by: String,
-    /// Print at most this many keys (0: all)
+    /// Maximum number of keys to return (0: unlimited)
     #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag, allow_negative_numbers = true)]
     limit: i64,
-    /// All keys that begin with KEY
+    /// Read all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on, in byte order
+    /// Read all keys greater than or equal to KEY, in byte order
     #[arg(long)]
     from_key: bool,
-    /// Read the keys as they were at this revision (0: now)
+    /// Read at this revision (0: latest)
     #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag, allow_negative_numbers = true)]
     rev: i64,
     /// Print keys without values
@@ -153,19 +153,19 @@ pub struct Get {
     /// Print values without keys (with -w simple)
     #[arg(long)]
     print_value_only: bool,
-    /// Only keys created at this revision or later
+    /// Return only keys created at or after this revision
     #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag, allow_negative_numbers = true)]
     min_create_rev: i64,
-    /// Only keys created at this revision or before
+    /// Return only keys created at or before this revision
     #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag, allow_negative_numbers = true)]
     max_create_rev: i64,
-    /// Only keys last changed at this revision or later
+    /// Return only keys last modified at or after this revision
     #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag, allow_negative_numbers = true)]
     min_mod_rev: i64,
-    /// Only keys last changed at this revision or before
+    /// Return only keys last modified at or before this revision
     #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag, allow_negative_numbers = true)]
     max_mod_rev: i64,
-    /// Receive the result in parts, for ranges that are too large for one answer
+    /// Stream the result in chunks, for ranges too large for a single response
     #[arg(long)]
     stream: bool,
 }
@@ -325,22 +325,22 @@ pub(super) fn range(
 Examples:
   batonctl del greeting
   batonctl del --prefix config/
-  batonctl del --range a c            all keys from a up to c, which stays"
+  batonctl del --range a c            # from a (inclusive) to c (exclusive)"
 )]
 pub struct Del {
-    /// The key, and the end of a range of keys, which is not part of it
+    /// Key, and optionally the exclusive end of a range
     #[arg(value_name = "KEY [RANGE_END]", hide = true)]
     arguments: Vec<OsString>,
-    /// All keys that begin with KEY
+    /// Delete all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// Print the deleted keys and values, too
+    /// Also print the deleted keys and values
     #[arg(long)]
     prev_kv: bool,
-    /// All keys from KEY on, in byte order
+    /// Delete all keys greater than or equal to KEY, in byte order
     #[arg(long)]
     from_key: bool,
-    /// Delete the keys from KEY up to RANGE_END at once, without the 2 seconds in which to cancel
+    /// Delete the range [KEY, RANGE_END) immediately, without the 2-second pause for canceling
     #[arg(long)]
     range: bool,
     #[command(flatten)]
@@ -400,17 +400,17 @@ impl Del {
     }
 }
 
-/// Delete the history of all keys before a revision
+/// Discard the key history before a revision
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl compaction [options] <REVISION>",
     after_help = "\
 Examples:
   batonctl compaction 1000
-  batonctl compaction --physical 1000       return when the old revisions are gone"
+  batonctl compaction --physical 1000       # wait until the old revisions are removed"
 )]
 pub struct Compaction {
-    /// The oldest revision that stays readable
+    /// Oldest revision to keep readable
     #[arg(value_name = "REVISION", hide = true)]
     arguments: Vec<OsString>,
     /// Wait until the old revisions are removed from the store

@@ -10,48 +10,48 @@ use crate::cli::Context;
 use crate::failure::Result;
 use crate::output::{self, json_line};
 
-/// Latches: scripts wait until so many others have arrived
+/// Wait until a number of participants have arrived (countdown latch)
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-A latch counts names, not calls: whoever isn't sure whether it has arrived can say so again. It stays open until someone resets
-it. Everyone gives the same --count.
+A latch counts distinct participant names, so `latch arrive` is idempotent. Once open, a latch stays
+open until it is reset. All callers must pass the same --count.
 
 Example:
   batonctl latch wait import-42 --count=3 && ./publish
-  batonctl latch arrive import-42 part-1 --count=3          where the first part is done")]
+  batonctl latch arrive import-42 part-1 --count=3          # when the first part is done")]
 pub enum Latch {
-    /// Say that one has arrived, and show how many are missing
+    /// Record a participant's arrival and print how many are still missing
     Arrive {
         #[command(flatten)]
         which: Which,
-        /// Who or what has arrived
+        /// Participant name
         who: String,
     },
-    /// Wait until nobody is missing
+    /// Wait until all participants have arrived
     Wait {
         #[command(flatten)]
         which: Which,
-        /// Stop waiting after this time, with exit code 75
+        /// Give up after this long and exit with code 75
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         timeout: Option<Duration>,
     },
-    /// Show how many are missing
+    /// Show how many participants are still missing
     Status {
         #[command(flatten)]
         which: Which,
     },
-    /// Forget who has arrived, so that the latch can be used again
+    /// Clear all arrivals so that the latch can be reused
     Reset {
-        /// The name of the latch
+        /// Latch name
         name: String,
     },
 }
 
 #[derive(Args, Debug)]
 pub struct Which {
-    /// The name of the latch
+    /// Latch name
     name: String,
-    /// How many have to arrive
+    /// Number of participants required to open the latch
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
 }

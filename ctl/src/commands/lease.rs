@@ -16,17 +16,17 @@ use crate::failure::{BAD_CONNECTION, Failure, Result, status_text};
 use crate::go;
 use crate::output::{Answer, Format, complain};
 
-/// Leases: keys that are deleted when nobody renews their lease
+/// Grant, renew and revoke leases, which delete their keys on expiry
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  batonctl lease grant 60                              a lease of one minute; prints its ID
+  batonctl lease grant 60                              # prints the ID of a 60-second lease
   batonctl put --lease=32695410dcc0ca06 worker/1 alive
-  batonctl lease keep-alive 32695410dcc0ca06           renew it for as long as this runs
+  batonctl lease keep-alive 32695410dcc0ca06           # renew until interrupted
   batonctl lease timetolive --keys 32695410dcc0ca06
-  batonctl lease revoke 32695410dcc0ca06               end it now and delete its keys")]
+  batonctl lease revoke 32695410dcc0ca06               # end the lease and delete its keys")]
 pub enum Lease {
-    /// Grant a lease that lasts for TTL seconds unless it is renewed
+    /// Grant a lease that expires after TTL seconds unless renewed
     #[command(override_usage = "batonctl lease grant <TTL>")]
     Grant {
         #[arg(hide = true)]
@@ -38,12 +38,12 @@ pub enum Lease {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Show how much time a lease has left
+    /// Show the remaining TTL of a lease
     #[command(override_usage = "batonctl lease timetolive [options] <LEASE_ID>")]
     Timetolive {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
-        /// Show its keys, too
+        /// Also list the attached keys
         #[arg(long)]
         keys: bool,
     },
@@ -52,13 +52,13 @@ pub enum Lease {
     KeepAlive(KeepAlive),
 }
 
-/// Keep renewing a lease for as long as this runs
+/// Renew a lease until interrupted
 #[derive(Args, Debug)]
 #[command(override_usage = "batonctl lease keep-alive [options] <LEASE_ID>")]
 pub struct KeepAlive {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// Renew it once and exit
+    /// Renew once and exit
     #[arg(long)]
     once: bool,
 }

@@ -27,34 +27,39 @@ use crate::signals::Signals;
     args_conflicts_with_subcommands = true,
     override_usage = "batonctl lock [options] <NAME> [-- COMMAND...]\n       batonctl lock list [PREFIX]\n       batonctl lock show <NAME>\n       batonctl lock release <NAME> --token=<TOKEN>\n       batonctl lock release <NAME> --ask[=<WHY>]",
     after_help = "\
-Waits in line, runs the command, releases the lock, and exits with the command's exit code (128 plus the signal's number, if
-a signal ended it). Whatever the command leaves running in the background is stopped before the lock is released, unless
---leave is given.
+Waits for the lock in FIFO order, runs the command, releases the lock, and exits with the command's
+exit code (128 + N if signal N killed it). Background processes that the command leaves behind are
+stopped before the release, unless you pass --leave.
 
-Signals are passed on to the command, except those that were ignored from the start: SIGHUP under nohup, and SIGINT where a
-script runs this with &. Send SIGTERM there.
+Without a command, prints the lock's key and holds the lock until SIGINT (Ctrl-C) or SIGTERM, even
+when started in the background of a script.
 
-Without a command, it prints the key of the lock and holds it until it gets SIGINT (Ctrl-C) or SIGTERM, even in the
-background of a script.
+Signals are forwarded to the command, except those that were ignored at startup: SIGHUP under nohup,
+and SIGINT when a script starts batonctl with &. Use SIGTERM in those cases.
 
-The command finds in its environment:
-  BATON_FENCING_TOKEN   greater than that of every earlier holder
-  BATON_LOCK_NAME, BATON_LOCK_KEY (and etcdctl's ETCD_LOCK_KEY, ETCD_LOCK_REV)
-  BATON_OTHER_LOCK_KEYS the keys of the locks that --and names, one a line
+If the lease cannot be renewed, the command gets SIGTERM and, after --grace, SIGKILL. Both arrive
+before the lease can expire, even if batonctl itself is stopped or killed. This cannot stop a daemon
+that has left the command's process group (setsid), or a suspended machine that resumes after the
+lock has passed on. To be safe from those, write with `batonctl put --fence`, or have the resource
+that you write to check the fencing token.
 
-If the lock can't be renewed, the command gets SIGTERM, and SIGKILL --grace later, before anyone else can have the lock,
-even if batonctl itself is stopped or killed. This can't reach a machine that is suspended and resumes after the lock has
-moved on, nor a daemon that has left the command's process group (setsid). `batonctl put --fence` then writes nothing: have
-the command write with it, or compare the token wherever it writes to.
+Environment of the command:
+  BATON_FENCING_TOKEN             Greater than the token of every earlier holder
+  BATON_LOCK_NAME                 Name of the lock
+  BATON_LOCK_KEY                  Key of this holder
+  BATON_OTHER_LOCK_KEYS           Keys of the --and locks, one per line
+  ETCD_LOCK_KEY, ETCD_LOCK_REV    As set by etcdctl
 
-Exit codes of its own: 75, the lock was not obtained (--timeout, --try, cut off while waiting); 76, it was lost and the
-command was stopped; 127, the command was not found.
+Exit codes, besides the command's own:
+  75    The lock was not acquired (--try, --timeout, or connection lost while waiting)
+  76    The lock was lost and the command was stopped
+  127   The command was not found
 
 Examples:
   batonctl lock nightly-report -- ./report.sh
   batonctl lock deploy --timeout=1m --ttl=30 -- make deploy
-  batonctl lock --read config -- ./serve.sh                     together with others that read, while nobody has the lock
-  batonctl lock accounts/1 --and=accounts/2 -- ./transfer.sh    both, or neither
+  batonctl lock --read config -- ./serve.sh                     # shared with other readers
+  batonctl lock accounts/1 --and=accounts/2 -- ./transfer.sh    # both locks or neither
   batonctl lock import --try -- sh -c 'batonctl put --fence last-import \"$(date)\"'"
 )]
 pub struct Lock {
@@ -66,22 +71,22 @@ pub struct Lock {
 
 #[derive(Args, Debug)]
 struct Run {
-    /// The name of the lock
+    /// Lock name
     #[arg(value_name = "NAME", hide = true)]
     arguments: Vec<OsString>,
-    /// Run while it is held
+    /// Command to run while the lock is held
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Do not wait: exit with code 75 if someone else has the lock
+    /// Exit with code 75 instead of waiting if the lock is held
     #[arg(long = "try")]
     only_try: bool,
-    /// Share the lock with others that read
+    /// Acquire the lock in shared (read) mode
     #[arg(long)]
     read: bool,
-    /// Stop the command and release the lock if somebody asks for it: see `batonctl lock release --help`
+    /// Stop the command and release the lock when another client runs `batonctl lock release --ask`
     #[arg(long = "yield")]
     yields: bool,
-    /// Hold this lock, too: all of them or none. Can be given several times
+    /// Also acquire this lock; the command runs only when all locks are held (repeatable)
     #[arg(long, value_name = "NAME", conflicts_with = "read")]
     and: Vec<String>,
     #[command(flatten)]
@@ -90,39 +95,41 @@ struct Run {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// List the locks that are held, and how many wait (elections too: they are locks whose holder leads)
+    /// List held locks and elections, with their numbers of waiters
     #[command(override_usage = "batonctl lock list [PREFIX]")]
     List {
-        /// Only names that begin with this
+        /// List only names with this prefix
         #[arg(default_value = "", hide_default_value = true)]
         prefix: String,
     },
-    /// Show who holds a lock and who waits for it, in order
+    /// Show a lock's holder and its waiters in queue order
     Show {
-        /// The name of the lock
+        /// Lock name
         name: String,
     },
-    /// Take a lock away from its holder, or remove a waiter from the line; with --ask, have the holder decide
+    /// Force-release a lock, remove a waiter, or ask the holder to release
     #[command(
         override_usage = "batonctl lock release <NAME> --token=<TOKEN>\n       batonctl lock release <NAME> --ask[=<WHY>]",
         after_help = "\
-The holder's command is killed as soon as its batonctl hears of this. The next one may have begun by then, and only fenced
-writes are safe from the two.
+With --token, the holder or waiter is removed immediately. The holder's batonctl kills its command
+as soon as it notices, but the next holder may already be running by then. Only fenced writes are
+safe during that overlap.
 
-With --ask nothing is taken away: the holder is told why somebody would like to have the lock. A `batonctl lock --yield` stops its
-command and releases the lock then. Others say it on standard error, and programs decide for themselves.
+With --ask, the holder keeps the lock and receives your request. `batonctl lock --yield` responds by
+stopping its command and releasing the lock. Without --yield, batonctl prints the request to
+standard error. Library clients decide for themselves.
 
 Examples:
-  batonctl lock release deploy --ask='the fix for 4711 has to go out'
+  batonctl lock release deploy --ask='urgent hotfix'
   batonctl lock release deploy --token=42"
     )]
     Release {
-        /// The name of the lock
+        /// Lock name
         name: String,
-        /// Token of the holder or waiter, as `lock show` prints it
+        /// Fencing token of the holder or waiter to remove, as printed by `lock show`
         #[arg(long, required_unless_present = "ask")]
         token: Option<i64>,
-        /// Ask the holder to release it, and say why
+        /// Ask the holder to release the lock, with an optional reason
         #[arg(long, value_name = "WHY", num_args = 0..=1, require_equals = true, default_missing_value = "")]
         ask: Option<String>,
     },

@@ -14,10 +14,10 @@ use crate::go;
 use crate::output::{self, Answer, complain};
 use crate::progress::waiting;
 
-/// Return free space of the store to the file system
+/// Defragment the store, returning unused space to the file system
 #[derive(Args, Debug)]
 pub struct Defrag {
-    /// At every member of the cluster, not only those in --endpoints
+    /// Defragment every cluster member, not just --endpoints
     #[arg(long)]
     cluster: bool,
 }
@@ -49,13 +49,14 @@ impl Defrag {
     }
 }
 
-/// Transfer leadership to another member
+/// Transfer Raft leadership to another member
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl move-leader <MEMBER_ID>",
     after_help = "\
-The leader has to be among --endpoints, because only it can do this. `bad leader transferee` means that it still leads, since
-the other member is unknown or a learner, does not answer, or is too far behind. The leader's log says which.
+--endpoints must include the current leader. The error `bad leader transferee` means that the
+leader did not change, because the target is unknown, is a learner, is unreachable or is too far
+behind. The leader's server log gives the reason.
 
 Example:
   batonctl --endpoints=10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 move-leader 8e9e05c52164694d"
@@ -91,22 +92,22 @@ impl MoveLeader {
     }
 }
 
-/// Prepare the cluster for an older version
+/// Manage an etcd version downgrade (Baton needs no preparation to downgrade)
 #[derive(Debug, Subcommand)]
 pub enum Downgrade {
-    /// Check whether the cluster can go back to a version
+    /// Check whether the cluster can be downgraded to a version
     #[command(override_usage = "batonctl downgrade validate <TARGET_VERSION>")]
     Validate {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Start going back to a version
+    /// Start a downgrade to a version
     #[command(override_usage = "batonctl downgrade enable <TARGET_VERSION>")]
     Enable {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Stay with the current version
+    /// Cancel a downgrade in progress
     Cancel,
 }
 

@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::failure::Result;
 
-/// Write the manual pages into a directory
+/// Write the man pages to a directory
 #[derive(Args, Debug)]
 pub struct Man {
     directory: PathBuf,

@@ -12,7 +12,7 @@ use crate::failure::{Failure, Result};
 use crate::go;
 use crate::output::Answer;
 
-/// List, add, remove and replace members of the cluster
+/// List, add, remove and replace cluster members
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
@@ -20,13 +20,13 @@ Examples:
   batonctl member add n4 --peer-urls=http://10.0.0.4:2380 --learner
   batonctl member promote 8e9e05c52164694d
   batonctl member remove 8e9e05c52164694d
-  batonctl member replace n3           its disk is gone, and the other members are running")]
+  batonctl member replace n3           # n3 lost its disk; the other members are running")]
 pub enum Member {
-    /// Add a member, before you start it
+    /// Add a member to the cluster; run this before starting the new member
     #[command(
         override_usage = "batonctl member add [options] <NAME>",
         after_help = "\
-Prints the environment variables to start the new member with.
+Prints the environment variables that the new member must be started with.
 
 Example:
   batonctl member add n4 --peer-urls=http://10.0.0.4:2380"
@@ -34,40 +34,40 @@ Example:
     Add {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
-        /// URLs at which the other members reach it, separated by commas
+        /// Comma-separated peer URLs of the new member
         #[arg(long, default_value = "", hide_default_value = true)]
         peer_urls: String,
-        /// Add it as a learner: it has no vote until it is promoted
+        /// Add the member as a learner, which does not vote until it is promoted
         #[arg(long)]
         learner: bool,
     },
-    /// Remove a member for good
+    /// Permanently remove a member
     #[command(override_usage = "batonctl member remove <MEMBER_ID>")]
     Remove {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
     },
-    /// Put a new member in the place of one that lost its data
+    /// Replace a member that has lost its data
     Replace {
-        /// Name of the member, which must not run
+        /// Name of the member to replace, which must be stopped
         name: String,
     },
-    /// Change the URLs at which the other members reach a member
+    /// Change a member's peer URLs
     #[command(override_usage = "batonctl member update [options] <MEMBER_ID>")]
     Update {
         #[arg(hide = true)]
         arguments: Vec<OsString>,
-        /// URLs at which the other members reach it, separated by commas
+        /// Comma-separated new peer URLs
         #[arg(long, default_value = "", hide_default_value = true)]
         peer_urls: String,
     },
-    /// List the members
+    /// List the cluster's members
     List {
-        /// Linearizable (l), or serializable (s): read from one member, which may be behind
+        /// Read consistency: l (linearizable) or s (serializable, may be stale)
         #[arg(long, default_value = "l")]
         consistency: String,
     },
-    /// Give a learner a vote
+    /// Promote a learner to a voting member
     #[command(override_usage = "batonctl member promote <MEMBER_ID>")]
     Promote {
         #[arg(hide = true)]

@@ -17,14 +17,16 @@ use crate::go;
 use crate::output::{self, complain};
 use crate::signals::Signals;
 
-/// Copy keys to another cluster, and keep them up to date
+/// Continuously replicate keys to another cluster
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl make-mirror [options] <DESTINATION>",
     after_help = "\
-Runs until it fails or is interrupted; prints every 30 s how many keys were written and deleted at the destination.
-Leases are not copied. When it ends, it says with which --rev to continue. Without that, it copies everything again, and what was
-deleted in the meantime stays at the destination.
+Copies the existing keys, then replicates changes until it fails or is interrupted. Every 30
+seconds, it prints the number of keys written and deleted at the destination. Leases are not copied.
+
+On exit, it prints the --rev value to resume from. If you restart without --rev, all keys are copied
+again, and keys deleted from the source in the meantime remain at the destination.
 
 Example:
   batonctl make-mirror --prefix config/ --dest-prefix backup/config/ 10.0.0.9:2379"
@@ -32,25 +34,25 @@ Example:
 pub struct MakeMirror {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// Copy only keys that begin with this
+    /// Replicate only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// Copy only changes, starting with those of this revision
+    /// Skip the initial copy and replicate changes starting at this revision
     #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag)]
     rev: i64,
-    /// Maximum number of operations in a transaction at the destination
+    /// Maximum number of operations per transaction at the destination
     #[arg(long, default_value = "128", value_parser = go::size_flag)]
     max_txn_ops: usize,
-    /// Replace --prefix by this at the destination
+    /// Replace --prefix with this prefix at the destination
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_prefix: OsString,
-    /// Remove --prefix from the keys at the destination
+    /// Strip --prefix from keys at the destination
     #[arg(long)]
     no_dest_prefix: bool,
-    /// User at the destination: NAME:PASSWORD, or NAME to be asked for the password
+    /// User for the destination: NAME:PASSWORD, or NAME to prompt for the password
     #[arg(long)]
     dest_user: Option<String>,
-    /// Password of --dest-user, which is then only the name
+    /// Password for --dest-user; the whole value of --dest-user is then the name
     #[arg(long)]
     dest_password: Option<String>,
 }

@@ -23,23 +23,25 @@ use crate::output::{self, json_line};
 use crate::signals::Signals;
 use crate::supervise::{self, End, Story, Task};
 
-/// Run a command one time, whoever does it
+/// Run a one-time task, such as a migration, on one of several machines
 #[derive(Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
     override_usage = "batonctl once [options] <NAME> -- COMMAND...\n       batonctl once status <NAME>\n       batonctl once forget <NAME>",
     after_help = "\
-The first to come runs the command. Everyone else waits until it has ended, and exits with 0 without running anything, now and
-later. If the command fails, batonctl exits with its exit code, and the next who waits runs it anew. So it may be *begun* more than
-once, but never by two at a time. Everything else is as with `batonctl lock`: signals, and that the command is stopped before anyone else
-can begin it.
+The first caller runs the command while the others wait. Once the command has succeeded, all waiting
+and future callers exit with code 0 without running it.
 
-The command finds BATON_LOCK_KEY and BATON_FENCING_TOKEN in its environment, for `batonctl put --fence`.
+If the command fails, batonctl exits with the command's exit code and the next waiter runs it. The
+command may therefore start more than once, but never concurrently. Signals and lock loss are
+handled as in `batonctl lock`: the command is stopped before another caller can start it.
+
+The command's environment has BATON_LOCK_KEY and BATON_FENCING_TOKEN, for `batonctl put --fence`.
 
 Examples:
   batonctl once migration-7 -- ./migrate.sh
-  key=$(batonctl once signing-key --share -- openssl rand -hex 32)        the same for everyone
-  batonctl once forget migration-7                                        so that it can be run again"
+  key=$(batonctl once signing-key --share -- openssl rand -hex 32)    # same key for all callers
+  batonctl once forget migration-7                                    # allow it to run again"
 )]
 pub struct Once {
     #[command(subcommand)]
@@ -50,13 +52,14 @@ pub struct Once {
 
 #[derive(Args, Debug)]
 struct Run {
-    /// The name of the work
+    /// Task name
     #[arg(value_name = "NAME", hide = true)]
     arguments: Vec<OsString>,
-    /// What to run
+    /// Command to run
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Keep what the command prints, and print it for everyone who comes. It can be 1 MiB. Work that was done without this has none
+    /// Store the command's standard output (up to 1 MiB) and print it for every caller. A task that completed without
+    /// --share has no stored output
     #[arg(long, conflicts_with = "leave")]
     share: bool,
     #[command(flatten)]
@@ -65,14 +68,14 @@ struct Run {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Show whether the work is done
+    /// Show whether a task has completed
     Status {
-        /// The name of the work
+        /// Task name
         name: String,
     },
-    /// Forget that the work is done, so that it can be done again
+    /// Delete a task's completion record so that it can run again
     Forget {
-        /// The name of the work
+        /// Task name
         name: String,
     },
 }

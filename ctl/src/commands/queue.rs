@@ -23,109 +23,112 @@ use crate::output::{self, Column, json_line, table_or_columns};
 use crate::signals::Signals;
 use crate::supervise::{self, End, Story, Task, TimeLimit};
 
-/// Job queues: each job is given to one worker at a time
+/// Push and process jobs in a queue with at-least-once delivery
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
   batonctl queue push mails '{\"to\": \"alice\"}'
   batonctl queue push mails --priority 10 < urgent.json
-  batonctl queue pop mails                            print a job, and take it out
-  batonctl queue pop mails -- ./send-mail             job on standard input; done when it exits with 0
-  batonctl queue pop mails --attempts 5 -- ./send-mail  dead after five failures; see them with `queue dead mails`
+  batonctl queue pop mails                               # print a job and acknowledge it
+  batonctl queue pop mails -- ./send-mail                # acknowledge if the command succeeds
+  batonctl queue pop mails --attempts 5 -- ./send-mail   # dead-letter after five failures
+  batonctl queue dead mails
   batonctl queue list mails")]
 pub enum Queue {
     Push(Push),
     Pop(Pop),
-    /// Show how many jobs there are and who works on which
+    /// Show a queue's job counts and which worker has claimed which job
     List {
-        /// The name of the queue
+        /// Queue name
         name: String,
     },
-    /// Show the jobs that are not tried any more, and why
+    /// List dead-lettered jobs and their failure reasons
     Dead {
-        /// The name of the queue
+        /// Queue name
         name: String,
     },
     Revive(Revive),
     Discard(Discard),
 }
 
-/// Put dead jobs back, to be tried as if they were new
+/// Requeue dead-lettered jobs and reset their attempt counts
 #[derive(Args, Debug)]
 pub struct Revive {
-    /// The name of the queue
+    /// Queue name
     name: String,
-    /// The IDs of the jobs [default: all dead jobs]
+    /// Job IDs [default: all dead-lettered jobs]
     jobs: Vec<JobId>,
 }
 
-/// Remove dead jobs for good
+/// Permanently delete dead-lettered jobs
 #[derive(Args, Debug)]
 pub struct Discard {
-    /// The name of the queue
+    /// Queue name
     name: String,
-    /// The IDs of the jobs
+    /// Job IDs
     #[arg(required = true)]
     jobs: Vec<JobId>,
 }
 
-/// Add a job and print its ID
+/// Enqueue a job and print its ID
 #[derive(Args, Debug)]
 #[command(override_usage = "batonctl queue push [options] <NAME> [JOB]")]
 pub struct Push {
-    /// The name of the queue
+    /// Queue name
     name: String,
-    /// The job [default: standard input]
+    /// Job payload [default: read from standard input]
     job: Option<OsString>,
-    /// Priority: 0 goes first, 65535 last
+    /// Priority, from 0 (first) to 65535 (last)
     #[arg(long, default_value_t = Jobs::DEFAULT_PRIORITY)]
     priority: u16,
-    /// Nobody gets it before this time is over
+    /// Make the job available only after this delay
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     delay: Option<Duration>,
-    /// Jobs of one group are done one after another, in this order
+    /// Ordering group: jobs in the same group are processed one at a time, in push order
     #[arg(long)]
     group: Option<String>,
-    /// Add nothing if the queue has a job with this key, and print the ID of that one
+    /// Deduplication key: if the queue already has a job with this key, print that job's ID instead of adding another
     #[arg(long, value_name = "KEY")]
     unique: Option<String>,
-    /// Fail if the queue would have more jobs than this
+    /// Fail if the push would leave more than this many jobs in the queue
     #[arg(long, value_name = "NUMBER")]
     capacity: Option<u64>,
-    /// Each line of standard input is a job
+    /// Enqueue each line of standard input as a separate job
     #[arg(long, conflicts_with_all = ["job", "unique"])]
     lines: bool,
 }
 
-/// Take the first job, or wait for one
+/// Claim the next job, waiting if none is available
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl queue pop [options] <NAME> [-- COMMAND...]",
     after_help = "\
-Without a command the job is printed and taken out of the queue. With one, the command reads the job from standard
-input and the job is taken out when it exits with 0; otherwise, and if this batonctl dies, the job goes back to its
-place. So a job may be done more than once.
+Without a command, prints the job and acknowledges it, which removes it from the queue.
 
-The command finds BATON_JOB_ID in its environment, and BATON_LOCK_KEY and BATON_FENCING_TOKEN for `batonctl put --fence`,
-which writes only while the job is its own."
+With a command, passes the job on standard input and acknowledges it if the command exits with code
+0. If the command fails or batonctl dies, the job returns to its position in the queue. Delivery is
+at least once, so the command should be idempotent.
+
+The command's environment has BATON_JOB_ID, and also BATON_LOCK_KEY and BATON_FENCING_TOKEN, with
+which `batonctl put --fence` writes only while this worker still holds the claim."
 )]
 pub struct Pop {
-    /// The name of the queue
+    /// Queue name
     name: String,
-    /// Run with the job on standard input
+    /// Command to run, with the job on standard input
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Do not wait: exit with code 75 if there is no job
+    /// Exit with code 75 instead of waiting if no job is available
     #[arg(long = "try")]
     only_try: bool,
-    /// How often a job is tried: if the command fails, the job rests for a while, and after the last time it is dead
+    /// Maximum number of attempts. A failed job is retried after a backoff, and dead-lettered after its last attempt
     #[arg(long, value_name = "NUMBER")]
     attempts: Option<u32>,
-    /// If the command fails, the job rests for about this time [default with --attempts: longer each time, from a second on]
+    /// Approximate delay before a failed job is retried [default with --attempts: exponential backoff from 1s]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     retry_in: Option<Duration>,
-    /// Stop the command within this time; that counts as a failure. SIGTERM comes --grace before the end, at half of the time
-    /// at the earliest
+    /// Visibility timeout: stop the command within this time and count the attempt as failed. SIGTERM is sent --grace
+    /// before the deadline, but not before half of the time has passed
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     time_limit: Option<Duration>,
     #[command(flatten)]

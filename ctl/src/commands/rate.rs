@@ -12,41 +12,41 @@ use crate::failure::{Failure, NOT_OBTAINED, Result};
 use crate::guard::become_program;
 use crate::output::wait_until_told;
 
-/// Run a command when its turn comes, at a rate that all machines keep to together
+/// Run a command under a cluster-wide rate limit
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl rate [options] <NAME> --limit=<NUMBER> [-- COMMAND...]",
     after_help = "\
-Waits until there is a permit, and then becomes the command. Without a command, it ends then. Use the same --limit, --per and
---burst everywhere.
+Waits for a permit, then executes the command in place of batonctl. Without a command, exits as soon
+as it has the permit. All callers must use the same --limit, --per and --burst.
 
 Examples:
-  batonctl rate sms --limit=100 -- ./send-text 42           a hundred a second, on all machines together
+  batonctl rate sms --limit=100 -- ./send-text 42           # 100 per second across all machines
   batonctl rate reports --limit=10 --per=1h --burst=1 -- ./report.sh
   while read -r number; do batonctl rate sms --limit=100 && text \"$number\"; done < numbers"
 )]
 pub struct Rate {
-    /// The name of the rate
+    /// Rate limiter name
     name: String,
-    /// What to run
+    /// Command to run
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// How many permits there are in each --per
+    /// Number of permits per period
     #[arg(long, value_name = "NUMBER")]
     limit: u32,
-    /// In which time there are so many: seconds, or 1m30s
+    /// Length of the period: seconds, or a duration such as 1m30s
     #[arg(long, default_value = "1", value_name = "TIME", value_parser = seconds)]
     per: Duration,
-    /// How many can be taken at once, after a pause [default: the limit]
+    /// Maximum number of permits that accumulate while idle [default: --limit]
     #[arg(long, value_name = "NUMBER")]
     burst: Option<u32>,
-    /// How many permits the command needs
+    /// Number of permits to acquire
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
     permits: u32,
-    /// Do not wait: exit with code 75 if there is no permit now
+    /// Exit with code 75 instead of waiting if no permit is available
     #[arg(long = "try", conflicts_with_all = ["permits", "timeout"])]
     only_try: bool,
-    /// Stop waiting after this time, with exit code 75
+    /// Give up after this long and exit with code 75
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     timeout: Option<Duration>,
 }

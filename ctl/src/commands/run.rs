@@ -14,44 +14,46 @@ use crate::guard::Under;
 use crate::signals::Signals;
 use crate::supervise::{self, End, Story, Task};
 
-/// Run a command at set times, on one of several machines
+/// Run a cron job on one of several machines
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl run --singleton --cron <PATTERN> [options] -- COMMAND...",
     after_help = "\
-Start the same on all machines, and let it run: each time, one of them runs the command, whichever are up. The next run begins
-when the one before is over. If the machine that runs it loses touch with the cluster, the command is stopped in the same way as
-by `batonctl lock`. SIGINT (Ctrl-C) and SIGTERM end it, with the command.
+Start the same invocation on every machine and leave it running. At each scheduled time, one of the
+live machines runs the command. Runs do not overlap. If the running machine loses contact with the
+cluster, the command is stopped as in `batonctl lock`. SIGINT (Ctrl-C) or SIGTERM stops both the
+scheduler and the command.
 
-PATTERN is minute, hour, day, month and weekday, as in a crontab, in UTC; a sixth field in front is for seconds.
+PATTERN is a crontab expression in UTC: minute, hour, day of month, month and day of week. An
+optional sixth field at the front gives the second.
 
-The command finds in its environment:
-  BATON_CRON_TIME                the time that this run is for
-  BATON_FENCING_TOKEN            greater than that of every earlier run
-  BATON_LOCK_KEY                 for `batonctl put --fence`, which writes only while this is the current run
+Environment of the command:
+  BATON_CRON_TIME       Scheduled time of this run
+  BATON_FENCING_TOKEN   Greater than the token of every earlier run
+  BATON_LOCK_KEY        Lets `batonctl put --fence` write only while this run holds the lock
 
 Examples:
   batonctl run --singleton --cron '*/5 * * * *' -- ./report.sh
-  batonctl run --singleton --cron '0 3 * * sun' --local --missed last --name backup -- ./backup.sh --full",
+  batonctl run --singleton --cron '0 3 * * sun' --local --missed last --name backup -- ./backup.sh",
     mut_arg("timeout", |timeout| timeout.hide(true))
 )]
 pub struct Run {
-    /// What to run
+    /// Command to run
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Run it on one machine only
+    /// Run each scheduled time on only one machine
     #[arg(long)]
     singleton: bool,
-    /// When to run it
+    /// Schedule, as a crontab expression
     #[arg(long, value_name = "PATTERN")]
     cron: String,
-    /// The times are in this machine's time zone
+    /// Interpret the schedule in this machine's time zone instead of UTC
     #[arg(long)]
     local: bool,
-    /// Its name on all machines [default: the command]
+    /// Job name, which must be the same on all machines [default: the command]
     #[arg(long)]
     name: Option<String>,
-    /// Which of the times to make up for that nobody could keep
+    /// Catch-up policy for missed runs
     #[arg(long, value_enum, default_value_t = MakeUpFor::Skip)]
     missed: MakeUpFor,
     #[command(flatten)]
@@ -60,11 +62,11 @@ pub struct Run {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum MakeUpFor {
-    /// None
+    /// Skip missed runs
     Skip,
-    /// The last one
+    /// Catch up on the most recent missed run only
     Last,
-    /// All of them, one after another
+    /// Catch up on every missed run, in order
     All,
 }
 

@@ -13,21 +13,25 @@ use crate::guard::Under;
 use crate::output::{self, Column, json_line, table_or_columns};
 use crate::signals::Signals;
 
-/// Run a command while holding permits of a semaphore
+/// Run a command while holding semaphore permits
 #[derive(Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
     override_usage = "batonctl semaphore [options] <NAME> --limit=<LIMIT> -- COMMAND...\n       batonctl semaphore show <NAME>\n       batonctl semaphore limit <NAME> <LIMIT>",
     after_help = "\
-Waits until permits are free, runs the command, gives them back, and exits with the command's exit code. Whoever wants many
-permits is not passed by those who want few. Everything else is as with `batonctl lock`: exit codes, signals, and that the
-command is stopped before anyone else can have its permits.
+Waits for the permits, runs the command, releases the permits, and exits with the command's exit
+code. Permits are granted in FIFO order, so small requests cannot starve a large one. Exit codes,
+signals and lease loss are handled as in `batonctl lock`: the command is stopped before its permits
+can be granted to another client.
 
-The first to use a semaphore sets its limit; after that, --limit changes nothing, but `batonctl semaphore limit` does.
+The first client to use a semaphore sets its limit, and --limit is ignored from then on. Use
+`batonctl semaphore limit` to change the limit.
 
-The command finds in its environment:
-  BATON_SEMAPHORE_SLOTS   a number below the limit for each of its permits, which no other holder has
-  BATON_SEMAPHORE_NAME, BATON_LOCK_KEY, BATON_FENCING_TOKEN
+Environment of the command:
+  BATON_SEMAPHORE_SLOTS   One slot number per permit, below the limit and unique among holders
+  BATON_SEMAPHORE_NAME    Name of the semaphore
+  BATON_FENCING_TOKEN     Fencing token of this holder
+  BATON_LOCK_KEY          Key of this holder
 
 Examples:
   batonctl semaphore imports --limit=3 -- ./import.sh
@@ -43,19 +47,19 @@ pub struct Semaphore {
 
 #[derive(Args, Debug)]
 struct Run {
-    /// The name of the semaphore
+    /// Semaphore name
     #[arg(value_name = "NAME", hide = true)]
     arguments: Vec<OsString>,
-    /// Run while the permits are held
+    /// Command to run while the permits are held
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// How many permits there are, if nobody has set it yet
+    /// Total number of permits, used only if the semaphore has no limit yet
     #[arg(long, default_value_t = 1)]
     limit: u32,
-    /// How many permits the command needs
+    /// Number of permits to acquire
     #[arg(long, default_value_t = 1)]
     permits: u32,
-    /// Do not wait: exit with code 75 if the permits are not free
+    /// Exit with code 75 instead of waiting if the permits are not available
     #[arg(long = "try")]
     only_try: bool,
     #[command(flatten)]
@@ -64,16 +68,16 @@ struct Run {
 
 #[derive(Debug, Subcommand)]
 enum What {
-    /// Show who has permits and who waits for them, in order
+    /// Show a semaphore's holders and its waiters in queue order
     Show {
-        /// The name of the semaphore
+        /// Semaphore name
         name: String,
     },
-    /// Change how many permits there are. Nobody loses one
+    /// Change the total number of permits; current holders keep theirs
     Limit {
-        /// The name of the semaphore
+        /// Semaphore name
         name: String,
-        /// How many there are from now on
+        /// New total number of permits
         limit: u32,
     },
 }

@@ -14,78 +14,81 @@ use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
 use crate::signals::Signals;
 use crate::supervise::Story;
 
-/// Services: register where a program is called, and find those that are registered
+/// Register and discover service instances
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
   batonctl service register services/mail 10.0.0.7:8080 -- ./mail-server
   batonctl service list services/mail
   curl \"http://$(batonctl service pick services/mail)/\"
-  batonctl service drain services/mail 10.0.0.7:8080       it gets no new calls, and finishes those that it has
+  batonctl service drain services/mail 10.0.0.7:8080       # stop sending it new requests
   batonctl service watch services/mail")]
 pub enum Service {
     Register(Register),
-    /// Show the instances of a service
+    /// List the instances of a service
     List {
-        /// The name of the service
+        /// Service name
         name: String,
     },
-    /// Print the address of one instance that takes calls
+    /// Print the address of one ready instance
     #[command(after_help = "\
-Another one each time, by chance: one with twice the weight is picked twice as often. Exit code 75: there is none.")]
+Picks an instance at random, in proportion to its weight. Exits with code 75 if none is ready.")]
     Pick {
-        /// The name of the service
+        /// Service name
         name: String,
     },
-    /// Show the instances of a service, and then every change
+    /// List the instances of a service, then stream changes
     #[command(after_help = "\
-Prints a line for each instance that is there, and one whenever an instance comes, changes or goes. With -w json, it prints all
-instances in one line, as `service list` does, and again after every change.")]
+Prints one line for each current instance, then one line whenever an instance is added, changed or
+removed. With -w json, prints all instances on one line, as `service list` does, and again after
+every change.")]
     Watch {
-        /// The name of the service
+        /// Service name
         name: String,
     },
-    /// Have an instance get no new calls, while it stays listed
+    /// Stop routing new requests to an instance without deregistering it
     #[command(after_help = "\
-Clients of the service stop calling the instance, and it finishes the calls that it has. Its program isn't told. If the program
-changes its registration itself, or has to register again because no server could be reached for longer than its TTL, it is ready
-again.")]
+Clients stop sending new requests to the instance, and in-flight requests complete. The instance's
+process is not notified. The instance becomes ready again if the process updates its own
+registration, or re-registers after losing contact with the cluster for longer than its TTL.")]
     Drain {
-        /// The name of the service
+        /// Service name
         name: String,
-        /// The address of the instance, or its ID if it has another one
+        /// Address of the instance, or its ID if that differs from the address
         instance: String,
-        /// Have it get calls again
+        /// Mark the instance as ready again
         #[arg(long)]
         undo: bool,
     },
 }
 
-/// Register an instance of a service for as long as a command runs
+/// Register a service instance for as long as a command runs
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl service register [options] <NAME> <ADDRESS> [-- COMMAND...]",
     after_help = "\
-Without a command, the instance is registered until this batonctl is ended.
+Without a command, the instance stays registered until batonctl is terminated.
 
-With one, its exit code is the command's. SIGINT and SIGTERM deregister the instance first, and then go to the command. If no
-server can be reached, the command runs on, and the instance is registered again later."
+With a command, batonctl exits with the command's exit code. On SIGINT or SIGTERM, it deregisters
+the instance first and then forwards the signal. If the cluster becomes unreachable, the command
+keeps running and the instance is re-registered later."
 )]
 pub struct Register {
-    /// The name of the service
+    /// Service name
     name: String,
-    /// Where the instance is called, such as 10.0.0.7:8080
+    /// Address of the instance, such as 10.0.0.7:8080
     address: String,
-    /// The program that is called there
+    /// Command that serves the address
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Share of the calls, relative to other instances; 0 gets none
+    /// Load-balancing weight relative to other instances; 0 receives no requests
     #[arg(long, default_value_t = 1)]
     weight: u32,
-    /// Something that others should know; can be given several times
+    /// Metadata to publish with the instance (repeatable)
     #[arg(long, value_name = "NAME=VALUE", value_parser = pair)]
     metadata: Vec<(String, String)>,
-    /// Time for which the instance is still found after a crash: seconds, or 1m30s. The server has a minimum, which is 2s by default
+    /// Lease TTL, which is how long a crashed instance stays registered: seconds, or a duration such as 1m30s. The server
+    /// enforces a minimum (2s by default)
     #[arg(long, default_value = "10", value_name = "TIME", value_parser = seconds)]
     ttl: Duration,
     /// Print errors only

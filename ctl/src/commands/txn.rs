@@ -16,17 +16,18 @@ use crate::flags;
 use crate::go;
 use crate::output::{self, Answer};
 
-/// Run a transaction: conditions, and the operations for when they hold and when they don't
+/// Run an atomic if/then/else transaction
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl txn [options]",
     after_help = "\
-Reads three lists from standard input, each of which ends with an empty line:
-  1. conditions: TARGET(\"KEY\") OP \"VALUE\", where TARGET is create, mod, ver, value or lease, and OP is =, !=, < or >
-  2. operations if all conditions hold: get, put and del as on the command line
-  3. operations if any of them does not
+Reads three lists from standard input, each terminated by an empty line:
+  1. Comparisons: TARGET(\"KEY\") OP \"VALUE\"
+     TARGET is create, mod, ver, value or lease. OP is =, !=, < or >.
+  2. Operations to run if all comparisons succeed: get, put or del, as on the command line
+  3. Operations to run otherwise
 
-Example: change a key only while holding a lock (see `batonctl lock --help`)
+Example: write a key only while a lock is held (see `batonctl lock --help`)
   batonctl txn <<'END'
   create(\"report/32695410dcc0ca06\") = \"17\"
 
@@ -39,7 +40,7 @@ Example: change a key only while holding a lock (see `batonctl lock --help`)
 pub struct Txn {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// Print a prompt before each list
+    /// Prompt for each list
     #[arg(short, long)]
     interactive: bool,
 }
@@ -186,7 +187,7 @@ impl Parts {
     }
 }
 
-/// One operation, as on the command line.
+/// One operation of a transaction, in command-line syntax.
 #[derive(Debug, Parser)]
 #[command(
     no_binary_name = true,

@@ -26,48 +26,52 @@ use crate::flags;
 use crate::go;
 use crate::output::{self, Answer, complain};
 
-/// Print changes as they happen
+/// Stream changes to a key or a range of keys
 #[derive(Args, Clone, Debug)]
 #[command(
     override_usage = "batonctl watch [options] [KEY] [RANGE_END] [-- COMMAND...]",
     after_help = "\
-Runs until it is interrupted, and goes on when a member fails. With a command, it is run for each change, with
-ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment (the last three in
-double quotes, with escapes). The key can be in the environment as BATONCTL_WATCH_KEY (or ETCDCTL_WATCH_KEY), the end of
-a range as BATONCTL_WATCH_RANGE_END.
+Runs until interrupted, and resumes on another endpoint if a member fails.
+
+A command, if given, runs once per event with ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE,
+ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment. The last three are double-quoted and
+escaped.
+
+KEY can also be set with BATONCTL_WATCH_KEY (or ETCDCTL_WATCH_KEY), and RANGE_END with
+BATONCTL_WATCH_RANGE_END.
 
 Examples:
   batonctl watch greeting
   batonctl watch --prefix config/ --prev-kv
-  batonctl watch --rev=42 greeting            start with what happened at revision 42
+  batonctl watch --rev=42 greeting      # replay from revision 42
   batonctl watch --prefix config/ -- ./reload.sh
-  batonctl watch -i                           then type: watch greeting / watch --prefix a/ / progress"
+  batonctl watch -i                     # then type `watch greeting` or `progress`"
 )]
 pub struct Watch {
-    /// The key, and the end of a range of keys, which is not part of it
+    /// Key, and optionally the exclusive end of a range
     #[arg(value_name = "KEY [RANGE_END]", hide = true)]
     arguments: Vec<OsString>,
-    /// Run for each change
+    /// Command to run for each event
     #[arg(last = true, hide = true)]
     command: Vec<OsString>,
-    /// Read watches, one per line, from standard input
+    /// Read watch requests from standard input, one per line
     #[arg(short, long)]
     interactive: bool,
-    /// All keys that begin with KEY
+    /// Watch all keys with the prefix KEY
     #[arg(long)]
     prefix: bool,
-    /// Start with the changes of this revision (0: from now on)
+    /// Start at this revision (0: only future changes)
     #[arg(long, default_value = "0", hide_default_value = true, value_parser = go::int_flag, allow_negative_numbers = true)]
     rev: i64,
-    /// Print the previous key and value, too
+    /// Also print the previous key and value
     #[arg(long)]
     prev_kv: bool,
-    /// While nothing changes, print the current revision now and then
+    /// Periodically print the current revision while there are no events
     #[arg(long)]
     progress_notify: bool,
 }
 
-/// A line typed in.
+/// One line of interactive input.
 #[derive(Debug, Parser)]
 #[command(
     no_binary_name = true,

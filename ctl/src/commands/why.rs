@@ -13,7 +13,7 @@ use crate::failure::{Failure, Result};
 use crate::go;
 use crate::output::{self, json_line, on_one_line, word};
 
-/// Show who holds a lock or has a job and since when, who waits for it, and who waits for whom elsewhere because of that
+/// Diagnose a blocked lock, semaphore or queue: holders, waiters and deadlocks
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Examples:
@@ -21,12 +21,12 @@ Examples:
   batonctl why --semaphore imports
   batonctl why --queue mails")]
 pub struct Why {
-    /// The name of the lock or election
+    /// Name of the lock, election, semaphore or queue
     name: String,
-    /// It is the name of a semaphore
+    /// Treat NAME as a semaphore
     #[arg(long)]
     semaphore: bool,
-    /// It is the name of a queue: show who works on which job, and who waits for one
+    /// Treat NAME as a queue, and show claimed jobs and waiting workers
     #[arg(long, conflicts_with = "semaphore")]
     queue: bool,
 }
