@@ -1,7 +1,7 @@
-//! The commands of the README and of every page under `docs/`, run as they stand there: in order, in an empty directory.
+//! Runs the shell blocks of the README and of every page under `docs/` verbatim, in order, in an empty directory.
 //!
-//! Each page has a network and processes of its own. So its ports are free, `10.0.0.1` to `10.0.0.9` are this machine,
-//! no other host can be reached, and nothing outlives the page. Line numbers in the output are those of the page.
+//! Each page gets its own network and PID namespaces. Its ports are therefore free, `10.0.0.1` to `10.0.0.9` are local
+//! addresses, no other host is reachable, and no process outlives the page. Line numbers in failures refer to the page.
 
 mod support;
 
@@ -22,11 +22,18 @@ const AT_ONCE: usize = 8;
 /// A process of its own for everything that a page starts, which ends with it.
 const ALONE: &str = "--map-root-user --net --pid --fork --kill-child --mount-proc";
 
-/// Nothing is built here. A server that would keep a terminal to itself goes to the background.
+/// Runs servers in the background, where a reader would use a second terminal. `./quickstart` runs the real script
+/// against the binaries under test.
 const PRELUDE: &str = r#"
 set -e
 trap 'echo "failed in line $LINENO" >&2' ERR
-cargo() { :; }
+./quickstart() {
+    cp "$ROOT/quickstart" .
+    mkdir target
+    ln -s "$PROGRAMS" target/debug
+    CARGO_TARGET_DIR=target command ./quickstart > quickstart.out &
+    until grep -qs 'Web UI' quickstart.out; do kill -0 $!; sleep 0.1; done
+}
 batond() {
     if [ "$BASHPID" != $$ ]; then exec batond "$@"
     elif [ "$1" = inspect ]; then command batond "$@"
@@ -70,7 +77,7 @@ fn script(page: &str) -> String {
     script
 }
 
-/// A directory with the programs that a page tells to install.
+/// Returns a directory with the binaries under test, and a `cargo` that builds nothing.
 fn installed() -> TempDir {
     let directory = TempDir::new().expect("a directory");
     let link = |program: &Path, name: &str| {
@@ -78,6 +85,7 @@ fn installed() -> TempDir {
     };
     link(baton().path(), "batond");
     link(Path::new(env!("CARGO_BIN_EXE_batonctl")), "batonctl");
+    link(Path::new("/bin/true"), "cargo");
     directory
 }
 
@@ -94,6 +102,8 @@ fn typed(script: &str) -> Output {
             format!("{}:{path}:/usr/sbin", programs.path().display()),
         )
         .env("PRELUDE", PRELUDE)
+        .env("ROOT", ROOT)
+        .env("PROGRAMS", programs.path())
         // All pages start servers at the same time.
         .env("ETCDCTL_COMMAND_TIMEOUT", "30s")
         .stdin(Stdio::null())
@@ -102,12 +112,11 @@ fn typed(script: &str) -> Output {
 }
 
 #[test]
-#[allow(clippy::print_stderr, reason = "a test says when it is skipped")]
 fn every_command_works_after_those_before() {
     let probe = typed(&script(""));
     if !probe.status.success() {
         let why = String::from_utf8_lossy(&probe.stderr);
-        eprintln!("skipped: no network namespaces here: {why}");
+        baton_test_cluster::skip(format!("cannot create a network namespace: {why}"));
         return;
     }
     let (pages, next) = (pages(), AtomicUsize::new(0));
