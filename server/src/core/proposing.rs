@@ -282,6 +282,9 @@ impl Core {
                 true => needed = level::WITH_DATA_CHECKS,
                 false => caller.auth_revision = 0,
             }
+            if level >= level::WITH_SERVER_KEYS {
+                needed = level::WITH_SERVER_KEYS;
+            }
             command.level = command.level.max(needed);
         }
         Ok(())

@@ -28,8 +28,8 @@ impl Lease {
     }
 }
 
-/// A user at a revision of users and roles.
-type Writer = (String, u64);
+/// A user, a revision of users and roles, and whether the rules for recipe keys apply: all that a permission check depends on.
+type Writer = (String, u64, bool);
 
 /// All leases by id.
 #[derive(Clone, Debug, Default)]

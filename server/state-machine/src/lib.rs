@@ -33,6 +33,7 @@ mod load;
 mod members;
 pub mod planted;
 mod range_scan;
+pub mod reserved;
 mod restoring;
 mod revision;
 mod rows;
@@ -47,7 +48,7 @@ pub use applied::{
     Applied, ApplyError, Effect, Event, EventKind, Previous, Remembered, Response, RevisionEvents,
 };
 pub use archive::{Archive, Rev};
-pub use auth::{Access, Auth, ROOT, Rights, has_no_password};
+pub use auth::{Access, Auth, RECIPE_RULES_LEVEL, ROOT, Rights, has_no_password};
 pub use beginning::Beginning;
 pub use bump::REVISION_BUMP_KEY;
 pub use compaction::{CompactCursor, rows_before};
@@ -61,6 +62,7 @@ pub use lease::Lease;
 pub use line::{Holder, hex, place};
 pub use load::{LoadError, Loading};
 pub use range_scan::RangeScan;
+pub use rows::COMPACT as COMPACT_KEY;
 pub use state::State;
 pub use txn_scan::TxnScan;
 pub use values::ValuesKept;

@@ -22,15 +22,34 @@ pub enum Access {
 pub struct Rights<'a> {
     /// Its roles among all; `None` if it may do everything.
     limits: Option<(&'a [String], &'a BTreeMap<String, Role>)>,
+    has_recipe_rules: bool,
 }
 
 impl<'a> Rights<'a> {
-    pub(super) const EVERYTHING: Self = Self { limits: None };
+    pub(super) const EVERYTHING: Self = Self {
+        limits: None,
+        has_recipe_rules: true,
+    };
 
     pub(super) fn of(user: &'a User, roles: &'a BTreeMap<String, Role>) -> Self {
         Self {
             limits: Some((&user.roles, roles)),
+            has_recipe_rules: true,
         }
+    }
+
+    /// Returns the rights for a command of this feature level. Every member, whatever its release, must reach the same verdict
+    /// on a command, now and when it replays the log. So the level in the command selects the rules, not that of the cluster.
+    pub(super) fn at_level(self, level: u32) -> Self {
+        Self {
+            has_recipe_rules: level >= super::RECIPE_RULES_LEVEL,
+            ..self
+        }
+    }
+
+    /// Whether [reserved keys](crate::reserved) have rules of their own. Otherwise they are checked like any other key.
+    pub fn has_recipe_rules(&self) -> bool {
+        self.has_recipe_rules
     }
 
     /// Whether nothing is forbidden.

@@ -19,9 +19,11 @@ use crate::{ApplyError, Effect, Response, rows};
 
 /// The user and the role that may do everything.
 pub const ROOT: &str = "root";
+/// First feature level whose commands are authorized with the [rules for recipe keys](Rights::has_recipe_rules).
+pub const RECIPE_RULES_LEVEL: u32 = 10;
 
 /// Users and roles.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Auth {
     is_enabled: bool,
     revision: u64,

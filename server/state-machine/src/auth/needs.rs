@@ -7,10 +7,11 @@ use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, Command};
 use bytes::Bytes;
 
+use super::Auth;
 use super::grants::{Access, Rights};
 use crate::lease::LeaseTable;
 use crate::planted::{Mutant, planted};
-use crate::{ApplyError, KeyRange, State};
+use crate::{ApplyError, KeyRange, State, reserved};
 
 impl State {
     /// Whether whoever asked for a command may have it applied.
@@ -22,11 +23,12 @@ impl State {
             return Err(ApplyError::AuthRevisionOld);
         }
         let rights = auth.rights(command.caller.as_ref())?;
+        let rights = rights.at_level(command.level);
         if rights.is_everything() {
             return Ok(());
         }
         let user = command.caller.as_ref().map(|caller| caller.user.clone());
-        leases.writer = user.map(|user| (user, auth.revision()));
+        leases.writer = user.map(|user| (user, auth.revision(), rights.has_recipe_rules()));
         match &command.op {
             Some(Op::Put(put)) => may_put(&rights, leases, put),
             Some(Op::DeleteRange(delete)) => may_delete(&rights, delete),
@@ -76,7 +78,7 @@ impl State {
         self.auth.rights(caller)?.check(Access::Write, &one(key))
     }
 
-    /// Access to each key of a lease. One that does not exist has none.
+    /// Checks access to each key of a lease, except [markers](reserved::is_marker). A lease that does not exist has no keys.
     ///
     /// # Errors
     /// The caller may not.
@@ -86,7 +88,32 @@ impl State {
         access: Access,
         lease: i64,
     ) -> Result<(), ApplyError> {
-        check_keys(&self.auth.rights(caller)?, access, &self.leases, lease)
+        let keys = keys_of(&self.leases, lease);
+        self.auth.may_touch_keys(caller, access, keys)
+    }
+
+    /// Returns the keys of a lease that a caller may read.
+    pub fn readable_lease_keys(&self, caller: Option<&Caller>, lease: i64) -> Vec<Bytes> {
+        let (Ok(rights), Some(lease)) = (self.auth.rights(caller), self.leases.get(lease)) else {
+            return Vec::new();
+        };
+        let is_readable = |key: &&Bytes| rights.check(Access::Read, &one(key)).is_ok();
+        lease.keys.iter().filter(is_readable).cloned().collect()
+    }
+}
+
+impl Auth {
+    /// [`State::may_touch_lease`] for a lease with these keys.
+    ///
+    /// # Errors
+    /// The caller lacks the permission for one of the keys.
+    pub fn may_touch_keys<'a>(
+        &self,
+        caller: Option<&Caller>,
+        access: Access,
+        keys: impl IntoIterator<Item = &'a Bytes>,
+    ) -> Result<(), ApplyError> {
+        check_keys(&self.rights(caller)?, access, keys)
     }
 }
 
@@ -100,6 +127,12 @@ fn may_put(
     rights.check(Access::Write, &key)?;
     if put.prev_kv {
         rights.check(Access::Read, &key)?;
+    }
+    // Otherwise permission for `baton.recipes/` would suffice to stand in any election, or to make any holder yield.
+    if rights.has_recipe_rules()
+        && let Some(hold) = reserved::hold_of(&put.key)
+    {
+        rights.check(Access::Write, &one(&hold))?;
     }
     may_write_all(rights, leases, put.lease)
 }
@@ -150,23 +183,29 @@ fn may_write_all(
     lease: i64,
 ) -> Result<(), ApplyError> {
     if !leases.is_known_to_writer(lease) {
-        check_keys(rights, Access::Write, leases, lease)?;
+        check_keys(rights, Access::Write, keys_of(leases, lease))?;
         leases.make_known_to_writer(lease);
     }
     Ok(())
 }
 
-fn check_keys(
+fn keys_of(leases: &LeaseTable, lease: i64) -> impl Iterator<Item = &Bytes> {
+    leases.get(lease).into_iter().flat_map(|lease| &lease.keys)
+}
+
+/// Checks access to the keys of one lease.
+fn check_keys<'a>(
     rights: &Rights<'_>,
     access: Access,
-    leases: &LeaseTable,
-    lease: i64,
+    keys: impl IntoIterator<Item = &'a Bytes>,
 ) -> Result<(), ApplyError> {
     if rights.is_everything() {
         return Ok(());
     }
-    let mut keys = leases.get(lease).into_iter().flat_map(|lease| &lease.keys);
-    keys.try_for_each(|key| rights.check(access, &one(key)))
+    // Others attach markers, so markers must not change who can use the lease.
+    keys.into_iter()
+        .filter(|key| !(rights.has_recipe_rules() && reserved::is_marker(key)))
+        .try_for_each(|key| rights.check(access, &one(key)))
 }
 
 fn one(key: &Bytes) -> KeyRange {

@@ -4,7 +4,7 @@ use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type::{self, Read, Readwrite, Write};
 use baton_proto::etcdserverpb::{self as pb, Compare, PutRequest, TxnRequest};
 use baton_proto::log::{AssignToken, Caller};
-use baton_state_machine::{Access, ApplyError, Effect};
+use baton_state_machine::{Access, ApplyError, Effect, RECIPE_RULES_LEVEL};
 
 use crate::world::{
     IntoOp, Request, World, bytes, compact, delete, delete_range, get, grant, leased, put, range,
@@ -341,4 +341,81 @@ fn whoever_was_identified_before_users_changed_is_asked_again() {
         ..Caller::default()
     });
     assert_eq!(world.refused(put("a", "v")), ApplyError::AuthRevisionOld);
+}
+
+/// `ann` holds the lock `a` with lease 1, to which a member has attached both kinds of markers.
+fn marked() -> World {
+    let mut world = guarded();
+    allowed(&mut world, grant(1, 60));
+    for key in [
+        "a/1",
+        "baton.recipes/release-requests/a/1",
+        "baton.recipes/taken-over/a/1",
+    ] {
+        allowed(&mut world, leased(key, "", 1));
+    }
+    world.level = RECIPE_RULES_LEVEL;
+    world.caller = caller("ann");
+    world
+}
+
+#[test]
+fn markers_do_not_lock_a_holder_out_of_its_lease() {
+    let mut world = marked();
+    let ann = world.caller.as_ref();
+    assert_eq!(world.state.may_touch_lease(ann, Access::Write, 1), Ok(()));
+    assert_eq!(world.state.readable_lease_keys(ann, 1), ["a/1"]);
+    allowed(&mut world, leased("a2", "", 1));
+    allowed(&mut world, revoke(1));
+}
+
+#[test]
+fn markers_do_not_open_a_lease_to_other_users() {
+    let mut world = marked();
+    world.caller = caller("bob");
+    let renewal = world
+        .state
+        .may_touch_lease(world.caller.as_ref(), Access::Write, 1);
+    assert_eq!(renewal, Err(ApplyError::PermissionDenied));
+    denied(&mut world, leased("b", "", 1));
+    denied(&mut world, revoke(1));
+}
+
+#[test]
+fn other_reserved_keys_still_protect_their_lease() {
+    let mut world = marked();
+    world.caller = None;
+    allowed(&mut world, leased("baton.recipes/queue/q/claim/x", "", 1));
+    world.caller = caller("ann");
+    denied(&mut world, revoke(1));
+}
+
+#[test]
+fn a_command_of_an_older_level_gets_the_old_verdict_whatever_was_cached() {
+    let mut world = marked();
+    allowed(&mut world, leased("a2", "", 1));
+    world.level = RECIPE_RULES_LEVEL - 1;
+    denied(&mut world, leased("a2", "", 1));
+    denied(&mut world, revoke(1));
+}
+
+#[test]
+fn candidacies_and_markers_need_permission_for_their_hold() {
+    let mut world = guarded();
+    let reserved = allow("ann", Readwrite, "baton.recipes/", "baton.recipes0");
+    allowed(&mut world, reserved);
+    world.caller = caller("ann");
+    for (own, foreign) in [
+        ("candidates/a%2Fe/00000/1", "candidates/b%2Fe/00000/1"),
+        ("candidates/a/malformed", "candidates/b/malformed"),
+        ("release-requests/a/1", "release-requests/b/1"),
+        ("taken-over/a/1", "taken-over/b/1"),
+    ] {
+        let [own, foreign] = [own, foreign].map(|key| put(&format!("baton.recipes/{key}"), ""));
+        world.level = RECIPE_RULES_LEVEL;
+        allowed(&mut world, own);
+        denied(&mut world, foreign.clone());
+        world.level = RECIPE_RULES_LEVEL - 1;
+        allowed(&mut world, foreign);
+    }
 }

@@ -91,6 +91,8 @@ pub struct World {
     pub caller: Option<Caller>,
     /// When it is asked for.
     pub time: u64,
+    /// Feature level of the commands.
+    pub level: u32,
     pub values: ValuesKept,
 }
 
@@ -118,6 +120,7 @@ impl World {
             op: op.into().0,
             caller: self.caller.clone(),
             time: self.time,
+            level: self.level,
             ..Default::default()
         };
         let before = self.state.revision();
