@@ -126,6 +126,10 @@ struct Open {
     database: Option<Database>,
     rev: Keyspace,
     meta: Keyspace,
+    /// Held while a batch is committed.
+    writer: Mutex<()>,
+    /// The database as it was before the batch that is being committed, if there is one. See [`Open::view`].
+    before_batch: Mutex<Option<fjall::Snapshot>>,
     path: PathBuf,
     /// Something else is in use now: the directory goes with the last reader.
     replaced: AtomicBool,
@@ -190,6 +194,8 @@ impl Open {
             rev: database.keyspace("rev", options)?,
             meta: database.keyspace("meta", options)?,
             database: Some(database),
+            writer: Mutex::new(()),
+            before_batch: Mutex::new(None),
             path,
             replaced: AtomicBool::new(false),
             behind: AtomicBool::new(false),
@@ -220,8 +226,29 @@ impl Open {
                 None => batch.remove(table, &row.key[..]),
             }
         }
-        batch.commit()?;
+        let writer = self.writer.lock();
+        let before = self.view();
+        *self.before_batch.lock() = Some(before);
+        let committed = batch.commit();
+        // A failed batch may be partly inserted, so later views stay before it.
+        if committed.is_ok() {
+            *self.before_batch.lock() = None;
+        }
+        drop(writer);
+        committed?;
         self.flush_large_memtables()
+    }
+
+    /// Returns a snapshot at a batch boundary, without waiting for the writer.
+    ///
+    /// fjall does not isolate a new snapshot from a batch in progress. The batch draws its sequence number first, and a flush
+    /// or compaction that finishes meanwhile raises the visible sequence number past it. A snapshot opened at that moment sees
+    /// the batch's rows appear one by one.
+    fn view(&self) -> fjall::Snapshot {
+        // Held until the snapshot is open, so that no batch begins in between.
+        let before_batch = self.before_batch.lock();
+        let current = || self.database().snapshot();
+        before_batch.clone().unwrap_or_else(current)
     }
 
     fn write_durably(&self, rows: impl IntoIterator<Item = RowChange>) -> io::Result<()> {
@@ -473,7 +500,7 @@ impl StateStore for FjallStore {
     fn snapshot(&self) -> Arc<dyn Snapshot> {
         let open = self.current();
         Arc::new(FjallSnapshot {
-            view: open.database().snapshot(),
+            view: open.view(),
             open,
         })
     }

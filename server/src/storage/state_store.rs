@@ -38,12 +38,13 @@ pub trait StateStore: Send + Sync + 'static {
     fn write(&self, rows: Vec<RowChange>) -> io::Result<()>;
     /// Makes every batch before it durable.
     fn sync(&self) -> io::Result<()>;
-    /// One row.
+    /// Reads one row, possibly from a batch that is still being written. Rows that must agree are read from a
+    /// [`snapshot`](Self::snapshot).
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Bytes>>;
     /// Up to `limit` rows from `from` on, in key order; fewer where they would take much more than
     /// [`SCAN_BYTES`], and none only at the end.
     fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows>;
-    /// A view that later writes do not change. Cheap.
+    /// Returns a view that holds only whole batches and never changes. Cheap, and safe on any thread during a write.
     fn snapshot(&self) -> Arc<dyn Snapshot>;
     /// Replaces everything by `rows` (table by table, in key order) in one durable step: after a
     /// crash there is all of the old or all of the new content.
