@@ -18,7 +18,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 
 use crate::chaos::{Mutant, Point, apply_twice, planted, reach};
 use crate::core::{Core, Shared};
-use crate::data_checks;
+use crate::data_checks::{kv_hash, monitor};
 use crate::lessor::Lessor;
 use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
 use crate::raft::{self, Asker, NotChanged, Proposed};
@@ -306,6 +306,12 @@ impl Acceptor {
                 self.remaining(id).await
             }
             Some(call::Question::DataHash(asked)) => self.data_hash(asked.revision).await,
+            Some(call::Question::RunningHash(asked)) => {
+                Box::pin(self.state_hash(monitor::Kind::Running, asked.index)).await
+            }
+            Some(call::Question::StateDigest(asked)) => {
+                Box::pin(self.state_hash(monitor::Kind::Digest, asked.index)).await
+            }
             Some(call::Question::TookPart(asked)) => self.took_part(asked.member_id),
             Some(call::Question::ChangeMembers(request)) => {
                 match Box::pin(self.change_members(request)).await {
@@ -406,11 +412,18 @@ impl Acceptor {
         let core = self.core.clone();
         let hashed = self
             .background
-            .spawn(async move { data_checks::hash(&core, revision).await });
+            .spawn(async move { kv_hash::hash(&core, revision).await });
         match hashed.await {
             Ok(Ok(hash)) => reply::Answer::DataHash(hash),
             Ok(Err(error)) => refuse(refused::Reason::Unavailable, &error.to_string()),
             Err(_) => refuse(refused::Reason::Unavailable, "this member is stopping"),
+        }
+    }
+
+    async fn state_hash(&self, kind: monitor::Kind, index: u64) -> reply::Answer {
+        match monitor::respond(&self.core, kind, index).await {
+            Some(response) => reply::Answer::StateHash(response),
+            None => refuse(refused::Reason::Unavailable, "no hash for this entry"),
         }
     }
 
@@ -437,6 +450,9 @@ impl Acceptor {
         };
         let shared = &self.core.shared;
         if let Some(frame::Kind::FetchSnapshot(_)) = first.kind {
+            if *shared.differs.borrow() {
+                return;
+            }
             if let Err(error) = raft::send_state(&shared.flusher, &stream.tx).await {
                 tracing::warn!(%error, "a member asked for a snapshot and did not get it");
             }

@@ -20,6 +20,7 @@ use baton_state_machine::{
     Applied, Effect, Loading, RevisionEvents, RowChange, State, Table, ValuesKept,
 };
 use bytes::Bytes;
+use futures_util::{FutureExt, TryFutureExt};
 use metrics::{Histogram, counter, histogram};
 use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
 use prost::Message;
@@ -27,11 +28,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::apply_thread::ApplyThread;
-use crate::chaos::{Point, point, reach};
+use crate::chaos::{Mutant, Point, planted, planted_once, point, reach};
 use crate::core_thread;
 use crate::flusher::{AllRows, Flusher};
-use crate::state_hash::{self, Extend, StateHash, StateHashes};
-use crate::storage::{APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, StateStore};
+use crate::state_digest::StateDigests;
+use crate::state_hash::{self, StateHashes};
+use crate::storage::{
+    APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, StateStore, meta_value,
+};
 use crate::waiters::{Outcome, Waiters};
 use crate::wakes::Wakes;
 use crate::watch::{History, WatchHub};
@@ -80,6 +84,10 @@ pub struct ApplyLoop {
     pub store: Arc<dyn StateStore>,
     /// What the state hashes to after each entry.
     pub hashes: Arc<StateHashes>,
+    /// Digests of the whole store, for full comparisons.
+    pub digests: Arc<StateDigests>,
+    /// Becomes true when an entry declares that this member has diverged.
+    pub diverged: watch::Sender<bool>,
     /// The last applied entry, told after each batch.
     pub applied: watch::Sender<Option<log::LogId>>,
     /// The membership as of the last applied entry.
@@ -241,11 +249,10 @@ impl ApplyLoop {
         point(Point::ApplyBefore);
         let begun = Instant::now();
         let mut revision = state.revision();
-        let running_hash = Arc::clone(&self.hashes);
-        let mut hash = running_hash.extend();
         for entry in entries {
             let (id, rows_before) = (entry.id, rows.len());
-            let mut applied = self.apply_one(&mut state, entry, &mut answers, &mut rows, &mut hash);
+            let is_compared = self.restart_hash_if_asked(&entry.payload);
+            let mut applied = self.apply_one(&mut state, entry, &mut answers, &mut rows);
             for changes in &applied.events {
                 revision = next_revision(revision, id, changes)?;
                 self.history.ring().push(changes.clone());
@@ -253,14 +260,16 @@ impl ApplyLoop {
             events.append(&mut applied.events);
             effects.append(&mut applied.effects);
             rows.append(&mut applied.rows);
-            hash.add(id, &rows[rows_before..]);
+            self.hashes.add(id, &rows[rows_before..], revision);
+            if is_compared {
+                // Every member must digest the same state, wherever its batch ends.
+                self.queue_rows(std::mem::take(&mut rows), id, revision);
+                let view = self.flusher.view().map_ok(|(view, _)| view);
+                self.digests.start(id.index, revision, view.boxed());
+            }
         }
-        rows.push(meta_row(APPLIED_KEY, last.encode_to_vec()));
-        rows.extend(hash.row().map(|row| meta_row(STATE_HASH_KEY, row)));
-        drop(hash);
         point(Point::ApplyBeforeRows);
-        let generation = self.history.ring().generation();
-        self.flusher.write(rows, Some(revision), generation);
+        self.queue_rows(rows, last, revision);
         drop(state);
         if begun.elapsed() > SLOW {
             counter!("etcd_server_slow_apply_total").increment(1);
@@ -269,6 +278,15 @@ impl ApplyLoop {
 
         if !effects.is_empty() {
             (self.effects)(&effects);
+        }
+        let member = self.member_id;
+        if effects.contains(&Effect::DataDiffers { member }) {
+            self.diverged.send_replace(true);
+        }
+        if *self.diverged.borrow() {
+            // The cluster has just moved past the tokens that this member issued, so it must issue no more.
+            events.clear();
+            self.waiters.stopped();
         }
         if !events.is_empty() {
             self.hub.publish(&events);
@@ -286,13 +304,35 @@ impl ApplyLoop {
         Ok(())
     }
 
+    /// Returns whether the entry starts a full comparison.
+    fn restart_hash_if_asked(&self, payload: &Payload) -> bool {
+        let Payload::Command(Command {
+            op: Some(Op::BeginStateHash(begin)),
+            ..
+        }) = payload
+        else {
+            return false;
+        };
+        if begin.compare.is_none_or(|compare| compare.restart_hash) {
+            self.hashes.restart(begin.compare.is_some());
+        }
+        begin.compare.is_some()
+    }
+
+    /// Queues the rows of the entries up to `last`, with the position and the hash that must be stored atomically with them.
+    fn queue_rows(&self, mut rows: Vec<RowChange>, last: log::LogId, revision: i64) {
+        rows.push(meta_row(APPLIED_KEY, last.encode_to_vec()));
+        rows.extend(self.hashes.row().map(|row| meta_row(STATE_HASH_KEY, row)));
+        let generation = self.history.ring().generation();
+        self.flusher.write(rows, Some(revision), generation);
+    }
+
     fn apply_one(
         &self,
         state: &mut State,
         entry: Entry,
         answers: &mut Vec<(u64, Outcome)>,
         rows: &mut Vec<RowChange>,
-        hash: &mut Extend<'_>,
     ) -> Applied {
         match entry.payload {
             Payload::Blank => {
@@ -301,15 +341,21 @@ impl ApplyLoop {
                 applied.effects.push(Effect::TermBegun);
                 applied
             }
-            Payload::Command(command) => {
-                if let Some(Op::BeginStateHash(_)) = command.op {
-                    hash.begin();
+            Payload::Command(mut command) => {
+                let is_put = matches!(command.op, Some(Op::Put(_)));
+                if is_put && planted_once(Mutant::SkipEntry) {
+                    command.op = None;
                 }
                 let is_awaited =
                     command.origin == self.member_id && self.waiters.is_waiting(command.request_id);
                 let begun = Instant::now();
                 let mut applied =
                     state.apply_reading(entry.id.term, &command, &*self.history, is_awaited);
+                if is_put && planted_once(Mutant::ApplyTwice) {
+                    let again = state.apply_reading(entry.id.term, &command, &*self.history, false);
+                    applied.events.extend(again.events);
+                    applied.rows.extend(again.rows);
+                }
                 self.times.record(&command, &applied, begun.elapsed());
                 if is_awaited {
                     answers.push((command.request_id, Outcome::of(&mut applied)));
@@ -381,7 +427,7 @@ impl ApplyLoop {
         let compact_revision = state.compact_revision();
         let replaced = {
             let mut current = self.state.write();
-            self.hashes.reset(hash);
+            self.hashes.resume(hash, revision);
             *self.membership.lock() = membership;
             let revisions = self.history.ring().reset(revision);
             (std::mem::replace(&mut *current, state), revisions)
@@ -424,7 +470,7 @@ pub struct Prepared {
 struct Parts {
     state: State,
     membership: log::StoredMembership,
-    hash: Option<StateHash>,
+    hash: Option<log::StoredStateHash>,
     /// The rows, in the state store.
     content: Replacement,
     rows: AllRows,
@@ -438,23 +484,22 @@ impl Drop for Prepared {
     }
 }
 
-/// The state that the rows of a snapshot make, the membership among them, and the state's hash if that is known.
+/// The state that the rows of a snapshot make, the membership among them, and the state's hash if it has one.
 fn load(
     rows: &AllRows,
     last: log::LogId,
     values: ValuesKept,
-) -> io::Result<(State, log::StoredMembership, Option<StateHash>)> {
+) -> io::Result<(State, log::StoredMembership, Option<log::StoredStateHash>)> {
     let invalid = |e: String| io::Error::new(io::ErrorKind::InvalidData, e);
     let state = Loading::keeping(values).load(&mut rows.iter().cloned());
     let state = state.map_err(|e| invalid(e.to_string()))?;
-    let membership = rows
-        .iter()
-        .find(|(table, key, _)| *table == Table::Meta && key == MEMBERSHIP_KEY)
-        .map(|(_, _, value)| log::StoredMembership::decode(value.clone()))
+    let membership = meta_value(rows, MEMBERSHIP_KEY)
+        .map(log::StoredMembership::decode)
         .transpose()
         .map_err(|e| invalid(e.to_string()))?
         .unwrap_or_default();
-    let hash = state_hash::known_to_snapshot(rows, last)?;
+    let hash = meta_value(rows, STATE_HASH_KEY).filter(|_| !planted(Mutant::TornSnapshot));
+    let hash = state_hash::decode(hash, last)?;
     Ok((state, membership, hash))
 }
 
@@ -525,7 +570,9 @@ mod tests {
             waiters: Arc::new(Waiters::new(0)),
             flusher,
             store,
-            hashes: Arc::new(StateHashes::read(|_| Ok(None), None).unwrap()),
+            hashes: Arc::default(),
+            digests: Arc::default(),
+            diverged: watch::Sender::new(false),
             applied: watch::Sender::new(None),
             membership: Arc::default(),
             times: ApplyTimes::new(),

@@ -96,9 +96,7 @@ pub fn needed_by(op: &Op) -> u32 {
         | Op::RoleRevokePermission(_)
         | Op::AssignToken(_) => WITH_USERS,
         Op::DataDiffers(found) if found.bump_revision_by == 0 => WITH_DATA_CHECKS,
-        Op::DataDiffers(_) | Op::BumpRevision(_) | Op::CompareState(_) | Op::Invalidate(_) => {
-            WITH_DIVERGENCE_CHECKS
-        }
+        Op::DataDiffers(_) | Op::BumpRevision(_) | Op::Invalidate(_) => WITH_DIVERGENCE_CHECKS,
         Op::V2Change(change) if v2::is_private(&change.key) => WITH_V2_USERS,
         Op::V2Change(_) | Op::V2Expire(_) => WITH_V2,
         Op::AddGuard(_) | Op::RemoveGuard(_) | Op::GrantLease(_) | Op::KeepHistory(_) => {

@@ -39,6 +39,7 @@ pub mod service;
 pub mod silence;
 #[cfg(tokio_unstable)]
 pub mod sim;
+pub mod state_digest;
 pub mod state_hash;
 pub mod storage;
 pub mod tls;

@@ -6,6 +6,7 @@
 
 mod leadership;
 pub(crate) mod recovery;
+mod salvage;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -16,7 +17,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
-use baton_proto::log::{BeginStateHash, Publish, StoredMembership};
+use baton_proto::log::{Publish, StoredMembership};
 use baton_state_machine::{Effect, State, Table, ValuesKept};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
@@ -37,9 +38,9 @@ use crate::peer::{PeerNet, Peers};
 use crate::proposal::ITSELF;
 use crate::raft::{self, Raft, RaftOptions};
 use crate::read::{ReadRounds, Rounds};
-use crate::state_hash::StateHashes;
+use crate::state_hash::{self, StateHashes};
 use crate::storage::log::Log;
-use crate::storage::{FAILED_DISK_HELP, StateStore};
+use crate::storage::{FAILED_DISK_HELP, STATE_HASH_KEY, StateStore};
 use crate::v2;
 use crate::waiters::Waiters;
 use crate::watch::ring::RingLimits;
@@ -162,7 +163,6 @@ impl Node {
 
         let lessor = Arc::new(Lessor::new(identity.election_timeout));
         let (compactor, compacted) = watch::channel(0_i64);
-        let (differs, data_differs) = watch::channel(false);
         let auth = Arc::new(Auth::new(&options.auth, &recovered.state));
         let v2_watchers = Arc::<v2::Watchers>::default();
         let apply_loop = apply_loop(
@@ -180,11 +180,6 @@ impl Node {
                     peers.clone(),
                     compactor,
                     Arc::clone(&auth),
-                    move |member| {
-                        if member == me {
-                            differs.send_replace(true);
-                        }
-                    },
                 );
                 let v2_watchers = Arc::clone(&v2_watchers);
                 Box::new(move |changed: &[Effect]| {
@@ -211,16 +206,23 @@ impl Node {
             store,
             raft.clone(),
             peers.clone(),
-            News {
-                compacted,
-                differs: data_differs,
-            },
+            compacted,
         );
+        let compute_digests = background.spawn({
+            let (digests, fatal) = (Arc::clone(&core.shared.digests), Arc::clone(&fatal));
+            async move {
+                let error = digests.run().await;
+                fatal(format!(
+                    "the state store is damaged: {error}. Restart the member to rebuild it"
+                ));
+            }
+        });
         let acceptor = Acceptor::new(core.clone(), Arc::clone(&lessor), background, seed ^ 0xacce);
         let watch_leadership =
             leadership::watch(core.clone(), Arc::clone(&lessor), leadership, fatal);
         let node = Self {
             tasks: vec![
+                compute_digests,
                 tokio::spawn(run_rounds),
                 tokio::spawn(raft::seeded(seed ^ 0xc10c, keep_time)),
                 tokio::spawn(watch_leadership),
@@ -294,32 +296,23 @@ impl Node {
                 tracing::warn!(%error, "cannot publish this member yet; trying again");
             }
         }
-        if !core.state_hashes().is_known() {
-            let begun = core.propose(ITSELF, BeginStateHash {}).await;
-            if let Err(error) = begun {
-                tracing::warn!(%error, "the state's hash stays unknown until the next start");
-            }
-        }
         self.clear_difference().await;
         core.shared.ready.send_replace(true);
     }
 
-    /// A member whose data differed has those of another since its start.
+    /// Clears the alarm of a member that had diverged and was resynchronized at this start.
     async fn clear_difference(&self) {
         let core = &self.core;
         let member_id = core.member_id();
-        if !core.state().read().differs(member_id) || *core.differs().borrow() {
-            return;
-        }
         let cleared = AlarmRequest {
             action: AlarmAction::Deactivate.into(),
             member_id,
             alarm: AlarmType::Corrupt.into(),
         };
-        match core.propose(ITSELF, cleared).await {
-            Ok(_) => tracing::info!("this member has the same data as the others again"),
-            Err(error) => {
-                tracing::warn!(%error, "the alarm about this member stays until the next start")
+        while core.state().read().differs(member_id) && !*core.differs().borrow() {
+            match core.propose(ITSELF, cleared).await {
+                Ok(_) => tracing::info!("this member is consistent with the majority again"),
+                Err(error) => tracing::warn!(%error, "cannot clear the CORRUPT alarm; retrying"),
             }
         }
     }
@@ -400,7 +393,18 @@ fn apply_loop(
         membership,
     } = recovered;
     let revision = state.revision();
-    let hashes = StateHashes::read(|key| store.get(Table::Meta, key), applied)?;
+    let hashes = StateHashes::new();
+    if let Some(applied) = applied {
+        let stored = state_hash::decode(store.get(Table::Meta, STATE_HASH_KEY)?, applied);
+        let stored = stored.inspect_err(|error| {
+            tracing::error!(
+                %error,
+                "this member has installed an inconsistent snapshot and may have diverged. A full comparison will decide \
+                 once all members run this release"
+            );
+        });
+        hashes.resume(stored.ok().flatten(), revision);
+    }
     let state = Arc::new(RwLock::new(state));
     let membership = Arc::new(Mutex::new(membership));
     let ring = Arc::new(Ring::new(revision, RingLimits::default()));
@@ -428,20 +432,14 @@ fn apply_loop(
         flusher,
         store: Arc::clone(store),
         hashes: Arc::new(hashes),
+        digests: Arc::default(),
+        diverged: watch::Sender::new(false),
         applied: watch::Sender::new(applied),
         membership,
         times: ApplyTimes::new().warn_above(options.warning_apply_duration),
         values: options.values,
         thread,
     })
-}
-
-/// What entries tell those who wait for it.
-struct News {
-    /// The last compact revision.
-    compacted: watch::Receiver<i64>,
-    /// The data of this member differ from those of the others.
-    differs: watch::Receiver<bool>,
 }
 
 /// What services hold, through what it is told who leads, and the work of reading.
@@ -452,7 +450,7 @@ fn core(
     store: Arc<dyn StateStore>,
     raft: Raft,
     peers: Peers,
-    News { compacted, differs }: News,
+    compacted: watch::Receiver<i64>,
 ) -> (Core, watch::Sender<Leadership>, impl Future<Output = ()>) {
     let (told, leadership) = watch::channel(Leadership {
         term: 0,
@@ -479,7 +477,8 @@ fn core(
         hashes: apply_loop.hashes.clone(),
         auth,
         pins: Arc::default(),
-        differs,
+        digests: apply_loop.digests.clone(),
+        differs: apply_loop.diverged.subscribe(),
         flusher: apply_loop.flusher.clone(),
         rewriting: Arc::default(),
         applied,
@@ -507,7 +506,6 @@ fn effects(
     peers: Peers,
     compactor: watch::Sender<i64>,
     auth: Arc<Auth>,
-    differs: impl Fn(u64) + Send + Sync + 'static,
 ) -> OnEffects {
     Box::new(move |effects| {
         lessor.effects(effects);
@@ -527,7 +525,6 @@ fn effects(
                         }
                     }
                 }
-                Effect::DataDiffers { member } => differs(*member),
                 _ => {}
             }
         }

@@ -4,8 +4,9 @@ use std::convert::Infallible;
 use std::error::Error;
 use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +19,7 @@ use tower::util::BoxCloneSyncService;
 use crate::boot;
 use crate::config::{self, Action, BATON_VERSION, Config, ETCD_VERSION, Refusal, Url};
 use crate::core::Core;
-use crate::data_checks::{self, DIFFERENT_DATA_HELP};
+use crate::data_checks::kv_hash;
 use crate::gateway::{self, Gateway};
 use crate::http::{Http, Paths, Probe};
 use crate::logging::{self, Logging};
@@ -119,6 +120,7 @@ fn serve(config: &Config) -> ExitCode {
         Ok(logging) => logging,
         Err(error) => return refuse_usage(&error.to_string()),
     };
+    abort_on_panic();
     #[cfg(feature = "chaos")]
     if let Err(error) = crate::chaos::start() {
         return refuse_usage(&error);
@@ -138,13 +140,57 @@ fn serve(config: &Config) -> ExitCode {
     // What still waits on something waits in vain.
     runtime.shutdown_background();
     match result {
-        Ok(code) => {
+        Ok(Exit::Stop) => {
             tracing::info!("stopped");
             logging.flush();
-            code
+            ExitCode::SUCCESS
+        }
+        Ok(Exit::Restart) => {
+            logging.flush();
+            fail(&logging, &restart())
         }
         Err(error) => fail(&logging, &*error),
     }
+}
+
+/// What the process does once the member has stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Exit {
+    Stop,
+    /// The member has diverged, and resynchronizes when it starts.
+    Restart,
+}
+
+impl Exit {
+    /// Lets a signal that arrived during the shutdown cancel a restart.
+    fn unless(self, stop_asked: &watch::Receiver<bool>) -> Self {
+        if *stop_asked.borrow() {
+            Self::Stop
+        } else {
+            self
+        }
+    }
+}
+
+/// Replaces this process with a new run of the same program, so that no supervisor is needed. Returns only on failure.
+fn restart() -> io::Error {
+    // The link in /proc still works after an upgrade has replaced the file, but would rename the process to "exe".
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut args = std::env::args_os();
+    Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()))
+        .arg0(args.next().unwrap_or_default())
+        .args(args)
+        .exec()
+}
+
+/// Aborts the process on any panic, also in builds that unwind. A task that unwinds would leave the state half changed behind
+/// a lock that is not poisoned.
+fn abort_on_panic() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::abort();
+    }));
 }
 
 fn log_config(config: &Config) {
@@ -172,7 +218,7 @@ fn log_config(config: &Config) {
     );
 }
 
-async fn run(config: &Config, logging: &Logging) -> Result<ExitCode, Box<dyn Error>> {
+async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>> {
     let metrics = Metrics::install()?;
     tell_features(&config.features);
     let slots = Slots::prepare(config.rpc_threads)?;
@@ -185,7 +231,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<ExitCode, Box<dyn Err
     // A start may wait for other members for as long as it takes.
     let mut member = tokio::select! {
         started = boot::start(config, threads.runtimes().next(), fatal(logging)) => started?,
-        _ = stop_asked.wait_for(|asked| *asked) => return Ok(ExitCode::SUCCESS),
+        _ = stop_asked.wait_for(|asked| *asked) => return Ok(Exit::Stop),
     };
     let core = member.node.core().clone();
     let mut removed = core.removed();
@@ -267,15 +313,15 @@ async fn run(config: &Config, logging: &Logging) -> Result<ExitCode, Box<dyn Err
         member.node.serve_ready(&member.options).await;
         if config.data_checks.at_start {
             let core = member.node.core().clone();
-            let _ = background.spawn(data_checks::check_at_start(core)).await;
+            let _ = background.spawn(kv_hash::check_at_start(core)).await;
         }
     };
     tokio::select! {
         biased;
-        () = end(&mut stop_asked, &mut removed, &mut differs) => {
+        exit = end(&mut stop_asked, &mut removed, &mut differs) => {
             member.node.hand_over().await;
             member.stop().await;
-            return Ok(exit_code(&differs));
+            return Ok(exit.unless(&stop_asked));
         }
         () = ready => {}
     }
@@ -287,8 +333,11 @@ async fn run(config: &Config, logging: &Logging) -> Result<ExitCode, Box<dyn Err
     let clients = Server::start(clients, &handlers, &limits, &runtimes)?;
     notify_supervisor("READY=1");
 
-    end(&mut stop_asked, &mut removed, &mut differs).await;
-    notify_supervisor("STOPPING=1");
+    let exit = end(&mut stop_asked, &mut removed, &mut differs).await;
+    match exit {
+        Exit::Stop => notify_supervisor("STOPPING=1"),
+        Exit::Restart => clients.turn_away(),
+    }
     // Clients are served until another member leads and can take their requests. What they have begun is finished.
     member.node.hand_over().await;
     clients.turn_away();
@@ -298,31 +347,29 @@ async fn run(config: &Config, logging: &Logging) -> Result<ExitCode, Box<dyn Err
     threads.stop();
     // Other members keep their streams open for good: nothing to wait for.
     drop(peers);
-    Ok(exit_code(&differs))
+    Ok(exit.unless(&stop_asked))
 }
 
-/// Returns once the member is told to stop, was removed from the cluster, or has other data than the others.
+/// Returns once the member is told to stop, was removed from the cluster, or has diverged.
 async fn end(
     stop_asked: &mut watch::Receiver<bool>,
     removed: &mut watch::Receiver<bool>,
     differs: &mut watch::Receiver<bool>,
-) {
+) -> Exit {
     tokio::select! {
-        _ = stop_asked.wait_for(|asked| *asked) => {}
+        _ = stop_asked.wait_for(|asked| *asked) => Exit::Stop,
         Ok(_) = removed.wait_for(|removed| *removed) => {
             tracing::warn!("stopping: {REMOVED_MEMBER_HELP}");
+            Exit::Stop
         }
         Ok(_) = differs.wait_for(|differs| *differs) => {
-            tracing::error!("stopping: {DIFFERENT_DATA_HELP}");
+            tracing::error!(
+                "found data inconsistency with peers: this member has diverged from the majority, and restarts to \
+                 resynchronize. If this happens again, its disk or memory may be failing: replace the machine, then the \
+                 member with `batonctl member replace NAME`"
+            );
+            Exit::Restart
         }
-    }
-}
-
-/// Failure has whoever watches over the process start it again.
-fn exit_code(differs: &watch::Receiver<bool>) -> ExitCode {
-    match *differs.borrow() {
-        true => ExitCode::FAILURE,
-        false => ExitCode::SUCCESS,
     }
 }
 

@@ -1,31 +1,26 @@
-//! A running hash over everything that entries change, so that members can be compared.
+//! A running hash over the rows that log entries write, by which members detect divergence.
 //!
-//! The hash after an entry is made of the hash before it, the entry's place in the log and the rows it
-//! writes. Batches, restarts, snapshots and the pace at which compaction removes rows leave no trace in it:
-//! two members that differ after the same entry have a different state, or had one once.
+//! The hash after an entry covers the previous hash, the entry's log ID and the rows it writes. Batching, restarts, snapshots
+//! and the pace of compaction do not affect it, so members with different hashes at the same entry have diverged.
 //!
-//! It is stored in the batch of the rows it covers, and so travels in snapshots. A state that was written by
-//! a version without it has no hash, and one whose stored hash is of another entry than the last applied one
-//! was in the hands of such a version since: it is unknown then, which is better than wrong. A member that
-//! does not know its hash proposes to [begin](baton_proto::log::BeginStateHash) it anew on all members.
+//! The hash is stored in the same batch as the rows it covers, and travels in snapshots. A hash that an earlier release has
+//! contributed to is not *comparable*: releases may encode rows differently, and some reset the hash after a torn snapshot.
+//! Only a full comparison of the members restarts the hash and makes it comparable.
 
 use std::collections::VecDeque;
 use std::io;
 
 use baton_proto::log::{LogId, StoredStateHash};
-use baton_state_machine::{RowChange, Table};
+use baton_state_machine::RowChange;
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use prost::Message;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::flusher::AllRows;
-use crate::storage::STATE_HASH_KEY;
-
-/// How many hashes are kept to be asked for.
+/// Number of recent hashes that can be queried.
 pub const HASHES_KEPT: usize = 4096;
 
-/// What the hash is before the first entry.
+/// The hash before the first entry.
 const BEGINNING: u64 = 0;
 
 /// The hash after an entry.
@@ -33,150 +28,147 @@ const BEGINNING: u64 = 0;
 pub struct StateHash {
     /// The entry.
     pub id: LogId,
-    /// What the state hashes to after it.
+    /// The hash of the state after it.
     pub hash: u64,
 }
 
-/// The hashes of this member: the running one, and the last [`HASHES_KEPT`]. Written by the apply loop,
-/// read by anyone.
+/// A member's position after an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Checkpoint {
+    /// The entry and the hash after it.
+    pub state: StateHash,
+    /// Revision of the store after the entry.
+    pub revision: i64,
+}
+
+/// The running hash of this member and its last [`HASHES_KEPT`] values. Only the apply loop writes it.
 #[derive(Debug)]
 pub struct StateHashes {
     inner: Mutex<Inner>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
-    /// `None` where it is not known.
+    /// `None` if the stored hash was missing or did not belong to the stored state.
     running: Option<u64>,
-    recent: VecDeque<StateHash>,
+    is_comparable: bool,
+    recent: VecDeque<Checkpoint>,
 }
 
 impl StateHashes {
-    /// Of a state store that stands at `applied`.
-    ///
-    /// # Errors
-    /// If the row cannot be read or decoded.
-    pub fn read(
-        get: impl Fn(&[u8]) -> io::Result<Option<Bytes>>,
-        applied: Option<LogId>,
-    ) -> io::Result<Self> {
-        let inner = match applied {
-            None => Inner {
-                running: Some(BEGINNING),
-                recent: VecDeque::new(),
-            },
-            Some(applied) => Inner::after(known(get(STATE_HASH_KEY)?, applied)?),
+    /// The hashes of a member that has applied nothing.
+    pub fn new() -> Self {
+        let inner = Inner {
+            running: Some(BEGINNING),
+            ..Inner::default()
         };
-        Ok(Self {
-            inner: Mutex::new(inner),
-        })
-    }
-
-    /// Goes on from another place, where `known` is the hash if it is known. The ones before go: this member
-    /// was at none of the places between.
-    pub fn reset(&self, known: Option<StateHash>) {
-        *self.inner.lock() = Inner::after(known);
-    }
-
-    /// To add the entries of a batch. Readers wait for as long as the value lives.
-    pub fn extend(&self) -> Extend<'_> {
-        Extend {
-            inner: self.inner.lock(),
-        }
-    }
-
-    /// Whether the hash after the last applied entry is known.
-    pub fn is_known(&self) -> bool {
-        self.inner.lock().running.is_some()
-    }
-
-    /// Those that are kept, from `index` on, in their order.
-    pub fn since(&self, index: u64) -> Vec<StateHash> {
-        let inner = self.inner.lock();
-        let first = inner.recent.partition_point(|hash| hash.id.index < index);
-        inner.recent.range(first..).copied().collect()
-    }
-}
-
-impl Inner {
-    fn after(known: Option<StateHash>) -> Self {
         Self {
-            running: known.map(|known| known.hash),
-            recent: known.into_iter().collect(),
+            inner: Mutex::new(inner),
         }
     }
-}
 
-/// What a stored row says of the state at `applied`.
-///
-/// # Errors
-/// If the row cannot be decoded.
-pub fn known(row: Option<Bytes>, applied: LogId) -> io::Result<Option<StateHash>> {
-    let Some(row) = row else { return Ok(None) };
-    let StoredStateHash { log_id, hash, .. } = StoredStateHash::decode(row)
-        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-    let is_current = log_id == Some(applied);
-    Ok(is_current.then_some(StateHash { id: applied, hash }))
-}
-
-/// The same of a snapshot, whose last entry is `applied`.
-///
-/// # Errors
-/// If the row cannot be decoded.
-pub fn known_to_snapshot(rows: &AllRows, applied: LogId) -> io::Result<Option<StateHash>> {
-    let is_hash =
-        |(table, key, _): &&(Table, Bytes, Bytes)| *table == Table::Meta && key == STATE_HASH_KEY;
-    let row = rows.iter().rev().find(is_hash);
-    known(row.map(|(_, _, value)| value.clone()), applied)
-}
-
-/// Adds the entries of a batch, one by one.
-pub struct Extend<'a> {
-    inner: MutexGuard<'a, Inner>,
-}
-
-impl Extend<'_> {
-    /// The entry that is added next begins the hash anew.
-    pub fn begin(&mut self) {
-        self.inner.running = Some(BEGINNING);
+    /// Continues from the `stored` hash of a state that is at `revision`.
+    pub fn resume(&self, stored: Option<StoredStateHash>, revision: i64) {
+        let checkpoint = stored.map(|stored| Checkpoint {
+            state: StateHash {
+                id: stored.log_id.unwrap_or_default(),
+                hash: stored.hash,
+            },
+            revision,
+        });
+        *self.inner.lock() = Inner {
+            running: stored.map(|stored| stored.hash),
+            is_comparable: stored.is_some_and(|stored| stored.is_comparable),
+            recent: checkpoint.into_iter().collect(),
+        };
     }
 
-    /// Adds the entry `id`, which writes `rows`.
-    pub fn add(&mut self, id: LogId, rows: &[RowChange]) {
-        let Inner { running, recent } = &mut *self.inner;
-        let Some(before) = *running else { return };
+    /// Restarts the hash at the entry that is added next.
+    pub fn restart(&self, is_comparable: bool) {
+        let mut inner = self.inner.lock();
+        inner.running = Some(BEGINNING);
+        inner.is_comparable = is_comparable;
+    }
+
+    /// Adds the entry `id`, which wrote `rows` and left the store at `revision`.
+    pub fn add(&self, id: LogId, rows: &[RowChange], revision: i64) {
+        // Hashing a large entry takes long, so it happens outside the lock.
+        let Some(before) = self.inner.lock().running else {
+            return;
+        };
         let hash = after(before, id, rows);
-        *running = Some(hash);
-        if recent.len() == HASHES_KEPT {
-            recent.pop_front();
+        let mut inner = self.inner.lock();
+        inner.running = Some(hash);
+        if inner.recent.len() == HASHES_KEPT {
+            inner.recent.pop_front();
         }
-        recent.push_back(StateHash { id, hash });
+        let state = StateHash { id, hash };
+        inner.recent.push_back(Checkpoint { state, revision });
     }
 
-    /// The row to store with the batch; `None` where the hash is not known.
+    /// Returns the row to store with the entries added so far, or `None` if there is no hash.
     pub fn row(&self) -> Option<Vec<u8>> {
-        self.inner.running?;
-        let StateHash { id, hash } = *self.inner.recent.back()?;
-        let log_id = Some(id);
-        Some(
-            StoredStateHash {
-                log_id,
-                hash,
-                is_comparable: false,
-            }
-            .encode_to_vec(),
-        )
+        let inner = self.inner.lock();
+        let StateHash { id, hash } = inner.recent.back()?.state;
+        let stored = StoredStateHash {
+            log_id: Some(id),
+            hash,
+            is_comparable: inner.is_comparable,
+        };
+        Some(stored.encode_to_vec())
+    }
+
+    /// Whether a different hash on another member proves divergence.
+    pub fn is_comparable(&self) -> bool {
+        self.inner.lock().is_comparable
+    }
+
+    /// Returns the checkpoint after the entry `index`, if it is still kept.
+    pub fn at(&self, index: u64) -> Option<Checkpoint> {
+        let recent = &self.inner.lock().recent;
+        let found = recent.binary_search_by_key(&index, |checkpoint| checkpoint.state.id.index);
+        found.ok().map(|position| recent[position])
+    }
+
+    /// Returns the kept hashes from `index` on, in log order.
+    pub fn since(&self, index: u64) -> Vec<StateHash> {
+        let recent = &self.inner.lock().recent;
+        let first = recent.partition_point(|checkpoint| checkpoint.state.id.index < index);
+        recent.range(first..).map(|found| found.state).collect()
     }
 }
 
-/// Each part seeds the hash of the next, and the hash of a part depends on its length too, so that no two
-/// lists of rows run into each other.
+impl Default for StateHashes {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+/// Decodes the stored hash, if any, of a state whose last entry is `applied`.
+///
+/// # Errors
+/// If the row is malformed or belongs to another entry.
+pub fn decode(row: Option<Bytes>, applied: LogId) -> io::Result<Option<StoredStateHash>> {
+    let Some(row) = row else { return Ok(None) };
+    let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
+    let stored = StoredStateHash::decode(row).map_err(|error| invalid(error.to_string()))?;
+    if stored.log_id != Some(applied) {
+        let index = stored.log_id.unwrap_or_default().index;
+        return Err(invalid(format!(
+            "the state hash belongs to entry {index}, but the state is at entry {}",
+            applied.index
+        )));
+    }
+    Ok(Some(stored))
+}
+
+/// Each part seeds the hash of the next, and xxh3 covers a part's length, so different lists of rows cannot run together.
 fn after(before: u64, id: LogId, rows: &[RowChange]) -> u64 {
-    let mut place = [0; 16];
-    place[..8].copy_from_slice(&id.index.to_be_bytes());
-    place[8..].copy_from_slice(&id.term.to_be_bytes());
+    let mut log_id = [0; 16];
+    log_id[..8].copy_from_slice(&id.index.to_be_bytes());
+    log_id[8..].copy_from_slice(&id.term.to_be_bytes());
     rows.iter()
-        .fold(xxh3_64_with_seed(&place, before), |hash, row| {
+        .fold(xxh3_64_with_seed(&log_id, before), |hash, row| {
             let shape = [row.table as u8, u8::from(row.value.is_some())];
             let hash = xxh3_64_with_seed(&shape, hash);
             let hash = xxh3_64_with_seed(&row.key, hash);
@@ -187,7 +179,7 @@ fn after(before: u64, id: LogId, rows: &[RowChange]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
+    use baton_state_machine::Table;
 
     use super::*;
 
@@ -203,21 +195,17 @@ mod tests {
         }
     }
 
-    fn fresh() -> StateHashes {
-        StateHashes::read(|_| Ok(None), None).unwrap()
-    }
-
     /// Adds one entry per list of rows, from index 1 on, and returns the last hash.
     fn hash_of(entries: &[&[RowChange]]) -> u64 {
-        let hashes = fresh();
+        let hashes = StateHashes::new();
         for (entry, index) in entries.iter().zip(1..) {
-            hashes.extend().add(id(index), entry);
+            hashes.add(id(index), entry, 1);
         }
         hashes.since(0).last().unwrap().hash
     }
 
     #[test]
-    fn it_tells_apart_what_differs_in_any_way() {
+    fn any_difference_in_the_rows_changes_the_hash() {
         let set = row("k", Some("v"));
         let other_table = RowChange {
             table: Table::Rev,
@@ -241,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn a_difference_once_is_a_difference_for_good() {
+    fn a_difference_persists_through_later_entries() {
         let last = [row("last", Some("same"))];
         let one = hash_of(&[&[row("k", Some("1"))], &last]);
         let two = hash_of(&[&[row("k", Some("2"))], &last]);
@@ -249,73 +237,46 @@ mod tests {
     }
 
     #[test]
-    fn it_goes_on_from_what_was_stored_as_if_never_interrupted() {
+    fn a_stored_hash_resumes_where_it_left_off() {
         let rows = [row("k", Some("v"))];
-        let whole = fresh();
-        let stored = {
-            let mut extend = whole.extend();
-            extend.add(id(1), &rows);
-            extend.row()
-        };
-        let stored = stored.map(Bytes::from);
-        let restarted = StateHashes::read(|_| Ok(stored.clone()), Some(id(1))).unwrap();
-        assert_eq!(restarted.since(0), whole.since(0));
-        let snapshot = vec![(
-            Table::Meta,
-            Bytes::from_static(STATE_HASH_KEY),
-            stored.unwrap(),
-        )];
-        let installed = fresh();
-        installed.reset(known_to_snapshot(&Arc::new(snapshot), id(1)).unwrap());
-        for hashes in [&whole, &restarted, &installed] {
-            hashes.extend().add(id(2), &rows);
+        let [whole, resumed] = [StateHashes::new(), StateHashes::new()];
+        whole.restart(true);
+        whole.add(id(1), &rows, 2);
+        resumed.resume(decode(whole.row().map(Bytes::from), id(1)).unwrap(), 2);
+        for hashes in [&whole, &resumed] {
+            hashes.add(id(2), &rows, 3);
         }
-        assert_eq!(restarted.since(0), whole.since(0));
-        assert_eq!(installed.since(0), whole.since(0));
+        assert_eq!([resumed.at(1), resumed.at(2)], [whole.at(1), whole.at(2)]);
+        assert!(resumed.is_comparable());
     }
 
     #[test]
-    fn without_a_stored_hash_there_is_none_until_it_begins_anew() {
-        let older = StateHashes::read(|_| Ok(None), Some(id(7))).unwrap();
-        older.extend().add(id(8), &[]);
-        assert!(!older.is_known());
-        assert_eq!(older.extend().row(), None);
-        assert_eq!(older.since(0), []);
-        let newer = fresh();
-        newer.extend().add(id(8), &[]);
-        for hashes in [&older, &newer] {
-            let mut extend = hashes.extend();
-            extend.begin();
-            extend.add(id(9), &[]);
+    fn a_missing_hash_stays_missing_until_a_restart() {
+        let [missing, present] = [StateHashes::new(), StateHashes::new()];
+        missing.resume(None, 1);
+        missing.add(id(8), &[], 1);
+        assert_eq!(missing.row(), None);
+        present.add(id(8), &[], 1);
+        for hashes in [&missing, &present] {
+            hashes.restart(true);
+            hashes.add(id(9), &[], 1);
         }
-        assert_eq!(older.since(9), newer.since(9));
-        assert!(older.is_known());
+        assert_eq!(missing.row(), present.row());
     }
 
     #[test]
-    fn a_stored_hash_of_another_entry_counts_as_none() {
-        let hashes = fresh();
-        let stored = {
-            let mut extend = hashes.extend();
-            extend.add(id(1), &[]);
-            extend.row().map(Bytes::from)
-        };
-        let read = StateHashes::read(|_| Ok(stored.clone()), Some(id(2))).unwrap();
-        assert!(!read.is_known());
+    fn a_stored_hash_of_another_entry_is_an_error() {
+        let hashes = StateHashes::new();
+        hashes.add(id(1), &[], 1);
+        assert!(decode(hashes.row().map(Bytes::from), id(2)).is_err());
     }
 
     #[test]
-    fn only_the_last_are_kept() {
-        let hashes = fresh();
+    fn only_recent_hashes_are_kept() {
+        let hashes = StateHashes::new();
         let all = HASHES_KEPT as u64 + 10;
-        let mut extend = hashes.extend();
-        (1..=all).for_each(|index| extend.add(id(index), &[]));
-        drop(extend);
-        assert_eq!(hashes.since(0).len(), HASHES_KEPT);
-        let two = hashes.since(all - 1);
-        assert_eq!(
-            two.iter().map(|h| h.id.index).collect::<Vec<_>>(),
-            [all - 1, all]
-        );
+        (1..=all).for_each(|index| hashes.add(id(index), &[], 1));
+        let kept: Vec<_> = hashes.since(0).iter().map(|h| h.id.index).collect();
+        assert_eq!(kept, (11..=all).collect::<Vec<_>>());
     }
 }

@@ -307,37 +307,6 @@ fn a_snapshot_that_takes_many_minutes_is_not_in_vain() {
     });
 }
 
-#[test]
-fn a_member_whose_store_is_of_a_version_without_hashes_begins_them_anew_everywhere() {
-    with_cluster(4, |cluster| async move {
-        cluster.put(20).await;
-        let older = cluster.leader() % MEMBERS + 1;
-        let store = cluster.disks(older).state;
-        store.sync().unwrap();
-        cluster.crash(older).await;
-        let hash = RowChange {
-            table: Table::Meta,
-            key: Bytes::from_static(STATE_HASH_KEY),
-            value: None,
-        };
-        store.write(vec![hash]).unwrap();
-        store.sync().unwrap();
-        cluster.start_member(older).await;
-        let core = cluster.core(older).unwrap();
-        assert!(!core.state_hashes().is_known());
-        let node = cluster.members.lock().get_mut(&older).unwrap().node.take();
-        let options = cluster.options(older, 4);
-        node.as_ref().unwrap().serve_ready(&options).await;
-        cluster.members.lock().get_mut(&older).unwrap().node = node;
-        cluster.put(20).await;
-        for (_, core) in cluster.cores() {
-            core.read_barrier().await.unwrap();
-            assert!(core.state_hashes().is_known());
-        }
-        cluster.compare_hashes();
-    });
-}
-
 fn copy(from: &MemStore, to: &MemStore) {
     let state = from.snapshot();
     let copied = to.replace(&mut AllRows::of(&*state));

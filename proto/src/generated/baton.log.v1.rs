@@ -20,7 +20,7 @@ pub struct Command {
     pub time: u64,
     #[prost(
         oneof = "command::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -108,8 +108,6 @@ pub mod command {
         #[prost(message, tag = "35")]
         BumpRevision(super::BumpRevision),
         #[prost(message, tag = "36")]
-        CompareState(super::CompareState),
-        #[prost(message, tag = "37")]
         Invalidate(super::Invalidate),
     }
 }
@@ -163,13 +161,17 @@ pub struct StoredAuth {
     #[prost(uint64, tag = "2")]
     pub revision: u64,
 }
-/// Restarts the running state hash on all members. Proposed only by releases below level 10; see CompareState.
+/// Restarts the running state hash on all members, or starts a full comparison. Changes no data.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BeginStateHash {}
-/// Starts a full comparison: every member computes a digest of its stored state as of this entry. Changes no data.
+pub struct BeginStateHash {
+    /// Since level 10. Earlier releases ignore it, so routine comparisons do not prevent a rollback.
+    #[prost(message, optional, tag = "1")]
+    pub compare: ::core::option::Option<CompareState>,
+}
+/// A full comparison: every member computes a digest of its stored state as of this entry.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CompareState {
-    /// Also restarts the running state hash, which is comparable between members from this entry on.
+    /// Restarts the running hash, which is comparable between members from this entry on. Otherwise the hash continues.
     #[prost(bool, tag = "1")]
     pub restart_hash: bool,
 }
@@ -450,7 +452,7 @@ pub struct StoredStateHash {
     pub log_id: ::core::option::Option<LogId>,
     #[prost(fixed64, tag = "2")]
     pub hash: u64,
-    /// The hash was restarted by a CompareState entry, so no earlier release has contributed to it. Since level 10.
+    /// The hash was restarted by a full comparison, so no earlier release has contributed to it. Since level 10.
     #[prost(bool, tag = "3")]
     pub is_comparable: bool,
 }

@@ -256,8 +256,14 @@ impl serde::Serialize for BeginStateHash {
         S: serde::Serializer,
     {
         use serde::ser::SerializeStruct;
-        let len = 0;
-        let struct_ser = serializer.serialize_struct("baton.log.v1.BeginStateHash", len)?;
+        let mut len = 0;
+        if self.compare.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.BeginStateHash", len)?;
+        if let Some(v) = self.compare.as_ref() {
+            struct_ser.serialize_field("compare", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -268,10 +274,12 @@ impl<'de> serde::Deserialize<'de> for BeginStateHash {
         D: serde::Deserializer<'de>,
     {
         const FIELDS: &[&str] = &[
+            "compare",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
+            Compare,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -292,7 +300,10 @@ impl<'de> serde::Deserialize<'de> for BeginStateHash {
                     where
                         E: serde::de::Error,
                     {
-                            Err(serde::de::Error::unknown_field(value, FIELDS))
+                        match value {
+                            "compare" => Ok(GeneratedField::Compare),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
                     }
                 }
                 deserializer.deserialize_identifier(GeneratedVisitor)
@@ -310,10 +321,19 @@ impl<'de> serde::Deserialize<'de> for BeginStateHash {
                 where
                     V: serde::de::MapAccess<'de>,
             {
-                while map_.next_key::<GeneratedField>()?.is_some() {
-                    let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                let mut compare__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Compare => {
+                            if compare__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("compare"));
+                            }
+                            compare__ = map_.next_value()?;
+                        }
+                    }
                 }
                 Ok(BeginStateHash {
+                    compare: compare__,
                 })
             }
         }
@@ -863,9 +883,6 @@ impl serde::Serialize for Command {
                 command::Op::BumpRevision(v) => {
                     struct_ser.serialize_field("bumpRevision", v)?;
                 }
-                command::Op::CompareState(v) => {
-                    struct_ser.serialize_field("compareState", v)?;
-                }
                 command::Op::Invalidate(v) => {
                     struct_ser.serialize_field("invalidate", v)?;
                 }
@@ -943,8 +960,6 @@ impl<'de> serde::Deserialize<'de> for Command {
             "endLeases",
             "bump_revision",
             "bumpRevision",
-            "compare_state",
-            "compareState",
             "invalidate",
         ];
 
@@ -986,7 +1001,6 @@ impl<'de> serde::Deserialize<'de> for Command {
             KeepHistory,
             EndLeases,
             BumpRevision,
-            CompareState,
             Invalidate,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -1045,7 +1059,6 @@ impl<'de> serde::Deserialize<'de> for Command {
                             "keepHistory" | "keep_history" => Ok(GeneratedField::KeepHistory),
                             "endLeases" | "end_leases" => Ok(GeneratedField::EndLeases),
                             "bumpRevision" | "bump_revision" => Ok(GeneratedField::BumpRevision),
-                            "compareState" | "compare_state" => Ok(GeneratedField::CompareState),
                             "invalidate" => Ok(GeneratedField::Invalidate),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
@@ -1327,13 +1340,6 @@ impl<'de> serde::Deserialize<'de> for Command {
                                 return Err(serde::de::Error::duplicate_field("bumpRevision"));
                             }
                             op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::BumpRevision)
-;
-                        }
-                        GeneratedField::CompareState => {
-                            if op__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("compareState"));
-                            }
-                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::CompareState)
 ;
                         }
                         GeneratedField::Invalidate => {

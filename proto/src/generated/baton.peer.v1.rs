@@ -387,7 +387,7 @@ pub struct DataHashResponse {
     pub hash: u32,
 }
 /// Asks for a hash of the state after the log entry `index`, once the receiver has applied it. A full digest exists only for
-/// a CompareState entry. Since level 10.
+/// an entry that starts a full comparison. Since level 10.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StateHashRequest {
     #[prost(uint64, tag = "1")]

@@ -8,6 +8,8 @@ use super::{gates, not_zero};
 /// When members compare their data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataChecks {
+    /// Whether the leader compares running hashes and full digests without being asked.
+    pub is_automatic: bool,
     /// Before this member serves its first client.
     pub at_start: bool,
     /// Time between two comparisons that the leader begins by the clock.
@@ -26,6 +28,7 @@ impl DataChecks {
             return Err("--compact-hash-check-time must be >0 (set to 0s)".to_owned());
         }
         Ok(Self {
+            is_automatic: settings.is_on("divergence-check"),
             at_start: is_on("initial-corrupt-check", "InitialCorruptCheck"),
             interval: not_zero(settings.duration("corrupt-check-time")),
             compaction_interval: compaction_interval.filter(|_| after_compactions),

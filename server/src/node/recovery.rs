@@ -11,10 +11,11 @@ use baton_state_machine::{Loading, State, Table, ValuesKept};
 use tokio::sync::oneshot;
 
 use super::NodeOptions;
+use super::salvage::Salvage;
 use crate::peer::Peers;
 use crate::raft;
 use crate::storage::log::{Log, LogId};
-use crate::storage::{LOST_STATE_HELP, StateStore};
+use crate::storage::{self, LOST_STATE_HELP, StateStore};
 
 /// Rows that are read ahead: about a megabyte.
 const ROWS_AT_A_TIME: usize = 4096;
@@ -43,20 +44,14 @@ pub(super) async fn recover(
             tracing::warn!(%error, "the applied state cannot be read; rebuilding it");
             // What is there may be the last copy: it goes only when something can take its place.
             if log.state().purged.is_some() {
-                refill(options, peers, log, store, 0).await?;
+                refill(options, peers, log, store).await?;
             } else {
                 store.replace(&mut std::iter::empty())?;
             }
             open(options, peers, log, store, None).await
         }
         Ok(recovered) if recovered.state.differs(me) && options.members.len() > 1 => {
-            tracing::warn!(
-                "this member's data was found to differ from the others'; taking over the data of another member"
-            );
-            // With the entry by which this became known, or it would be known anew.
-            let known = recovered.applied.map_or(0, |applied| applied.index);
-            drop(recovered);
-            refill(options, peers, log, store, known).await?;
+            resynchronize(options, peers, log, store, recovered).await?;
             open(options, peers, log, store, None).await
         }
         opened => opened,
@@ -72,12 +67,12 @@ async fn open(
     mut loaded: Option<io::Result<State>>,
 ) -> io::Result<Recovered> {
     let read = |key: &[u8]| store.get(Table::Meta, key);
-    let (mut applied, mut membership) = raft::read_position(read)?;
+    let (mut applied, mut membership) = storage::read_position(read)?;
     let purged = log.state().purged;
     if purged.is_some_and(|purged| applied.is_none_or(|a| a.index < purged.index)) {
         loaded = None;
-        refill(options, peers, log, store, 0).await?;
-        (applied, membership) = raft::read_position(read)?;
+        refill(options, peers, log, store).await?;
+        (applied, membership) = storage::read_position(read)?;
     }
     let state = match loaded {
         Some(loaded) => loaded?,
@@ -93,15 +88,49 @@ async fn open(
     })
 }
 
-/// Replaces the state with that of another member, which has to reach to the entry `known` and to what the log still has. Waits
-/// for one as long as it takes.
+/// Replaces a diverged state with that of another member. The diverged state may hold the only copy of an acknowledged write,
+/// so it is saved first.
+async fn resynchronize(
+    options: &NodeOptions,
+    peers: &Peers,
+    log: &Log,
+    store: &dyn StateStore,
+    diverged: Recovered,
+) -> io::Result<()> {
+    tracing::warn!(
+        "this member has diverged; saving its state and resynchronizing from another member"
+    );
+    let index = diverged.applied.map_or(0, |applied| applied.index);
+    let size = diverged.state.changes_size();
+    drop(diverged);
+    let save = |dir| Salvage::save(dir, index, store.snapshot(), size);
+    let salvage = options.salvage_dir.as_deref().map(save).transpose()?;
+    // The new state must include the entry that raised the alarm, or replaying it would stop this member again.
+    let snapshot = fetch_recent(options, peers, log, index).await?;
+    if let Some(salvage) = salvage {
+        salvage.report(options.identity.member_id, &snapshot.rows)?;
+    }
+    store.replace(&mut snapshot.rows.into_iter().map(Ok))
+}
+
+/// Replaces a lost state with that of another member.
 async fn refill(
     options: &NodeOptions,
     peers: &Peers,
     log: &Log,
     store: &dyn StateStore,
-    known: u64,
 ) -> io::Result<()> {
+    let snapshot = fetch_recent(options, peers, log, 0).await?;
+    store.replace(&mut snapshot.rows.into_iter().map(Ok))
+}
+
+/// Fetches another member's state that includes the entry `known` and all that the log has purged. Retries until it succeeds.
+async fn fetch_recent(
+    options: &NodeOptions,
+    peers: &Peers,
+    log: &Log,
+    known: u64,
+) -> io::Result<raft::FetchedSnapshot> {
     let me = options.identity.member_id;
     let others: Vec<u64> = options
         .members
@@ -126,8 +155,7 @@ async fn refill(
                         from = format!("{id:x}"),
                         "rebuilt the applied state from another member"
                     );
-                    let mut rows = snapshot.rows.into_iter().map(Ok);
-                    return store.replace(&mut rows);
+                    return Ok(snapshot);
                 }
                 Ok(snapshot) => tracing::warn!(
                     from = format!("{id:x}"),

@@ -18,7 +18,8 @@ use super::types::{
 };
 use crate::apply_loop::Prepared;
 use crate::chaos::{Mutant, Point, planted, reach};
-use crate::storage::Snapshot as View;
+use crate::state_hash;
+use crate::storage::{STATE_HASH_KEY, Snapshot as View, meta_value, read_position};
 
 /// Rows read from the store, and sent, at a time; fewer where they are large, as the store sees to.
 const CHUNK_ROWS: usize = 1024;
@@ -111,7 +112,7 @@ fn invalid(what: &str) -> io::Error {
 /// Receives what [`send`] sent. Nothing of it is used before all of it has been checked.
 ///
 /// # Errors
-/// If the stream breaks, a required field is missing, or the checksum differs.
+/// If the stream breaks, a required field is missing, the checksum differs, or the rows do not match the metadata.
 pub async fn receive(rx: &mut BoxStream<'static, Frame>) -> io::Result<Received> {
     let Some(Frame {
         kind: Some(frame::Kind::SnapshotStart(start)),
@@ -129,7 +130,16 @@ pub async fn receive(rx: &mut BoxStream<'static, Frame>) -> io::Result<Received>
         .ok_or_else(|| invalid("a snapshot without a membership"))?;
     let last_log_id: Option<LogId> = start.last_log_id.map(log_id);
     let mut rows = Vec::new();
-    if let Err(error) = receive_rows(rx, &mut rows).await {
+    let received = receive_rows(rx, &mut rows).await.and_then(|()| {
+        check_position(&rows, start.last_log_id).inspect_err(|error| {
+            tracing::error!(
+                %error,
+                "rejected snapshot: its rows do not match its metadata. The sender will retry. If this repeats, move \
+                 the leadership with `batonctl move-leader`, and upgrade or replace the sender"
+            );
+        })
+    });
+    if let Err(error) = received {
         // There may be many, and heartbeats must not wait until all are dropped.
         while !rows.is_empty() {
             rows.truncate(rows.len().saturating_sub(CHUNK_ROWS));
@@ -142,6 +152,22 @@ pub async fn receive(rx: &mut BoxStream<'static, Frame>) -> io::Result<Received>
         last_membership: stored_membership(&membership),
     };
     Ok(Received { leader, meta, rows })
+}
+
+/// Checks that the rows are the state after the entry `last`. Installing any other state would apply entries twice or skip them.
+fn check_position(rows: &[Row], last: Option<log::LogId>) -> io::Result<()> {
+    if planted(Mutant::TornSnapshot) {
+        return Ok(());
+    }
+    let (applied, _) = read_position(|key| Ok(meta_value(rows, key)))?;
+    if applied != last {
+        let [applied, last] = [applied, last].map(|id| id.unwrap_or_default().index);
+        return Err(invalid(&format!(
+            "the snapshot claims to end at entry {last}, but its rows are at entry {applied}"
+        )));
+    }
+    let hash = meta_value(rows, STATE_HASH_KEY);
+    state_hash::decode(hash, last.unwrap_or_default()).map(drop)
 }
 
 async fn receive_rows(rx: &mut BoxStream<'static, Frame>, rows: &mut Vec<Row>) -> io::Result<()> {
@@ -168,5 +194,63 @@ async fn receive_rows(rx: &mut BoxStream<'static, Frame>, rows: &mut Vec<Row>) -
             }
             _ => return Err(invalid("an unexpected frame within a snapshot")),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use baton_state_machine::RowChange;
+    use prost::Message;
+    use tokio_stream::wrappers::ReceiverStream;
+
+    use super::*;
+    use crate::storage::{APPLIED_KEY, MemStore, StateStore};
+
+    /// Transfers a snapshot whose metadata, applied row and hash row name these entries.
+    async fn transfer(claimed: u64, applied: u64, hashed: u64) -> io::Result<Received> {
+        let id = |index| log::LogId { term: 1, index };
+        let hash = log::StoredStateHash {
+            log_id: Some(id(hashed)),
+            ..Default::default()
+        };
+        let rows = [
+            (APPLIED_KEY, id(applied).encode_to_vec()),
+            (STATE_HASH_KEY, hash.encode_to_vec()),
+        ];
+        let rows = rows.map(|(key, value)| RowChange {
+            table: Table::Meta,
+            key: key.into(),
+            value: Some(value.into()),
+        });
+        let store = MemStore::new();
+        store.write(rows.into()).unwrap();
+        let snapshot = Snapshot {
+            meta: SnapshotMeta {
+                last_log_id: Some(log_id(id(claimed))),
+                last_membership: Default::default(),
+            },
+            snapshot: SnapshotData::View(store.snapshot()),
+        };
+        let (tx, rx) = mpsc::channel(8);
+        let leader = vote(&log::Vote::default());
+        send(&tx, leader, &snapshot).await.unwrap();
+        receive(&mut ReceiverStream::new(rx).boxed()).await
+    }
+
+    #[tokio::test]
+    async fn a_consistent_snapshot_is_accepted() {
+        assert_eq!(transfer(7, 7, 7).await.unwrap().rows.len(), 2);
+    }
+
+    #[tokio::test]
+    async fn rows_that_are_ahead_of_the_metadata_are_rejected() {
+        let error = transfer(7, 9, 9).await.err().expect("an error");
+        assert!(error.to_string().contains("rows are at entry 9"), "{error}");
+    }
+
+    #[tokio::test]
+    async fn a_hash_of_another_entry_is_rejected() {
+        let error = transfer(7, 7, 9).await.err().expect("an error");
+        assert!(error.to_string().contains("belongs to entry 9"), "{error}");
     }
 }

@@ -3,13 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use baton_proto::log;
 use baton_state_machine::Table;
-use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use prost::Message;
 use tokio::sync::RwLock;
 
 use super::snapshot::{Snapshot, SnapshotData};
@@ -18,10 +15,10 @@ use super::types::{
     membership_to_proto, stored_membership,
 };
 use crate::apply_loop::{ApplyLoop, Entry, Payload};
-use crate::chaos::{Point, reach};
+use crate::chaos::{Mutant, Point, planted, reach};
 use crate::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::level;
-use crate::storage::{self, APPLIED_KEY, AllRows, MEMBERSHIP_KEY};
+use crate::storage::{self, AllRows, read_position};
 
 /// Entries applied under one hold of the state's lock.
 const BATCH_ENTRIES_MAX: usize = 256;
@@ -38,25 +35,6 @@ pub struct StateMachine {
     pub postponed_since: Option<u64>,
     /// Told why this member must stop.
     pub fatal: Arc<dyn Fn(String) + Send + Sync>,
-}
-
-/// Position and membership a state store or a view of it stands at.
-///
-/// # Errors
-/// If a row cannot be read or decoded.
-pub fn read_position(
-    get: impl Fn(&[u8]) -> io::Result<Option<Bytes>>,
-) -> io::Result<(Option<log::LogId>, log::StoredMembership)> {
-    let invalid = |e| io::Error::new(io::ErrorKind::InvalidData, e);
-    let applied = match get(APPLIED_KEY)? {
-        Some(bytes) => Some(log::LogId::decode(bytes).map_err(invalid)?),
-        None => None,
-    };
-    let membership = match get(MEMBERSHIP_KEY)? {
-        Some(bytes) => log::StoredMembership::decode(bytes).map_err(invalid)?,
-        None => log::StoredMembership::default(),
-    };
-    Ok((applied, membership))
 }
 
 /// The snapshot a view of a state store is.
@@ -196,7 +174,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     /// A view as of now, which has at least what the last snapshot had. None is kept, because the store gives back no
     /// space while a view may need it.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let snapshot = snapshot_of(self.apply_loop.store.snapshot())?;
+        let mut snapshot = snapshot_of(self.apply_loop.store.snapshot())?;
+        if planted(Mutant::TornSnapshot) {
+            snapshot.snapshot = SnapshotData::View(self.apply_loop.flusher.snapshot().await?);
+        }
         Ok(Some(snapshot).filter(|now| now.meta.last_log_id.is_some()))
     }
 }

@@ -1,5 +1,12 @@
 //! What the server itself keeps beside the replicated state: keys of rows in
-//! [`Table::Meta`](baton_state_machine::Table::Meta).
+//! [`Table::Meta`].
+
+use std::io;
+
+use baton_proto::log;
+use baton_state_machine::Table;
+use bytes::Bytes;
+use prost::Message;
 
 /// The applied position: an encoded `log::LogId`.
 pub const APPLIED_KEY: &[u8] = b"server/applied";
@@ -7,3 +14,29 @@ pub const APPLIED_KEY: &[u8] = b"server/applied";
 pub const MEMBERSHIP_KEY: &[u8] = b"server/membership";
 /// The hash of the state: an encoded `log::StoredStateHash`.
 pub const STATE_HASH_KEY: &[u8] = b"server/state-hash";
+
+/// Returns the value of a metadata row among all `rows` of a store, which are ordered by table and key.
+pub fn meta_value(rows: &[(Table, Bytes, Bytes)], key: &[u8]) -> Option<Bytes> {
+    let found =
+        rows.binary_search_by(|(table, other, _)| (*table, &other[..]).cmp(&(Table::Meta, key)));
+    found.ok().map(|position| rows[position].2.clone())
+}
+
+/// Reads the last applied entry and the membership of a state store or a snapshot.
+///
+/// # Errors
+/// If a row cannot be read or decoded.
+pub fn read_position(
+    get: impl Fn(&[u8]) -> io::Result<Option<Bytes>>,
+) -> io::Result<(Option<log::LogId>, log::StoredMembership)> {
+    let invalid = |e| io::Error::new(io::ErrorKind::InvalidData, e);
+    let applied = match get(APPLIED_KEY)? {
+        Some(bytes) => Some(log::LogId::decode(bytes).map_err(invalid)?),
+        None => None,
+    };
+    let membership = match get(MEMBERSHIP_KEY)? {
+        Some(bytes) => log::StoredMembership::decode(bytes).map_err(invalid)?,
+        None => log::StoredMembership::default(),
+    };
+    Ok((applied, membership))
+}

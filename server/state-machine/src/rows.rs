@@ -40,7 +40,8 @@ pub(crate) const ANSWER: &[u8] = b"answer/";
 pub(crate) const AUTH: &[u8] = b"auth";
 pub(crate) const AUTH_ROLE: &[u8] = b"auth/role/";
 pub(crate) const AUTH_USER: &[u8] = b"auth/user/";
-pub(crate) const COMPACT: &[u8] = b"compact";
+/// Key of the row in [`Table::Meta`] that holds the compact revision.
+pub const COMPACT: &[u8] = b"compact";
 pub(crate) const GUARD: &[u8] = b"guard/";
 pub(crate) const HISTORY: &[u8] = b"history";
 pub(crate) const HOLD: &[u8] = b"hold/";

@@ -145,7 +145,7 @@ impl State {
         let caller = command.caller.as_ref();
         let auth = &mut self.auth;
         match &command.op {
-            None | Some(Op::BeginStateHash(_) | Op::CompareState(_)) => Ok(Response::Done),
+            None | Some(Op::BeginStateHash(_)) => Ok(Response::Done),
             Some(Op::Put(request)) => self.put(caller, request, answering, changes),
             Some(Op::DeleteRange(request)) => {
                 self.delete_range(caller, request, answering, changes)
