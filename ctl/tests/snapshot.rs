@@ -492,7 +492,7 @@ async fn what_cannot_be_restored_is_refused_and_leaves_nothing_behind() {
     for (arguments, why) in [
         (changed, "expected sha256"),
         (copied.clone(), "--skip-hash-check"),
-        (text, "no snapshot"),
+        (text, "not a snapshot"),
         (format!("{whole} {other}"), "couldn't find local name"),
         (format!("{whole} {twice}"), "duplicate url"),
         (format!("{whole} {portless}"), "\"host:port\""),
@@ -548,7 +548,7 @@ async fn a_backup_takes_the_place_of_files_only() {
     let line = format!("snapshot save {}", pipe.display());
     let address = source.members[0].address();
     let outcome = Tool::batonctl().run(&address, &line, "").await;
-    assert!(outcome.err.contains("is no regular file"), "{outcome}");
+    assert!(outcome.err.contains("is not a regular file"), "{outcome}");
     let found = std::fs::metadata(&pipe).expect("it is there");
     assert!(!found.is_file());
 }

@@ -10,12 +10,12 @@ use std::sync::Arc;
 use baton_proto::authpb::Role;
 use baton_proto::etcdserverpb::{AlarmMember, Member};
 use baton_proto::log::{LogId, StoredLease};
-use baton_snapshot::{Layout, Writer, bucket};
-use baton_state_machine::{ROOT, Rev, Size, State, Table};
+use baton_snapshot::{Extensions, Layout, Writer, bucket};
+use baton_state_machine::{Lease, ROOT, Rev, Size, State, Table};
 use prost::Message;
 use serde_json::json;
 
-use crate::raft::read_position;
+use crate::storage::read_position;
 use crate::storage::{AllRows, Snapshot};
 
 /// The oldest etcd that starts from these files. Later ones raise the version of the cluster by themselves.
@@ -82,6 +82,17 @@ impl<'a> Backup<'a> {
         layout.write_unhashed(out, |writer| self.fill(writer))
     }
 
+    /// Writes the complete file, including its SHA-256.
+    ///
+    /// # Errors
+    /// If the view cannot be read, or `out` cannot be written.
+    pub fn write_file(&self, out: &mut dyn Write) -> io::Result<()> {
+        let digest = self
+            .layout()?
+            .write(&mut *out, |writer| self.fill(writer))?;
+        out.write_all(&digest)
+    }
+
     /// Buckets come in the order of their names, rows in that of their keys.
     fn fill(&self, writer: &mut Writer<'_>) -> io::Result<()> {
         writer.bucket(bucket::ALARM)?;
@@ -122,6 +133,7 @@ impl<'a> Backup<'a> {
                 writer.row(prefix, lock)?;
             }
         }
+        self.write_extensions(writer)?;
         writer.bucket(bucket::CLUSTER)?;
         writer.row(b"clusterVersion", ETCD_VERSION.as_bytes())?;
 
@@ -137,12 +149,7 @@ impl<'a> Backup<'a> {
         // By their bytes: ids below zero come last.
         let from = |id| self.state.leases_from(id);
         for (id, lease) in from(0).chain(from(i64::MIN).take_while(|(id, _)| *id < 0)) {
-            let stored = StoredLease {
-                id,
-                ttl: lease.ttl,
-                ttl_ms: 0,
-            };
-            writer.row(&id.to_be_bytes(), &stored.encode_to_vec())?;
+            writer.row(&id.to_be_bytes(), &stored_lease(id, lease).encode_to_vec())?;
         }
         writer.bucket(bucket::MEMBERS)?;
         let mut members: Vec<_> = self.state.members().values().map(member).collect();
@@ -162,6 +169,22 @@ impl<'a> Backup<'a> {
             writer.row(b"scheduledCompactRev", &compacted.row_key())?;
         }
         writer.row(b"term", &self.applied.term.to_be_bytes())
+    }
+
+    /// Writes the buckets of [`Extensions`], omitting empty ones.
+    fn write_extensions(&self, writer: &mut Writer<'_>) -> io::Result<()> {
+        if self.state.stored_responses().next().is_some() {
+            writer.bucket(bucket::RESPONSES)?;
+            for (number, response) in (0_u64..).zip(self.state.stored_responses()) {
+                writer.row(&number.to_be_bytes(), response)?;
+            }
+        }
+        let holds_kept = self.state.holds_kept();
+        if holds_kept > 0 {
+            writer.bucket(bucket::SETTINGS)?;
+            writer.row(Extensions::HOLDS_KEPT, &holds_kept.to_be_bytes())?;
+        }
+        Ok(())
     }
 
     fn write_changes(&self, compacted: Rev, writer: &mut Writer<'_>) -> io::Result<()> {
@@ -184,6 +207,23 @@ impl<'a> Backup<'a> {
             writer.row(&deletion, b"")?;
         }
         Ok(())
+    }
+}
+
+/// Rounds the seconds up, so that a reader that ignores `ttl_ms` never expires the lease earlier than its holder expects.
+fn stored_lease(id: i64, lease: &Lease) -> StoredLease {
+    let ttl = lease.time_to_live();
+    match u32::try_from(ttl.as_millis()) {
+        Ok(ttl_ms) if ttl.subsec_millis() != 0 => StoredLease {
+            id,
+            ttl: ttl_ms.div_ceil(1000).into(),
+            ttl_ms,
+        },
+        _ => StoredLease {
+            id,
+            ttl: lease.ttl,
+            ttl_ms: 0,
+        },
     }
 }
 

@@ -23,7 +23,7 @@ use crate::level;
 use crate::metrics::Calls;
 use crate::node::{Node, NodeOptions, Parts, recovery};
 use crate::peer::{self, GrpcNet};
-use crate::raft::{self, RaftOptions};
+use crate::raft::RaftOptions;
 use crate::restore::{self, RestoreError};
 use crate::serve::{
     ConnectionLimits, Handlers, Listener, Protocols, Runtimes, Server, Slots, bind,
@@ -248,17 +248,16 @@ pub async fn start(
     let store = Arc::new(store);
     if found.is_none() && log.state().purged.is_some() {
         let (applied, _) =
-            raft::read_position(|key| store.get(Table::Meta, key)).map_err(BootError::Start)?;
+            storage::read_position(|key| store.get(Table::Meta, key)).map_err(BootError::Start)?;
         applied.ok_or(BootError::LogWithoutState)?;
     }
-    if config.force_new_cluster {
-        let urls = match members.get(&identity.member_id) {
-            Some(urls) => urls.clone(),
-            None => config.advertised_peer_urls(),
-        };
-        let alone = force::go_on_alone(&log, identity.member_id, urls).await;
-        alone.map_err(BootError::Start)?;
-    }
+    let starting = force::Starting {
+        id: identity.member_id,
+        members: &members,
+        has_joined,
+    };
+    let forced = force::apply_once(config, &data_dir, &log, starting).await;
+    forced.map_err(BootError::Start)?;
     if found.is_none() && !config.force_new_cluster {
         refuse_data_of_another(&*store, identity.member_id).map_err(BootError::Start)?;
     }
@@ -307,7 +306,7 @@ pub async fn start(
 
 /// Whose data it is was lost, and the flags make it somebody who was never a member: it would wait for others for ever.
 fn refuse_data_of_another(store: &dyn StateStore, member: u64) -> io::Result<()> {
-    let (_, stored) = raft::read_position(|key| store.get(Table::Meta, key))?;
+    let (_, stored) = storage::read_position(|key| store.get(Table::Meta, key))?;
     let nodes = stored.membership.unwrap_or_default().nodes;
     if nodes.is_empty() || nodes.contains_key(&member) {
         return Ok(());

@@ -7,18 +7,22 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
+use baton_proto::log::command::Op;
 use baton_proto::log::{
     self, LogId, Membership, Node, StoredAuth, StoredMembership, StoredStateHash,
 };
 use baton_proto::mvccpb::KeyValue;
-use baton_snapshot::{Change, Contents, Database, Error, NotRestored, Restored};
+use baton_snapshot::{
+    Change, Contents, Database, Error, Extensions, NotRestored, Restored, Safeguards,
+};
 use baton_state_machine::{Beginning, Table};
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::oneshot;
 
 use crate::config::Bootstrap;
-use crate::storage::log::{Driver, Log, LogOptions, OpenError};
+use crate::level;
+use crate::storage::log::{self as wal, Driver, Log, LogEntry, LogOptions, OpenError, Payload};
 use crate::storage::{
     APPLIED_KEY, DataDir, DataDirError, Identity, MEMBERSHIP_KEY, STATE_HASH_KEY, StateError,
     StateStore,
@@ -44,11 +48,11 @@ pub enum RestoreError {
         "the cluster that the snapshot was restored for is not valid: {0}. {RESTORE_AGAIN_HELP}"
     )]
     Cluster(String),
-    #[error("the restored snapshot cannot be taken in: {0}")]
+    #[error("the restored snapshot cannot be imported: {0}")]
     State(#[from] StateError),
-    #[error("the restored snapshot cannot be taken in: {0}")]
+    #[error("the restored snapshot cannot be imported: {0}")]
     Log(#[from] OpenError),
-    #[error("the restored snapshot cannot be taken in: {0}")]
+    #[error("the restored snapshot cannot be imported: {0}")]
     Io(#[from] io::Error),
 }
 
@@ -57,7 +61,7 @@ pub enum RestoreError {
 /// # Errors
 /// See [`RestoreError`].
 pub async fn take_in(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreError> {
-    let Some(restored) = Restored::find(path)? else {
+    let Some((restored, safeguards)) = Restored::find_with_safeguards(path)? else {
         return Ok(Restored::forget(path)?);
     };
     let mut data_dir = DataDir::open(path)?;
@@ -68,13 +72,17 @@ pub async fn take_in(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreE
     if let Some(wal_dir) = wal_dir {
         data_dir.keep_log_in(wal_dir)?;
     }
-    let cluster = Bootstrap::restored(&restored).map_err(RestoreError::Cluster)?;
-    tracing::info!(name = restored.name, "taking in a restored snapshot");
+    tracing::info!(name = restored.name, "importing a restored snapshot");
+    for warning in safeguards.restore_warnings() {
+        tracing::warn!("restored from a backup: {warning}");
+    }
     let database = Restored::open(path)?;
+    let extensions = Extensions::read(&database)?;
+    let cluster = cluster(restored.clone(), safeguards, &extensions)?;
     let state = data_dir.open_state()?;
-    replace(&state, &database, &restored, &cluster)?;
+    replace(&state, &database, extensions, &restored, &cluster)?;
     drop(state);
-    begin_log(&data_dir).await?;
+    begin_log(&data_dir, safeguards).await?;
     data_dir.claim(Identity {
         cluster_id: cluster.cluster_id,
         member_id: cluster.member_id,
@@ -82,25 +90,77 @@ pub async fn take_in(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreE
     Ok(Restored::forget(path)?)
 }
 
-/// The log goes on behind the beginning, as after a snapshot of the leader.
-async fn begin_log(data_dir: &DataDir) -> Result<(), RestoreError> {
+/// Derives the cluster ID from everything that shapes the initial state, so that members that would start from different states
+/// reject each other. That includes members of a release that ignores the extensions.
+fn cluster(
+    mut restored: Restored,
+    safeguards: Safeguards,
+    extensions: &Extensions,
+) -> Result<Bootstrap, RestoreError> {
+    if safeguards.invalidation().is_some() || *extensions != Extensions::default() {
+        let Safeguards {
+            bump_counters,
+            revoke_holds,
+            ..
+        } = safeguards;
+        restored.digest = format!("{}/{bump_counters}/{revoke_holds}", restored.digest);
+    }
+    Bootstrap::restored(&restored).map_err(RestoreError::Cluster)
+}
+
+/// Starts the log after [`BEGINNING`], as after a snapshot from the leader. If counters are bumped or holds revoked, every member
+/// appends the same entry for that, and the first leader commits it.
+async fn begin_log(data_dir: &DataDir, safeguards: Safeguards) -> Result<(), RestoreError> {
     let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread)?;
-    let (done, is_done) = oneshot::channel();
     let LogId { term, index } = BEGINNING;
-    log.purge(
-        crate::storage::log::LogId { term, index },
-        Box::new(move |result| {
-            let _ = done.send(result);
-        }),
-    );
+    let beginning = wal::LogId { term, index };
+    durably(|done| log.purge(beginning, done)).await?;
+    // An interrupted import may have appended the entry already.
+    if let Some(invalidate) = safeguards.invalidation()
+        && log.state().last == Some(beginning)
+    {
+        // No timestamp, because the entry must be identical on all members.
+        append(&log, vec![command(Op::Invalidate(invalidate), 0)]).await?;
+    }
+    Ok(())
+}
+
+/// Encodes an operation that no client proposed. `time` is in milliseconds since 1970.
+pub(crate) fn command(op: Op, time: u64) -> Payload {
+    let command = log::Command {
+        level: level::needed_by(&op),
+        time,
+        op: Some(op),
+        ..log::Command::default()
+    };
+    Payload::Command(command.encode_to_vec().into())
+}
+
+/// Appends entries in the term of the last one, bypassing Raft, and waits until they are durable.
+pub(crate) async fn append(log: &Log, payloads: Vec<Payload>) -> io::Result<()> {
+    let last = log.state().last;
+    let (term, first) = last.map_or((0, 0), |last| (last.term, last.index + 1));
+    let entries = (first..).zip(payloads).map(|(index, payload)| LogEntry {
+        id: wal::LogId { term, index },
+        payload,
+    });
+    durably(|done| log.append(entries.collect(), done)).await
+}
+
+async fn durably(start: impl FnOnce(wal::Done)) -> io::Result<()> {
+    let (done, is_done) = oneshot::channel();
+    start(Box::new(move |result| {
+        let _ = done.send(result);
+    }));
     let closed = |_| Err(io::Error::other("the log was closed"));
-    Ok(is_done.await.unwrap_or_else(closed)?)
+    is_done.await.unwrap_or_else(closed)
 }
 
 /// Fills the state store with what the cluster begins with.
 fn replace(
     state: &dyn StateStore,
     database: &Database,
+    extensions: Extensions,
     restored: &Restored,
     cluster: &Bootstrap,
 ) -> Result<(), RestoreError> {
@@ -137,7 +197,12 @@ fn replace(
         guards: contents.guards,
         members: members.clone(),
     };
-    let meta = beginning.rows().into_iter().filter_map(|row| {
+    let meta = beginning.rows_with(
+        &extensions.lease_ttls_ms,
+        extensions.holds_kept,
+        extensions.responses,
+    );
+    let meta = meta.into_iter().filter_map(|row| {
         let value = row.value?;
         Some(Ok((row.table, row.key, value)))
     });

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::bucket;
+use crate::extensions::Extensions;
 use crate::format::DIGEST;
 use crate::read::{Database, Error, Rows};
 
@@ -284,6 +285,8 @@ impl Summary {
             }
         }
         read(untold);
+        // Reports damage now, rather than when the server imports the snapshot.
+        Extensions::read(database)?;
         Ok(Self {
             hash,
             revision,

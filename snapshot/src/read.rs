@@ -26,15 +26,15 @@ const AHEAD: u64 = 256 << 10;
 #[non_exhaustive]
 pub enum Error {
     /// The system refused.
-    #[error("cannot read it: {0}")]
+    #[error("cannot read the file: {0}")]
     Io(#[from] io::Error),
     /// It is something else.
     #[error(
-        "it is no snapshot and no member/snap/db of etcd: neither of the first two pages of a database is valid"
+        "not a snapshot or an etcd member/snap/db file: neither of the two meta pages is valid"
     )]
     Foreign,
     /// Its end is missing.
-    #[error("it ends after {found} bytes, and its database has {expected}: copy or save it again")]
+    #[error("the file is truncated to {found} of {expected} bytes: copy or save it again")]
     Short {
         /// Bytes of the file.
         found: u64,
@@ -42,7 +42,7 @@ pub enum Error {
         expected: u64,
     },
     /// It has been changed since it was saved.
-    #[error("it is damaged: expected sha256 {}, got {}", hex(.expected), hex(.found))]
+    #[error("the file is damaged: expected sha256 {}, got {}", hex(.expected), hex(.found))]
     Digest {
         /// The SHA-256 in the file.
         expected: [u8; DIGEST],
@@ -50,7 +50,7 @@ pub enum Error {
         found: [u8; DIGEST],
     },
     /// A page is not what the database says.
-    #[error("it is damaged: page {page} {what}")]
+    #[error("the file is damaged: page {page} {what}")]
     Page {
         /// Its number.
         page: u64,

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::contents::Summary;
 use crate::read::{Database, Error, hex};
+use crate::safeguards::Safeguards;
 
 const META: &str = "member/meta.json";
 const DATABASE: &str = "member/restored.db";
@@ -41,6 +42,10 @@ struct Meta {
     format: u32,
     /// `None` until the snapshot is complete.
     restored: Option<Restored>,
+    /// Replaces `restored` if counters are bumped or holds revoked. A server that would silently skip those safeguards sees an
+    /// unfinished restore instead, and refuses to start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    safeguarded: Option<(Restored, Safeguards)>,
 }
 
 /// Why a snapshot is not put into a data directory, or cannot be taken in.
@@ -52,7 +57,7 @@ pub enum NotRestored {
     NotEmpty(PathBuf),
     /// Nobody can say whether the file is whole.
     #[error(
-        "snapshot missing hash but --skip-hash-check=false: `snapshot save` writes one, a copied member/snap/db has none. Give --skip-hash-check if nothing wrote to the copied file meanwhile"
+        "snapshot missing hash but --skip-hash-check=false: `snapshot save` appends a checksum, but a copy of member/snap/db has none. Pass --skip-hash-check if the file was not modified while it was copied"
     )]
     NoDigest,
     /// The snapshot cannot be used.
@@ -60,7 +65,7 @@ pub enum NotRestored {
     Snapshot(#[from] Error),
     /// Putting it there was cut short.
     #[error(
-        "{0} has only a part of a snapshot: remove the directory, and run `batonctl snapshot restore FILE --data-dir NEW` again"
+        "{0} contains an unfinished restore: remove the directory, and run `batonctl snapshot restore FILE --data-dir NEW` again"
     )]
     Unfinished(PathBuf),
     /// The system refused.
@@ -91,7 +96,38 @@ impl Restored {
     /// # Errors
     /// See [`NotRestored`].
     pub fn put(
+        self,
+        snapshot: &Database,
+        must_have_digest: bool,
+        data_dir: &Path,
+        log_dir: Option<&Path>,
+        read: &mut dyn FnMut(u64),
+    ) -> Result<Summary, NotRestored> {
+        let safeguards = self.own_safeguards();
+        self.put_with(
+            safeguards,
+            snapshot,
+            must_have_digest,
+            data_dir,
+            log_dir,
+            read,
+        )
+    }
+
+    fn own_safeguards(&self) -> Safeguards {
+        Safeguards {
+            bump_revision: self.bump_revision,
+            ..Safeguards::default()
+        }
+    }
+
+    /// Like [`put`](Self::put), and has the server apply `safeguards`. Their `bump_revision` overrides the one in `self`.
+    ///
+    /// # Errors
+    /// See [`NotRestored`].
+    pub fn put_with(
         mut self,
+        safeguards: Safeguards,
         snapshot: &Database,
         must_have_digest: bool,
         data_dir: &Path,
@@ -132,7 +168,8 @@ impl Restored {
                 .unwrap_or_else(|panic| resume_unwind(panic))
                 .map_err(about(&path))?;
             self.digest = hex(&digest);
-            write_meta(data_dir, Some(self))?;
+            self.bump_revision = safeguards.bump_revision;
+            write_meta(data_dir, Some((self, safeguards)))?;
             let parent = data_dir.parent().filter(|parent| *parent != Path::new(""));
             let parent = parent.unwrap_or(Path::new("."));
             sync(data_dir).map_err(about(data_dir))?;
@@ -154,6 +191,16 @@ impl Restored {
     /// # Errors
     /// It is not complete, or cannot be read.
     pub fn find(data_dir: &Path) -> Result<Option<Self>, NotRestored> {
+        Ok(Self::find_with_safeguards(data_dir)?.map(|(restored, _)| restored))
+    }
+
+    /// Like [`find`](Self::find), and also returns the safeguards to apply.
+    ///
+    /// # Errors
+    /// The restore is unfinished, or its metadata cannot be read.
+    pub fn find_with_safeguards(
+        data_dir: &Path,
+    ) -> Result<Option<(Self, Safeguards)>, NotRestored> {
         let path = data_dir.join(META);
         let json = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -163,9 +210,14 @@ impl Restored {
             Ok(Meta {
                 format: Self::FORMAT,
                 restored,
+                safeguarded,
             }) => {
+                let plain = restored.map(|restored| {
+                    let safeguards = restored.own_safeguards();
+                    (restored, safeguards)
+                });
                 let unfinished = || NotRestored::Unfinished(data_dir.to_owned());
-                restored.map(Some).ok_or_else(unfinished)
+                safeguarded.or(plain).map(Some).ok_or_else(unfinished)
             }
             // It is a server's, and that judges it.
             _ => Ok(None),
@@ -220,12 +272,22 @@ fn sync(dir: &Path) -> io::Result<()> {
 }
 
 /// After a crash there is the old or the new one.
-fn write_meta(data_dir: &Path, restored: Option<Restored>) -> Result<(), NotRestored> {
+fn write_meta(
+    data_dir: &Path,
+    complete: Option<(Restored, Safeguards)>,
+) -> Result<(), NotRestored> {
     let path = data_dir.join(META);
     let new = path.with_extension("new");
+    let (restored, safeguarded) = match complete {
+        Some((restored, safeguards)) if safeguards.invalidation().is_none() => {
+            (Some(restored), None)
+        }
+        complete => (None, complete),
+    };
     let meta = Meta {
         format: Restored::FORMAT,
         restored,
+        safeguarded,
     };
     let write = || {
         let mut file = create(&new)?;

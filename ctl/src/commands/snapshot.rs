@@ -1,4 +1,4 @@
-//! Backups: saved from a member, looked at, and restored into the data directory of a new one.
+//! `batonctl snapshot`: saves, verifies and restores backups.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use baton_snapshot::{Arriving, Database, Restored, Summary};
+use baton_snapshot::{Arriving, Database, Restored, Safeguards, Summary};
 use clap::{Args, Subcommand};
 
 use super::hold::code_of;
@@ -20,12 +20,12 @@ use crate::output::{self, Answer, complain};
 use crate::progress::{Progress, waiting};
 use crate::signals::Signals;
 
-/// What names of files have that `--every` makes, before and behind the time.
+/// Prefix and suffix around the timestamp in the names of the files that `--every` creates.
 const NAME: (&str, &str) = ("snapshot-", ".db");
-/// A save that failed is tried again after this time, if the next one is not due before.
+/// Delay before a failed save is retried, unless the next save is due sooner.
 const RETRY: Duration = Duration::from_secs(60);
 
-/// Save, check and restore backups
+/// Save, verify and restore backups
 #[derive(Debug, Subcommand)]
 pub enum Snapshot {
     Save(Save),
@@ -48,10 +48,11 @@ impl Snapshot {
 #[command(
     override_usage = "batonctl snapshot save <FILE>\n       batonctl snapshot save --every <TIME> [--keep <NUMBER>] <DIRECTORY>",
     after_help = "\
-The file has all keys with their history, leases, users and roles. It is etcd's format: `etcdctl snapshot status` and
-`etcdutl snapshot restore` take it, too. It appears under its name when it is complete and its SHA-256 is right.
+The backup contains all keys with their history, leases, users and roles. It uses etcd's snapshot format, so
+`etcdutl snapshot status` and `etcdutl snapshot restore` accept it. The file gets its final name only after it is complete
+and its SHA-256 checksum is verified.
 
-With --every, this goes on until it is interrupted. A save that fails is reported, and tried again after a minute.
+With --every, the command runs until it is interrupted. It reports a failed save and retries after a minute.
 
 Examples:
   batonctl snapshot save backup.db
@@ -60,10 +61,10 @@ Examples:
 pub struct Save {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// Save to the directory again and again, at this interval
+    /// Save a backup to the directory at this interval
     #[arg(long, value_name = "TIME", value_parser = go::parse_duration)]
     every: Option<Duration>,
-    /// Keep only the newest files that --every made: this many (0: all)
+    /// Number of backups that --every keeps, newest first (0 keeps all)
     #[arg(long, value_name = "NUMBER", requires = "every", default_value = "0", hide_default_value = true, value_parser = go::size_flag)]
     keep: usize,
 }
@@ -77,7 +78,7 @@ impl Save {
         };
         let path = Path::new(path);
         if self.every == Some(Duration::ZERO) {
-            return Err(Failure::arguments("--every must be more than 0"));
+            return Err(Failure::arguments("--every must be greater than 0"));
         }
         let saving = async {
             match self.every {
@@ -89,7 +90,7 @@ impl Save {
                 }
             }
         };
-        // Not ended by the signal itself: what there is of a file is removed first.
+        // Handle signals here, so that the partial file is removed before the process exits.
         let mut signals = Signals::new(false)?;
         tokio::select! {
             saved = saving => saved,
@@ -101,7 +102,7 @@ impl Save {
     }
 }
 
-/// A file that does not stay under this name, locked as long as this process writes to it.
+/// A temporary file, locked while this process writes to it and removed unless it is renamed.
 struct Part<'a> {
     path: &'a Path,
     file: File,
@@ -110,16 +111,16 @@ struct Part<'a> {
 
 impl<'a> Part<'a> {
     fn create(path: &'a Path) -> Result<Self> {
-        // It has the passwords of users. What a process left that was killed is written over.
+        // The file contains password hashes. A file left behind by a killed process is overwritten.
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(false).mode(0o600);
         let file = options.open(path).map_err(about(path))?;
         let is_locked = !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
-        // Whoever had the lock may have given the file its name since it was opened here.
+        // The previous lock holder may have renamed the file after this process opened it.
         let inode = |found: io::Result<Metadata>| found.ok().map(|found| found.ino());
         if !is_locked || inode(fs::metadata(path)) != inode(file.metadata()) {
             return Err(Failure::error(format!(
-                "another process is writing to {}: wait for it, or choose another name",
+                "another process is writing to {}: wait for it to finish, or choose another name",
                 path.display()
             )));
         }
@@ -147,12 +148,12 @@ impl Drop for Part<'_> {
     }
 }
 
-/// Saves, checks and renames, so that half a snapshot is never taken for a whole one.
+/// Downloads, verifies and then renames, so that a partial snapshot never has the final name.
 async fn save(context: &Context, part: &Path, path: &Path) -> Result<()> {
-    // Renaming would put the snapshot in the place of a device, such as /dev/null.
+    // Renaming would replace a device file such as /dev/null.
     if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
         return Err(Failure::error(format!(
-            "{} is no regular file: choose another name for the snapshot",
+            "{} is not a regular file: choose another name for the snapshot",
             path.display()
         )));
     }
@@ -160,7 +161,7 @@ async fn save(context: &Context, part: &Path, path: &Path) -> Result<()> {
         .await
         .map_err(|failure| failure.with_code(INTERRUPTED))?;
     part.rename(path)?;
-    // The new name is on disk when its directory is.
+    // The rename is durable only after the directory is synced.
     let directory = path.parent().filter(|parent| *parent != Path::new(""));
     let directory = directory.unwrap_or(Path::new("."));
     let synced = File::open(directory).and_then(|directory| directory.sync_all());
@@ -172,7 +173,7 @@ async fn save(context: &Context, part: &Path, path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Gives the file with what was received, and the server's version.
+/// Returns the downloaded file and the server version.
 async fn receive<'a>(context: &Context, part: &'a Path) -> Result<(Part<'a>, String)> {
     let mut pieces = waiting("waiting for the snapshot", context.client.snapshot()).await?;
     let mut received = Part::create(part)?;
@@ -199,11 +200,11 @@ async fn receive<'a>(context: &Context, part: &'a Path) -> Result<(Part<'a>, Str
     });
     let wrong = match checked {
         Ok(true) => return Ok((received, version)),
-        Ok(false) => "it came in part only: its SHA-256 is missing".to_owned(),
+        Ok(false) => "the download is incomplete and has no SHA-256 checksum".to_owned(),
         Err(error) => error.to_string(),
     };
     Err(Failure::error(format!(
-        "the snapshot is not usable, and was not kept: {wrong}"
+        "discarded an invalid snapshot: {wrong}"
     )))
 }
 
@@ -211,7 +212,7 @@ fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::error(format!("{}: {error}", path.display()))
 }
 
-/// Saves to a directory whenever the newest snapshot there is old enough, also if an earlier process made it.
+/// Saves whenever the newest snapshot in `directory` is `every` old, even if an earlier process created it.
 async fn save_every(
     context: &Context,
     directory: &Path,
@@ -239,7 +240,7 @@ async fn save_every(
         if keep == 0 {
             continue;
         }
-        // Where the clock was set back, the new one is not the last.
+        // If the clock was set back, the new file does not sort last.
         let mut others = saved(directory)?;
         others.retain(|other| *other != new);
         let surplus = (others.len() + 1).saturating_sub(keep);
@@ -251,11 +252,11 @@ async fn save_every(
 
 fn name_at(time: SystemTime) -> String {
     let time = humantime::format_rfc3339_seconds(time).to_string();
-    // A colon stands behind a host in many commands.
+    // Tools such as scp treat a colon as a host separator.
     format!("{}{}{}", NAME.0, time.replace(':', "-"), NAME.1)
 }
 
-/// Whether `--every` gives files such names. Whatever else is in the directory is somebody's.
+/// Whether the name matches those that `--every` creates. Other files are never deleted.
 fn is_ours(path: &Path) -> bool {
     let time = || {
         let name = path.file_name()?.to_str()?;
@@ -266,7 +267,7 @@ fn is_ours(path: &Path) -> bool {
     time().is_some()
 }
 
-/// The snapshots that were saved to a directory, the oldest first.
+/// Returns the snapshots that `--every` saved in a directory, oldest first.
 fn saved(directory: &Path) -> Result<Vec<PathBuf>> {
     let files = fs::read_dir(directory).and_then(|files| {
         let paths = files.map(|file| file.map(|file| file.path()));
@@ -278,7 +279,7 @@ fn saved(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Time since a file was written; none if it is of the future.
+/// Returns the time since a file was modified, or zero if its timestamp is in the future.
 #[allow(clippy::disallowed_methods)] // Files have wall time.
 fn age(path: &Path) -> Duration {
     let written = fs::metadata(path).and_then(|file| file.modified());
@@ -288,13 +289,13 @@ fn age(path: &Path) -> Duration {
     age.unwrap_or_default()
 }
 
-/// Check a backup and show what is in it
+/// Verify a backup and print a summary
 #[derive(Args, Debug)]
 #[command(
     override_usage = "batonctl snapshot status <FILE>",
     after_help = "\
-Reads the whole file. Prints a hash of the content, the revision, the number of keys, the size and, if it is from etcd 3.6
-or later, the version of its storage."
+Reads the whole file and prints its content hash, revision, key count and size. For a backup of etcd 3.6 or later, it also
+prints the storage version."
 )]
 pub struct Status {
     #[arg(hide = true)]
@@ -331,13 +332,19 @@ fn about_snapshot(path: &OsString, error: &dyn std::fmt::Display) -> Failure {
 #[command(
     override_usage = "batonctl snapshot restore <FILE> --data-dir <DIRECTORY> [options]",
     after_help = "\
-Takes a backup of Baton or of etcd 3.4 to 3.7, or member/snap/db copied from a stopped etcd. Restore every member of the new
-cluster from the same file, with the same --initial-cluster and --initial-cluster-token. Then start each batond on its
-directory, with its other flags.
+Accepts a backup of Baton or of etcd 3.4 to 3.7, or a copy of member/snap/db from a stopped etcd member. Restore every member
+of the new cluster from the same file, with the same --initial-cluster, --initial-cluster-token and safeguards. Then start
+batond on each directory with its usual flags.
+
+A restore discards all writes made after the backup. Without the safeguards --bump-revision, --bump-counters and
+--revoke-holds, fencing tokens and counter ranges can repeat, and released holds can come back. Omit them only if no write
+was lost.
 
 Examples:
-  batonctl snapshot restore backup.db --data-dir /var/lib/baton
+  batonctl snapshot restore backup.db --data-dir /var/lib/baton \\
+    --bump-revision 1000000000 --mark-compacted --bump-counters 1000000000 --revoke-holds
   batonctl snapshot restore backup.db --data-dir /var/lib/baton --name n1 \\
+    --bump-revision 1000000000 --mark-compacted --bump-counters 1000000000 --revoke-holds \\
     --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380 \\
     --initial-advertise-peer-urls http://10.0.0.1:2380"
 )]
@@ -347,42 +354,48 @@ pub struct Restore {
     /// The data directory, which must be empty or not exist [default: <NAME>.etcd]
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// Keep the log in this directory, which must be empty or not exist, instead of in --data-dir
+    /// Separate directory for the Raft log, which must be empty or not exist
     #[arg(long, value_name = "DIRECTORY")]
     wal_dir: Option<PathBuf>,
     /// The member's name
     #[arg(long, default_value = "default")]
     name: String,
-    /// All members of the new cluster, as NAME=URL,... [default: this one alone]
+    /// All members of the new cluster, as NAME=URL,... [default: only this member]
     #[arg(long, value_name = "MEMBERS")]
     initial_cluster: Option<String>,
-    /// Tells clusters with the same members apart
+    /// Distinguishes clusters that have the same members
     #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
     initial_cluster_token: String,
-    /// URLs at which the other members reach this one
+    /// Peer URLs that this member advertises to the other members
     #[arg(long, value_name = "URLS", default_value = "http://localhost:2380")]
     initial_advertise_peer_urls: String,
-    /// Accept a file whose SHA-256 is missing or wrong
+    /// Accept a file whose SHA-256 checksum is missing or wrong
     #[arg(long)]
     skip_hash_check: bool,
-    /// Raise the revision by this much, so that clients which saw later revisions never see it go back
-    #[arg(long, value_name = "NUMBER", default_value = "0", hide_default_value = true, value_parser = revisions)]
+    /// Add this amount to the revision, so that fencing tokens and revisions do not repeat; requires --mark-compacted
+    #[arg(long, value_name = "NUMBER", default_value = "0", hide_default_value = true, value_parser = bump_amount)]
     bump_revision: i64,
-    /// Answer requests for revisions before the restore with "compacted"; goes with --bump-revision
+    /// Compact all revisions from before the restore; requires --bump-revision
     #[arg(long)]
     mark_compacted: bool,
-    /// Accepted for etcdutl's sake, and ignored
+    /// Add this amount to every counter and sequence, so that IDs do not repeat
+    #[arg(long, value_name = "NUMBER", default_value = "0", hide_default_value = true, value_parser = bump_amount)]
+    bump_counters: i64,
+    /// Revoke the leases of all holders and waiters, whose holds may have ended after the backup
+    #[arg(long)]
+    revoke_holds: bool,
+    /// Ignored; accepted for compatibility with etcdutl
     #[arg(long, hide = true)]
     initial_memory_map_size: Option<String>,
 }
 
-/// So many that no counter of revisions comes near its end.
-fn revisions(text: &str) -> std::result::Result<i64, String> {
+/// Parses an amount that leaves a bumped 64-bit value far from overflow.
+fn bump_amount(text: &str) -> std::result::Result<i64, String> {
     let number = go::parse_uint(text, 10)?;
     let number = i64::try_from(number)
         .ok()
         .filter(|number| *number <= 1 << 60);
-    number.ok_or_else(|| "more than 2^60".to_owned())
+    number.ok_or_else(|| "must not exceed 2^60".to_owned())
 }
 
 impl Restore {
@@ -394,7 +407,7 @@ impl Restore {
         };
         if self.mark_compacted != (self.bump_revision > 0) {
             return Err(Failure::arguments(
-                "--mark-compacted and --bump-revision go together: give both, or neither",
+                "--mark-compacted and --bump-revision must be used together",
             ));
         }
         let name = &self.name;
@@ -419,7 +432,13 @@ impl Restore {
             bump_revision: self.bump_revision,
             digest: String::new(),
         };
-        let summary = restored.put(
+        let safeguards = Safeguards {
+            bump_revision: self.bump_revision,
+            bump_counters: self.bump_counters,
+            revoke_holds: self.revoke_holds,
+        };
+        let summary = restored.put_with(
+            safeguards,
             &snapshot,
             !self.skip_hash_check,
             &data_dir,
@@ -431,6 +450,9 @@ impl Restore {
             baton_snapshot::NotRestored::Snapshot(error) => about_snapshot(path, &error),
             error => Failure::error(error.to_string()),
         })?;
+        for warning in safeguards.restore_warnings() {
+            complain(format_args!("Warning: {warning}"));
+        }
         output::print(format!(
             "Restored {} keys at revision {} to {}. Start batond with this --data-dir.\n",
             summary.keys,
@@ -440,7 +462,7 @@ impl Restore {
     }
 }
 
-/// What the server would refuse later, said now.
+/// Rejects cluster flags that the server would reject on its first start.
 fn check_cluster(name: &str, urls: &[&str], cluster: &str) -> std::result::Result<(), String> {
     let members = cluster.split(',').map(str::trim);
     let members = members.filter(|member| !member.is_empty());
@@ -449,10 +471,12 @@ fn check_cluster(name: &str, urls: &[&str], cluster: &str) -> std::result::Resul
         let (member, url) = member
             .split_once('=')
             .filter(|(name, url)| !name.is_empty() && !url.is_empty())
-            .ok_or_else(|| format!("--initial-cluster is not NAME=URL,...: {cluster:?}"))?;
+            .ok_or_else(|| {
+                format!("invalid --initial-cluster {cluster:?}: expected NAME=URL,...")
+            })?;
         if !all.insert(check_url(url)?) {
             return Err(format!(
-                "--initial-cluster has duplicate url {url}: each member has its own"
+                "--initial-cluster has duplicate url {url}: each member needs its own peer URL"
             ));
         }
         if member == name {
@@ -461,7 +485,7 @@ fn check_cluster(name: &str, urls: &[&str], cluster: &str) -> std::result::Resul
     }
     if own.is_empty() {
         return Err(format!(
-            "couldn't find local name {name:?} in the initial cluster configuration: give the --name that this member has in --initial-cluster"
+            "couldn't find local name {name:?} in the initial cluster configuration: --name must match an entry of --initial-cluster"
         ));
     }
     let differs = own.iter().find(|url| !urls.contains(url));
@@ -469,7 +493,7 @@ fn check_cluster(name: &str, urls: &[&str], cluster: &str) -> std::result::Resul
     match differs {
         None => Ok(()),
         Some(url) => Err(format!(
-            "{url} is not both in --initial-cluster for {name} and in --initial-advertise-peer-urls: both have to list where the other members reach this one"
+            "peer URL {url} must appear both in --initial-advertise-peer-urls and in the --initial-cluster entry for {name}"
         )),
     }
 }

@@ -9,6 +9,7 @@
 //! <data-dir>/member/state-<n>/     the applied state
 //! <data-dir>/member/DOUBTED        names the state if it could not be synced
 //! <data-dir>/member/damaged-state/ a state that could not be read, until it is rebuilt
+//! <data-dir>/member/forced         records that the last start had --force-new-cluster
 //! <data-dir>/member/restored.db    a backup that the first start takes in
 //! ```
 
@@ -19,7 +20,7 @@ use std::iter;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use baton_snapshot::Restored;
+use baton_snapshot::{Restored, Safeguards};
 use parking_lot::Mutex;
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -36,6 +37,8 @@ const FORMAT: u32 = 1;
 const META: &str = "member/meta.json";
 /// Where the members are reached, by their ids in hex.
 const MEMBERS: &str = "members.json";
+/// The safeguards that `--force-new-cluster` applied. Exists until a start without that flag.
+const FORCED: &str = "forced";
 
 /// A data directory, locked for this process as long as the value lives.
 #[derive(Debug)]
@@ -111,7 +114,7 @@ pub enum DataDirError {
     },
     /// It is a data directory of etcd.
     #[error(
-        "data directory {path} has the data of an etcd member ({}), which Baton leaves as it is. To take the data over, start etcd on it once more, run `batonctl snapshot save FILE`, stop etcd, run `batonctl snapshot restore FILE --data-dir NEW`, and start batond with --data-dir NEW. (Without etcd, restore member/snap/db with --skip-hash-check: it lacks the last writes if etcd was killed.)",
+        "data directory {path} has the data of an etcd member ({}), which Baton does not modify. To migrate, start etcd on it once more, run `batonctl snapshot save FILE` once for the whole cluster, and stop etcd. If this is the only member, run `batonctl snapshot restore FILE --data-dir NEW`. Otherwise restore the same FILE on every member with that member's usual cluster flags, or each becomes a separate cluster: `batonctl snapshot restore FILE --data-dir NEW --name NAME --initial-cluster MEMBERS --initial-advertise-peer-urls URLS --initial-cluster-token TOKEN`. Then start batond with --data-dir NEW. If etcdutl restored this directory, skip starting etcd: use the original backup as FILE, with the same --bump-revision and --mark-compacted. Without etcd or a backup, use one member's member/snap/db as FILE on every member, with --skip-hash-check; that file lacks the last writes if etcd was killed",
         found.join(", ")
     )]
     Etcd {
@@ -254,6 +257,33 @@ impl DataDir {
             return Ok(());
         }
         write_durably(&dir, MEMBERS, &json)
+    }
+
+    /// Path of the file that records a start with `--force-new-cluster`.
+    pub(crate) fn forced_start_file(&self) -> PathBuf {
+        self.path.join("member").join(FORCED)
+    }
+
+    /// Returns the safeguards of the recorded forced start. A record that cannot be parsed counts as missing.
+    pub(crate) fn forced_start(&self) -> io::Result<Option<Safeguards>> {
+        match fs::read(self.forced_start_file()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            json => Ok(serde_json::from_slice(&json?).ok()),
+        }
+    }
+
+    /// Durably records a forced start.
+    pub(crate) fn remember_forced_start(&self, safeguards: Safeguards) -> io::Result<()> {
+        let json = serde_json::to_vec_pretty(&safeguards)?;
+        write_durably(&self.path.join("member"), FORCED, &json)
+    }
+
+    /// Durably removes the record of a forced start, if there is one.
+    pub(crate) fn forget_forced_start(&self) -> io::Result<()> {
+        match fs::remove_file(self.forced_start_file()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| sync_dir(&self.path.join("member"))),
+        }
     }
 
     /// Checks that it is the directory of `configured`, or nobody's yet.

@@ -23,7 +23,7 @@ pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};
 pub use inspect::inspect;
 pub use mem_store::MemStore;
-pub use meta::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY};
+pub use meta::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY, meta_value, read_position};
 pub use real_disk::{RealDisk, RealFile};
 pub use sim_disk::{SimDisk, SimFile};
 pub use state_store::{
@@ -31,10 +31,10 @@ pub use state_store::{
 };
 
 /// What to do about a member that must not go on under its id.
-pub const LOST_MEMBER_HELP: &str = "The others keep working while they are a majority. To replace this member, run `batonctl member replace NAME` against one of them, and start it again with an empty data directory. If it is the only member, restore any copy of its data directory, or a backup with `batonctl snapshot restore FILE --data-dir NEW`, and start it with that directory";
+pub const LOST_MEMBER_HELP: &str = "The others keep working while they are a majority. To replace this member, run `batonctl member replace NAME` against one of them, and start it again with an empty data directory. If it is the only member, restore any copy of its data directory, or a backup with `batonctl snapshot restore FILE --data-dir NEW`, and start it with that directory. Both roll writes back: see docs/backups.md for the safeguards that keep fencing tokens and counters from repeating";
 
 /// What to do about a member without its applied state, if its log cannot replace that.
-pub const LOST_STATE_HELP: &str = "If there are other members, start this one with the --initial-cluster and --initial-cluster-token of its first start, so that it can fetch the state from one of them. If it is the only one, restore a backup: run `batonctl snapshot restore FILE --data-dir NEW`, and start it with that directory";
+pub const LOST_STATE_HELP: &str = "If there are other members, start this one with the --initial-cluster and --initial-cluster-token of its first start, so that it can fetch the state from one of them. If it is the only one, restore a backup: run `batonctl snapshot restore FILE --data-dir NEW`, and start it with that directory. See `batonctl snapshot restore --help` for the safeguards that keep fencing tokens and counters from repeating";
 
 /// What to do about a member that ended because it could not write.
 pub const FAILED_DISK_HELP: &str = "Nothing that was acknowledged is lost. Repair the disk or make room on it, and start this member again";

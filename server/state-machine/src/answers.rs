@@ -13,7 +13,7 @@ use baton_proto::log::{Caller, Command, StoredAnswer};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::{Applied, ApplyError, Remembered, Response, RowChange, rows};
+use crate::{Applied, ApplyError, Remembered, Response, RowChange, State, rows};
 
 /// How many are remembered.
 const ANSWERS_MAX: usize = 100_000;
@@ -184,6 +184,13 @@ impl Answers {
             self.first += 1;
         }
         rows
+    }
+}
+
+impl State {
+    /// Returns the encoded responses that are kept to deduplicate retries, oldest first.
+    pub fn stored_responses(&self) -> impl Iterator<Item = &Bytes> {
+        self.answers.kept.iter()
     }
 }
 

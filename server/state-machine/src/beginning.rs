@@ -32,15 +32,33 @@ pub struct Beginning {
 impl Beginning {
     /// The rows that say so, in the order of their keys.
     pub fn rows(self) -> Vec<RowChange> {
+        self.rows_with(&BTreeMap::new(), 0, Vec::new())
+    }
+
+    /// Like [`rows`](Self::rows), with the state that only Baton's backups contain: millisecond TTLs by lease ID, the size of
+    /// the hold history, and the [stored responses](crate::State::stored_responses).
+    pub fn rows_with(
+        self,
+        lease_ttls_ms: &BTreeMap<i64, u32>,
+        holds_kept: u32,
+        responses: Vec<Bytes>,
+    ) -> Vec<RowChange> {
         let mut all = Members::default().set(&self.members);
         if self.compact_revision > 0 {
             all.push(rows::compact_revision(self.compact_revision));
         }
-        all.extend(
-            self.leases
-                .iter()
-                .map(|(id, ttl)| rows::lease(*id, *ttl, 0)),
-        );
+        for (id, ttl) in self.leases {
+            all.push(match lease_ttls_ms.get(&id) {
+                // The backup rounds the seconds up, but a granted lease reports them rounded down.
+                Some(ms) => rows::lease(id, i64::from(ms / 1000).max(1), *ms),
+                None => rows::lease(id, ttl, 0),
+            });
+        }
+        if holds_kept > 0 {
+            all.push(rows::history(holds_kept));
+        }
+        let responses = (0..).zip(responses);
+        all.extend(responses.map(|(number, response)| rows::answer(number, Some(response))));
         let guards = self.guards.into_iter();
         all.extend(guards.map(|(prefix, lock)| rows::guard(&prefix, Some(lock))));
         all.push(rows::auth(&self.auth));

@@ -19,7 +19,7 @@ const NAME_BYTES_MAX: usize = 4096;
 /// So much is recorded of what a holder says of itself.
 const VALUE_BYTES_MAX: usize = 256;
 /// The recipes keep their own keys under this. In its directory `sessions/`, each session has a key that says what it is.
-const RECIPES: &[u8] = b"baton.recipes/";
+pub(crate) const RECIPES: &[u8] = b"baton.recipes/";
 const SESSIONS: &[u8] = b"baton.recipes/sessions";
 /// Those who only read under a lock stand in its line behind this.
 const READERS: &[u8] = b"/+readers/";
@@ -135,7 +135,7 @@ impl State {
         let locks: BTreeSet<Bytes> = events.filter_map(lock_of).collect();
         let end = match command.op {
             Some(Op::Expire(_)) => End::Expired,
-            Some(Op::LeaseRevoke(_)) => End::Revoked,
+            Some(Op::LeaseRevoke(_) | Op::Invalidate(_)) => End::Revoked,
             _ => End::Released,
         };
         for lock in locks {

@@ -1,18 +1,67 @@
-//! Invalidates the counter ranges and holds that a lost cluster may have handed out.
+//! Disaster recovery: invalidates the counter values and holds that a lost cluster may have moved past.
 
+use baton_proto::etcdserverpb::PutRequest;
 use baton_proto::log::Invalidate;
+use bytes::Bytes;
 
 use crate::archive::Answering;
-use crate::revision::Changes;
-use crate::{ApplyError, Response, State};
+use crate::entry::with_value;
+use crate::holds::RECIPES;
+use crate::revision::{Changes, NextRevision};
+use crate::{ApplyError, KeyRange, Lease, Response, State, place};
+
+/// Directory of all counters and sequences.
+const COUNTERS: &[u8] = b"baton.recipes/counter";
 
 impl State {
+    /// Applies regardless of alarms and write guards, because the cluster is not safe to use without it.
     pub(crate) fn invalidate(
         &mut self,
-        _request: &Invalidate,
-        _answering: Answering<'_>,
-        _changes: &mut Changes,
+        request: &Invalidate,
+        answering: Answering<'_>,
+        changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
+        if request.bump_counters > 0 {
+            self.bump_counters(request.bump_counters, answering, changes);
+        }
+        if request.revoke_holds {
+            let leases = self.leases_from(i64::MIN);
+            let holders = leases.filter(|(id, lease)| holds_or_waits(*id, lease));
+            let holders: Vec<i64> = holders.map(|(id, _)| id).collect();
+            for id in holders {
+                self.end_lease(id, changes);
+            }
+        }
         Ok(Response::Done)
     }
+
+    /// Skips values that are not integers. A counter saturates, so that further additions fail instead of repeating.
+    fn bump_counters(&mut self, amount: i64, answering: Answering<'_>, changes: &mut Changes) {
+        let parse = |value: &[u8]| std::str::from_utf8(value).ok()?.parse::<i64>().ok();
+        let counters = self.index.live(&KeyRange::directory(COUNTERS));
+        let puts = counters.filter_map(|counter| {
+            let visible = self.index.get(counter.key())?;
+            let lease = visible.0.lease;
+            let value = with_value(visible, answering.archive, parse)?;
+            Some(PutRequest {
+                key: Bytes::copy_from_slice(counter.key()),
+                value: value.saturating_add(amount).to_string().into(),
+                lease,
+                ..PutRequest::default()
+            })
+        });
+        let puts: Vec<PutRequest> = puts.collect();
+        let mut next = NextRevision::begin(self, changes);
+        for put in &puts {
+            next.put(put, answering);
+        }
+        next.commit();
+    }
+}
+
+/// Whether a lease owns an entry in a wait queue (`<name>/<lease>`) or a recipe key, such as a job claim.
+fn holds_or_waits(id: i64, lease: &Lease) -> bool {
+    let suffix = place(b"", id);
+    let is_hold = |key: &Bytes| key.ends_with(&suffix) || key.starts_with(RECIPES);
+    lease.keys.iter().any(is_hold)
 }
