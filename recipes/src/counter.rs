@@ -92,7 +92,8 @@ impl Counter {
         number(answer.kvs.first())
     }
 
-    /// Adds to the number, and returns what it is then.
+    /// Adds `much` to the counter and returns the sum. Used for IDs, the call reserves the range `sum - much..sum`, which
+    /// excludes the sum. A [`Sequence`], `batonctl counter add` and `/v1/counter` reserve by the same rule.
     ///
     /// Once polled, this is carried out by a task: if you drop the future, it may or may not be added.
     ///

@@ -7,15 +7,17 @@ use crate::cli::Context;
 use crate::failure::Result;
 use crate::output::{self, json_line};
 
-/// Counters: numbers that many add to, where every addition counts exactly once
+/// Add to a shared counter, or reserve a range of unique IDs
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
 Examples:
-  batonctl counter add visits               prints the sum
-  last=$(batonctl counter add invoices 10)  the numbers from last-9 to last are nobody else's
+  batonctl counter add visits              prints the sum
+  sum=$(batonctl counter add invoices 10)  reserves the IDs from sum-10 to sum-1
   batonctl counter get visits")]
 pub enum Counter {
     /// Add to a counter, and print the sum
+    ///
+    /// Adding N reserves the IDs from sum-N to sum-1. The sum itself belongs to the next reservation.
     Add {
         /// The name of the counter, which is 0 at first
         name: String,
