@@ -4,6 +4,7 @@ use baton_client::mvccpb::event::EventType;
 use baton_client::{Client, Compare, Delete, Error, Get, Put, Txn, Watch, WatchError};
 
 use crate::answers::revision;
+use crate::name::check_unreserved;
 use crate::patience::{passes, watch_passes};
 use crate::session::Retry;
 
@@ -24,7 +25,7 @@ impl Barrier {
     /// Returns the barrier with this name. Sends nothing.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the name is empty.
+    /// [`Error::Invalid`] if the name is empty, `baton.recipes`, or under `baton.recipes/`.
     pub fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
         let name = name.into();
         if name.is_empty() {
@@ -32,6 +33,7 @@ impl Barrier {
                 "a barrier needs a name: give it one of at least one character".to_owned(),
             ));
         }
+        check_unreserved(&name).map_err(Error::Invalid)?;
         Ok(Self {
             client: client.clone(),
             name,

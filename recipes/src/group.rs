@@ -26,7 +26,7 @@ impl Group {
     /// Returns the group with this name, such as `groups/workers`. Sends nothing.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the name is empty or ends with a `/`.
+    /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under `baton.recipes/`.
     pub fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
         let name = name.into();
         check_path("group", &name)?;

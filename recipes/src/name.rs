@@ -40,14 +40,8 @@ impl Name {
         } else if name.ends_with('/') {
             "ends with '/', which separates a name from its waiters: leave the last '/' out"
                 .to_owned()
-        } else if name == RESERVED
-            || name
-                .strip_prefix(RESERVED)
-                .is_some_and(|rest| rest.starts_with('/'))
-        {
-            format!("lies under {RESERVED:?}, where sessions keep their own keys: choose another")
         } else {
-            return Ok(());
+            return check_unreserved(name).map_err(Error::Invalid);
         };
         Err(Error::Invalid(format!("the name {name:?} {fault}")))
     }
@@ -86,6 +80,16 @@ impl Name {
     /// Where a holder is asked to give up what it holds.
     pub(crate) fn release_request(&self, session: SessionId) -> String {
         format!("{RESERVED}/release-requests/{}/{session}", self.0)
+    }
+}
+
+/// Refuses a recipe name whose keys would lie under [`RESERVED`]. The error is a message for the user.
+pub(crate) fn check_unreserved(name: &str) -> Result<(), String> {
+    match name.split('/').next() == Some(RESERVED) {
+        true => Err(format!(
+            "the name {name:?} lies under {RESERVED:?}, which is reserved for the keys of recipes: choose another"
+        )),
+        false => Ok(()),
     }
 }
 
@@ -137,6 +141,14 @@ mod tests {
         assert!(fault("a/").contains("leave the last '/' out"));
         assert!(fault("baton.recipes").contains("choose another"));
         assert!(fault("baton.recipes/sessions").contains("choose another"));
+    }
+
+    #[test]
+    fn services_and_groups_cannot_have_reserved_names() {
+        for name in ["baton.recipes", "baton.recipes/queue/q/job/01000"] {
+            let error = crate::names::check_path("group", name).unwrap_err();
+            assert!(error.to_string().contains("reserved"), "{error}");
+        }
     }
 
     #[test]

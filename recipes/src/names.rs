@@ -1,6 +1,7 @@
 //! Names that become a part of a key.
 
 use crate::Error;
+use crate::name::check_unreserved;
 
 /// Refuses what cannot be one part of a key between two `/`.
 ///
@@ -33,5 +34,5 @@ pub(crate) fn check_path(what: &str, name: &str) -> Result<(), Error> {
             "a {what} cannot end with \"/\", which separates it from what is in it: leave the last \"/\" out of {name:?}"
         )));
     }
-    Ok(())
+    check_unreserved(name).map_err(Error::Invalid)
 }
