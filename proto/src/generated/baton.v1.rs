@@ -44,6 +44,12 @@ pub struct HoldRequest {
     /// By default for as long as the call lasts. Not for a `service` or a `group`.
     #[prost(uint32, tag = "20")]
     pub time_limit_ms: u32,
+    /// Keeps the hold until the last `safe_until_ms` has passed if the call is cancelled or the connection closes. Without it, a
+    /// proxy that drops the connection releases the hold while the client still relies on it. Release explicitly with `Release`, by
+    /// ending the job, or by deleting the key in `Held`. A waiter leaves the wait queue at once either way. The server flag
+    /// `--keep-holds-on-disconnect` sets this for every request.
+    #[prost(bool, tag = "21")]
+    pub keep_on_disconnect: bool,
     /// By its name, which is that of `v3lockpb.Lock` or `v3electionpb.Election`.
     #[prost(oneof = "hold_request::What", tags = "1, 2, 7, 10, 15, 17")]
     pub what: ::core::option::Option<hold_request::What>,
@@ -73,7 +79,8 @@ pub mod hold_request {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HoldResponse {
-    /// For how long nobody else gets the hold, or the place in line, whatever happens to the member.
+    /// Time during which no other client acquires the hold, even if the member fails, unless the hold is released. A disconnect
+    /// counts as a release unless `keep_on_disconnect` is set.
     #[prost(uint32, tag = "4")]
     pub safe_ms: u32,
     /// The lease by which it is held.
@@ -1089,8 +1096,8 @@ pub mod baton_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Waits for a lock, permits, a leadership or a job, and holds it for as long as the call lasts. It is released when the client
-        /// cancels the call, closes the connection or goes away.
+        /// Waits for a lock, permits, a leadership or a job, and holds it for as long as the call lasts. By default it is released as soon as
+        /// the call is cancelled or the connection closes; see `keep_on_disconnect`.
         ///
         /// An answer comes when something changes, and every third of `ttl_ms`: a client that hears nothing for the last `safe_ms`
         /// can no longer be sure that it holds anything. When the member stops, another one takes the call over if it is made again
@@ -1300,7 +1307,7 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SetLimit"));
             self.inner.unary(req, path, codec).await
         }
-        /// Adds to a counter, and reads it. Numbers from `before` up to `value`, without that, are nobody else's.
+        /// Adds to a counter and returns its value. An addition reserves the range [`before`, `value`).
         /// POST /v1/counter
         pub async fn count(
             &mut self,
@@ -2039,8 +2046,8 @@ pub mod baton_server {
             >
             + std::marker::Send
             + 'static;
-        /// Waits for a lock, permits, a leadership or a job, and holds it for as long as the call lasts. It is released when the client
-        /// cancels the call, closes the connection or goes away.
+        /// Waits for a lock, permits, a leadership or a job, and holds it for as long as the call lasts. By default it is released as soon as
+        /// the call is cancelled or the connection closes; see `keep_on_disconnect`.
         ///
         /// An answer comes when something changes, and every third of `ttl_ms`: a client that hears nothing for the last `safe_ms`
         /// can no longer be sure that it holds anything. When the member stops, another one takes the call over if it is made again
@@ -2113,7 +2120,7 @@ pub mod baton_server {
             tonic::Response<super::SetLimitResponse>,
             tonic::Status,
         >;
-        /// Adds to a counter, and reads it. Numbers from `before` up to `value`, without that, are nobody else's.
+        /// Adds to a counter and returns its value. An addition reserves the range [`before`, `value`).
         /// POST /v1/counter
         async fn count(
             &self,

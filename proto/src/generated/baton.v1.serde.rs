@@ -3984,6 +3984,9 @@ impl serde::Serialize for HoldRequest {
         if self.time_limit_ms != 0 {
             len += 1;
         }
+        if self.keep_on_disconnect {
+            len += 1;
+        }
         if self.what.is_some() {
             len += 1;
         }
@@ -4033,6 +4036,9 @@ impl serde::Serialize for HoldRequest {
         }
         if self.time_limit_ms != 0 {
             struct_ser.serialize_field("timeLimitMs", &self.time_limit_ms)?;
+        }
+        if self.keep_on_disconnect {
+            struct_ser.serialize_field("keepOnDisconnect", &self.keep_on_disconnect)?;
         }
         if let Some(v) = self.what.as_ref() {
             match v {
@@ -4084,6 +4090,8 @@ impl<'de> serde::Deserialize<'de> for HoldRequest {
             "attempts",
             "time_limit_ms",
             "timeLimitMs",
+            "keep_on_disconnect",
+            "keepOnDisconnect",
             "lock",
             "election",
             "queue",
@@ -4108,6 +4116,7 @@ impl<'de> serde::Deserialize<'de> for HoldRequest {
             FencingToken,
             Attempts,
             TimeLimitMs,
+            KeepOnDisconnect,
             Lock,
             Election,
             Queue,
@@ -4149,6 +4158,7 @@ impl<'de> serde::Deserialize<'de> for HoldRequest {
                             "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
                             "attempts" => Ok(GeneratedField::Attempts),
                             "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
+                            "keepOnDisconnect" | "keep_on_disconnect" => Ok(GeneratedField::KeepOnDisconnect),
                             "lock" => Ok(GeneratedField::Lock),
                             "election" => Ok(GeneratedField::Election),
                             "queue" => Ok(GeneratedField::Queue),
@@ -4188,6 +4198,7 @@ impl<'de> serde::Deserialize<'de> for HoldRequest {
                 let mut fencing_token__ = None;
                 let mut attempts__ = None;
                 let mut time_limit_ms__ = None;
+                let mut keep_on_disconnect__ = None;
                 let mut what__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -4293,6 +4304,12 @@ impl<'de> serde::Deserialize<'de> for HoldRequest {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::KeepOnDisconnect => {
+                            if keep_on_disconnect__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("keepOnDisconnect"));
+                            }
+                            keep_on_disconnect__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Lock => {
                             if what__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("lock"));
@@ -4346,6 +4363,7 @@ impl<'de> serde::Deserialize<'de> for HoldRequest {
                     fencing_token: fencing_token__.unwrap_or_default(),
                     attempts: attempts__.unwrap_or_default(),
                     time_limit_ms: time_limit_ms__.unwrap_or_default(),
+                    keep_on_disconnect: keep_on_disconnect__.unwrap_or_default(),
                     what: what__,
                 })
             }

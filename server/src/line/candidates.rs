@@ -14,29 +14,19 @@ use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUni
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 use baton_proto::log::Caller;
+use baton_state_machine::reserved::{candidates, split_candidate};
 use baton_state_machine::{KeyRange, State, hex};
 use bytes::Bytes;
 
 use super::entrance::Entrance;
 use super::requests::{delete, if_created, op, over};
-use super::spot::{RESERVED, Rule, Spot};
+use super::spot::{Rule, Spot};
 use super::{Line, News, NoPlace, Place};
-
-fn all() -> String {
-    format!("{RESERVED}candidates/")
-}
-
-/// Those who want to lead `election` wait below this.
-pub fn candidates(election: &str) -> String {
-    let name = election.replace('%', "%25").replace('/', "%2F");
-    format!("{}{name}", all())
-}
 
 /// The election, the priority and the lease of a candidate's key.
 fn parts(key: &[u8]) -> Option<(String, u16, &str)> {
-    let key = std::str::from_utf8(key).ok()?;
-    let mut parts = key.strip_prefix(&all())?.split('/');
-    let name = parts.next()?.replace("%2F", "/").replace("%25", "%");
+    let (name, rest) = split_candidate(key)?;
+    let mut parts = std::str::from_utf8(rest).ok()?.split('/');
     let (priority, lease) = (parts.next()?, parts.next()?);
     Some((name, priority.parse().ok()?, lease))
 }

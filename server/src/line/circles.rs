@@ -8,10 +8,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use baton_state_machine::reserved::candidates;
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
-use super::candidates::{candidates, leads_of};
+use super::candidates::leads_of;
 use super::permits::{limit_key, limit_of, permits_of, semaphore_of};
 use super::spot::{Rule, Spot};
 use super::{Line, NoPlace, Place};

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::etcdserverpb::request_op::Request;
+use baton_state_machine::reserved::taken_over;
 use metrics::counter;
 use tokio::sync::mpsc;
 
 use super::candidates::withdraw;
 use super::requests::{delete, if_created, if_modified, if_modified_by, op};
-use super::stays::{Removal, taken_over};
+use super::stays::Removal;
 use crate::core::{Core, ProposeError};
 use crate::proposal::ITSELF;
 

@@ -58,8 +58,9 @@ use entrance::Entrance;
 use permits::Turnstiles;
 use since::Times;
 
+pub use baton_state_machine::reserved::{RESERVED, candidates, release_request, taken_over};
 pub use baton_state_machine::{hex, place as key};
-pub use candidates::{candidates, priority_of};
+pub use candidates::priority_of;
 pub use circles::Wait;
 pub use news::News;
 pub use permits::{limit_key, limit_of, permits_of, semaphore};
@@ -67,8 +68,8 @@ pub use requests::{
     delete, delete_if_created, first_created, found, if_created, if_modified, op, put_again,
     put_if_created,
 };
-pub use spot::{READERS, RESERVED, Rule, Spot};
-pub use stays::{Claim, Removal, Stay, Stays, taken_over};
+pub use spot::{READERS, Rule, Spot};
+pub use stays::{Claim, Removal, Stay, Stays};
 use strays::Strays;
 
 /// Keys whose history is looked at under one hold of the state's lock.
@@ -411,6 +412,11 @@ impl Line {
         let mut stay = self.stays.join(key.clone());
         stay.entered(claim);
         stay
+    }
+
+    /// Defers the removal of a key by calls of this member until the result is dropped.
+    pub fn retain(&self, key: &Bytes) -> Stay {
+        self.stays.join(key.clone())
     }
 
     /// Has a lease ended that was granted for a call, once nothing is held by it.

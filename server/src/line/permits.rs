@@ -16,14 +16,16 @@ use std::sync::Arc;
 use baton_proto::etcdserverpb::compare::CompareResult;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
+use baton_state_machine::reserved::RESERVED;
 use baton_state_machine::{KeyRange, hex};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::requests::{if_created, if_modified, op, over, put_again};
-use super::spot::{RESERVED, Rule, Spot};
+use super::spot::{Rule, Spot};
 use super::{Line, News, NoPlace, Place};
+use crate::core_thread::patient;
 use crate::proposal::ITSELF;
 use crate::scan;
 
@@ -267,11 +269,11 @@ impl Line {
         if is_told {
             let core = self.core.clone();
             let put = put_again(&spot.key, place.create_revision);
-            tokio::spawn(async move {
+            tokio::spawn(patient(async move {
                 if let Err(error) = core.propose(ITSELF, put).await {
                     tracing::debug!(%error, "the next in line for permits is not told to look");
                 }
-            });
+            }));
         }
     }
 }

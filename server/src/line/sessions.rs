@@ -7,10 +7,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_proto::log::{EndLeases, EndedLease};
-use bytes::Bytes;
+use baton_state_machine::reserved::is_marker;
 use tokio::sync::mpsc;
 
-use super::spot::RESERVED;
 use crate::core::{Core, ProposeError};
 use crate::proposal::ITSELF;
 
@@ -57,7 +56,7 @@ fn look(core: &Core, leases: &mut BTreeMap<i64, bool>) -> Vec<EndedLease> {
         let Some(lease) = state.lease(*id) else {
             return false;
         };
-        let is_idle = lease.keys.iter().all(is_left_over);
+        let is_idle = lease.keys.iter().all(|key| is_marker(key));
         if is_idle && *was_idle && ended.len() < BATCH_MAX {
             ended.push(EndedLease {
                 id: *id,
@@ -68,10 +67,4 @@ fn look(core: &Core, leases: &mut BTreeMap<i64, bool>) -> Vec<EndedLease> {
         true
     });
     ended
-}
-
-/// What was said of a hold to those that had to know, and stays until its lease ends.
-fn is_left_over(key: &Bytes) -> bool {
-    let key = key.strip_prefix(RESERVED.as_bytes()).unwrap_or_default();
-    key.starts_with(b"taken-over/") || key.starts_with(b"release-requests/")
 }

@@ -11,6 +11,7 @@
 //! same lease.
 
 use baton_proto::etcdserverpb::Compare;
+use baton_state_machine::reserved::RESERVED;
 use baton_state_machine::{KeyRange, State, hex, place};
 use bytes::Bytes;
 
@@ -18,8 +19,6 @@ use super::candidates::{as_good, leads_of};
 use super::permits::permits_of;
 use super::requests::{if_created, over};
 
-/// Keys of the recipes that stand in no line of etcd's layout.
-pub const RESERVED: &str = "baton.recipes/";
 /// `+` comes before every digit, so those who want to be alone are one range.
 pub const READERS: &str = "+readers";
 

@@ -13,7 +13,7 @@
 //!
 //! Calls that last as long as their hold [own](Stay::own) the key. Others may write it: they change its value, or make it the
 //! leader's. So it is removed as it was created, unless a call on another member went on with it, and said so by a key of
-//! its own ([`taken_over`]).
+//! its own ([`taken_over`](super::taken_over)).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +22,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use super::spot::RESERVED;
 use crate::chaos::{Mutant, planted};
 
 /// A key to be deleted, if it is still as a call knew it.
@@ -36,11 +35,6 @@ pub struct Removal {
     pub mod_revision: i64,
     /// Whoever wrote it since, it was the call's.
     pub is_own: bool,
-}
-
-/// The key by which a call says that it goes on with a key of another. It goes with the same lease.
-pub fn taken_over(key: &Bytes) -> Bytes {
-    [RESERVED.as_bytes(), b"taken-over/", key].concat().into()
 }
 
 /// A key as a call found or made it.

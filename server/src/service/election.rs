@@ -12,6 +12,7 @@ use tonic::{Request, Response, Status};
 use super::hold::Kind;
 use super::observe::{self, Leaders};
 use super::status::RpcError;
+use super::validate::check_unreserved;
 use super::{Services, header, metadata, scan};
 use crate::admission::txn_cost;
 use crate::line;
@@ -91,6 +92,7 @@ impl pb::election_server::Election for Election {
         let core = &self.services.core;
         let caller = self.services.admit(&request)?;
         let pb::CampaignRequest { name, lease, value } = request.get_ref();
+        check_unreserved(name)?;
         let value = Some(value.clone());
         let held = self
             .services
@@ -135,7 +137,9 @@ impl pb::election_server::Election for Election {
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<pb::LeaderResponse>, Status> {
         let caller = self.services.admit(&request)?;
-        let first = self.first(&caller, &request.get_ref().name).await;
+        let name = &request.get_ref().name;
+        check_unreserved(name)?;
+        let first = self.first(&caller, name).await;
         Ok(Response::new(first.map_err(RpcError::beneath)?))
     }
 
@@ -149,6 +153,7 @@ impl pb::election_server::Election for Election {
         let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let name = &request.get_ref().name;
+        check_unreserved(name)?;
         Ok(Response::new(observe::leaders(
             self.services.clone(),
             caller,

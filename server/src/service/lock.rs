@@ -13,6 +13,7 @@ use tonic::{Request, Response, Status};
 use super::hold::Kind;
 use super::metadata::FENCING_TOKEN;
 use super::status::RpcError;
+use super::validate::check_unreserved_lock;
 use super::{Services, header};
 use crate::line;
 
@@ -120,6 +121,7 @@ impl pb::lock_server::Lock for Lock {
         let core = &self.services.core;
         let caller = self.services.admit(&request)?;
         let pb::LockRequest { name, lease } = request.get_ref();
+        check_unreserved_lock(name)?;
         let held = self
             .services
             .hold(&caller, Kind::Lock, request.metadata(), name, *lease, None)

@@ -39,6 +39,7 @@ pub enum RpcError {
     NothingToHold,
     NoElection,
     InvalidName,
+    ReservedName(Arc<str>),
     InvalidQueue,
     InvalidPriority,
     InvalidPrefix,
@@ -211,6 +212,10 @@ impl RpcError {
             Self::InvalidName => (
                 InvalidArgument,
                 "baton: a name is missing, or ends with a slash",
+            ),
+            Self::ReservedName(_) => (
+                InvalidArgument,
+                "baton: names under baton.recipes/ are reserved",
             ),
             Self::InvalidQueue => (
                 InvalidArgument,
@@ -499,6 +504,9 @@ impl From<RpcError> for Status {
         match error {
             RpcError::NotHeld(why) => Self::new(code, explained(&why)),
             RpcError::Circle(circle) => Self::new(code, format!("{text}: {circle}")),
+            RpcError::ReservedName(name) => {
+                Self::new(code, format!("{text}: choose another name than {name:?}"))
+            }
             _ => Self::new(code, text),
         }
     }

@@ -7,6 +7,7 @@ use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
+use baton_state_machine::reserved::RESERVED;
 use bytes::Bytes;
 
 use super::status::RpcError;
@@ -222,6 +223,26 @@ fn deleted_until(delete: &DeleteRangeRequest) -> End {
         End::Before(after.into())
     } else {
         End::Before(delete.range_end.clone())
+    }
+}
+
+/// Refuses the name of an election, a service, a group or a barrier if its keys would be reserved keys, where they could
+/// pass for the jobs or permits of another recipe.
+pub(super) fn check_unreserved(name: &[u8]) -> Result<(), RpcError> {
+    let root = RESERVED.trim_end_matches('/');
+    match name == root.as_bytes() || name.starts_with(RESERVED.as_bytes()) {
+        true => Err(RpcError::ReservedName(String::from_utf8_lossy(name).into())),
+        false => Ok(()),
+    }
+}
+
+/// The same for a lock. Accepts the lock of the once recipe, which clients without a library acquire by name.
+pub(super) fn check_unreserved_lock(name: &[u8]) -> Result<(), RpcError> {
+    let once = name.strip_prefix(RESERVED.as_bytes());
+    let once = once.and_then(|name| name.strip_prefix(b"once/")?.strip_suffix(b"/line"));
+    match once {
+        Some(once) if !once.is_empty() && !once.contains(&b'/') => Ok(()),
+        _ => check_unreserved(name),
     }
 }
 

@@ -21,7 +21,7 @@ use baton_test_cluster::client::Client;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
-use tonic::{Code, Streaming};
+use tonic::{Code, IntoRequest, Streaming};
 
 use crate::line::{
     PATIENCE, Site, grant, line, line_at, revoke, unlock, until_line_has, until_line_is,
@@ -30,7 +30,7 @@ use crate::line::{
 pub struct Call(Streaming<HoldResponse>);
 
 impl Call {
-    pub async fn of(client: &Client, request: HoldRequest) -> Self {
+    pub async fn of(client: &Client, request: impl IntoRequest<HoldRequest>) -> Self {
         let answers = BatonClient::new(client.channel()).hold(request).await;
         Self(answers.expect("a stream").into_inner())
     }
@@ -63,7 +63,18 @@ impl Call {
         }
     }
 
-    async fn lost(mut self) -> String {
+    /// The session and the hold of a call that does not have to wait.
+    pub async fn held_with_session(&mut self) -> (i64, Held) {
+        loop {
+            let answer = self.next().await.expect("no error").expect("an answer");
+            match answer.event {
+                Some(Event::Held(held)) => return (answer.session, held),
+                event => assert_eq!(event, None),
+            }
+        }
+    }
+
+    pub async fn lost(mut self) -> String {
         let Event::Lost(lost) = self.event().await else {
             panic!("it still holds");
         };
@@ -72,7 +83,7 @@ impl Call {
     }
 }
 
-fn lock(name: &str) -> HoldRequest {
+pub fn lock(name: &str) -> HoldRequest {
     HoldRequest {
         what: Some(What::Lock(name.to_owned())),
         ..HoldRequest::default()

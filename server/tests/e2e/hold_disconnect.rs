@@ -1,1 +1,187 @@
-//! What happens to a hold when its client disconnects.
+//! `keep_on_disconnect`: a closed connection does not end a hold before the time that the holder was promised.
+
+mod manual;
+
+use std::time::Duration;
+
+use baton_proto::etcdserverpb::RangeRequest;
+use baton_proto::v1::baton_client::BatonClient;
+use baton_proto::v1::hold_request::What;
+use baton_proto::v1::hold_response::Event;
+use baton_proto::v1::{HoldRequest, PushJobRequest, ReleaseRequest, release_request};
+use baton_test_cluster::client::Client;
+use tokio::time::Instant;
+
+use crate::baton;
+use crate::hold::{Call, lock};
+use crate::hold_permissions::every_kind;
+use crate::line::{Site, until_line_has};
+
+/// A TTL that does not run out during a test.
+const HOUR_MS: u32 = 3_600_000;
+
+fn kept(request: HoldRequest, ttl_ms: u32) -> HoldRequest {
+    HoldRequest {
+        keep_on_disconnect: true,
+        ttl_ms,
+        ..request
+    }
+}
+
+/// Disconnects, and returns once the member would have removed the keys of these calls: it has removed that of a later one.
+async fn disconnect(client: &Client, calls: impl IntoIterator<Item = Call>) {
+    let mut holder = Call::of(client, lock("probe")).await;
+    let held = holder.held().await;
+    let mut waiter = Call::of(client, lock("probe")).await;
+    waiter.next().await.expect("it waits");
+    calls.into_iter().for_each(drop);
+    drop(waiter);
+    until_line_has(client, "probe", 1).await;
+    release(client, "probe", held.fencing_token).await;
+}
+
+async fn release(client: &Client, name: &str, fencing_token: i64) {
+    let request = ReleaseRequest {
+        of: Some(release_request::Of::Lock(name.into())),
+        fencing_token,
+    };
+    let released = BatonClient::new(client.channel()).release(request).await;
+    assert!(released.expect("a response").into_inner().released);
+}
+
+async fn exists(client: &Client, key: bytes::Bytes) -> bool {
+    let request = RangeRequest {
+        key,
+        ..RangeRequest::default()
+    };
+    let found = client.kv().range(request).await.expect("a range");
+    found.into_inner().count > 0
+}
+
+#[tokio::test]
+async fn every_kind_of_hold_survives_a_disconnect() {
+    let site = Site::of(1).await;
+    let client = site.client();
+    let push = PushJobRequest {
+        queue: "q".into(),
+        ..PushJobRequest::default()
+    };
+    let mut baton = BatonClient::new(client.channel());
+    baton.push_job(push).await.unwrap();
+    let (mut keys, mut calls) = (Vec::new(), Vec::new());
+    for request in every_kind("") {
+        let mut call = Call::of(client, kept(request, HOUR_MS)).await;
+        keys.push(call.held().await.key);
+        calls.push(call);
+    }
+    disconnect(client, calls).await;
+    for key in keys {
+        assert!(exists(client, key.clone()).await, "{key:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_flag_keeps_holds_but_not_waiters() {
+    let site = Site::with(&baton().flag("--keep-holds-on-disconnect"), 1).await;
+    let client = site.client();
+    let request = HoldRequest {
+        ttl_ms: HOUR_MS,
+        ..lock("job")
+    };
+    let mut holder = Call::of(client, request.clone()).await;
+    let held = holder.held().await;
+    let mut waiter = Call::of(client, request).await;
+    waiter.next().await.unwrap();
+    disconnect(client, [holder, waiter]).await;
+    until_line_has(client, "job", 1).await;
+    assert!(exists(client, held.key).await);
+}
+
+#[tokio::test]
+async fn a_kept_hold_ends_after_the_promised_time_even_if_its_session_lives_on() {
+    let site = Site::of(1).await;
+    let client = site.client();
+    let mut other = Call::of(client, kept(lock("other"), 4000)).await;
+    let (session, _) = other.held_with_session().await;
+    let joined = HoldRequest {
+        session,
+        ..kept(lock("job"), 0)
+    };
+    let sent = Instant::now();
+    let mut holder = Call::of(client, joined).await;
+    let response = holder.next().await.unwrap().unwrap();
+    assert!(matches!(response.event, Some(Event::Held(_))));
+    drop(holder);
+    until_line_has(client, "job", 0).await;
+    assert!(sent.elapsed() >= Duration::from_millis(response.safe_until_ms));
+}
+
+#[tokio::test]
+async fn an_explicit_release_after_a_disconnect_frees_all_locks_of_the_hold() {
+    let site = Site::of(1).await;
+    let client = site.client();
+    let both = HoldRequest {
+        also: vec!["b".into()],
+        ..kept(lock("a"), HOUR_MS)
+    };
+    let mut holder = Call::of(client, both).await;
+    let held = holder.held().await;
+    disconnect(client, [holder]).await;
+    release(client, "a", held.fencing_token).await;
+    until_line_has(client, "b", 0).await;
+}
+
+#[tokio::test]
+async fn a_hold_resumed_at_another_member_outlives_the_retention_of_the_first() {
+    let site = Site::of(3).await;
+    let (here, there) = (&site.clients[0], &site.clients[1]);
+    let mut first = Call::of(here, kept(lock("job"), 5000)).await;
+    let (session, held) = first.held_with_session().await;
+    drop(first);
+    let resume = HoldRequest {
+        session,
+        fencing_token: held.fencing_token,
+        ..kept(lock("job"), 0)
+    };
+    let mut second = Call::of(there, resume).await;
+    assert_eq!(second.held().await, held);
+    // Three renewals take a TTL.
+    for _ in 0..4 {
+        assert_eq!(second.next().await.unwrap().unwrap().event, None);
+    }
+    assert!(exists(there, held.key).await);
+}
+
+#[tokio::test]
+async fn a_resumed_group_member_is_not_removed_by_the_call_that_it_replaces() {
+    let site = Site::of(3).await;
+    let (here, there) = (&site.clients[0], &site.clients[1]);
+    let member = HoldRequest {
+        what: Some(What::Group("group".into())),
+        member: "m".into(),
+        ttl_ms: HOUR_MS,
+        ..HoldRequest::default()
+    };
+    // The first member has not noticed that the client is gone.
+    let mut first = Call::of(here, member.clone()).await;
+    let (session, held) = first.held_with_session().await;
+    let mut second = Call::of(there, HoldRequest { session, ..member }).await;
+    second.held().await;
+    first.lost().await;
+    disconnect(here, []).await;
+    assert!(exists(there, held.key).await);
+}
+
+#[tokio::test]
+async fn the_time_limit_ends_a_kept_hold() {
+    let site = Site::of(1).await;
+    let client = site.client();
+    let limited = HoldRequest {
+        time_limit_ms: 1000,
+        ..kept(lock("job"), HOUR_MS)
+    };
+    let mut holder = Call::of(client, limited).await;
+    holder.next().await.unwrap();
+    drop(holder);
+    until_line_has(client, "job", 0).await;
+}

@@ -1,1 +1,372 @@
-//! Holds under narrow roles, and when their user loses permission.
+//! Holds while authentication is enabled: what a narrow role suffices for, and what ends when a permission does.
+
+use baton_proto::authpb::{Permission, permission};
+use baton_proto::etcdserverpb as pb;
+use baton_proto::v1::baton_client::BatonClient;
+use baton_proto::v1::hold_request::What;
+use baton_proto::v1::hold_response::Event;
+use baton_proto::v1::{self, HoldRequest, HoldResponse, Instance};
+use baton_proto::{v3electionpb, v3lockpb};
+use baton_test_cluster::process::poll_again;
+use prost::Message;
+use tonic::{Code, Request, Status};
+
+use crate::authority::{ask, guard, log_in};
+use crate::baton;
+use crate::hold::{Call, lock};
+use crate::line::{PATIENCE, Site};
+
+/// May read and write `k/` and nothing else.
+const USER: &str = "both";
+const HOLD: &str = "/baton.v1.Baton/Hold";
+
+struct Server {
+    site: Site,
+    root: String,
+    user: String,
+}
+
+impl Server {
+    async fn start() -> Self {
+        let site = Site::with(&baton().flag("--bcrypt-cost=4"), 1).await;
+        let channel = site.client().channel();
+        guard(&channel).await;
+        Self {
+            root: log_in(&channel, "root").await,
+            user: log_in(&channel, USER).await,
+            site,
+        }
+    }
+
+    async fn ask<Q: Message + 'static, A: Message + Default + 'static>(
+        &self,
+        token: &str,
+        path: &'static str,
+        message: Q,
+    ) -> Result<A, Status> {
+        let channel = self.site.client().channel();
+        ask(channel, path, Some(token.to_owned()), message).await
+    }
+
+    async fn as_root(&self, path: &'static str, message: impl Message + 'static) {
+        self.ask(&self.root, path, message).await.expect(path)
+    }
+
+    fn as_user<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
+        let token = self.user.parse().expect("ASCII");
+        request.metadata_mut().insert("token", token);
+        request
+    }
+
+    async fn hold(&self, request: HoldRequest) -> Call {
+        Call::of(self.site.client(), self.as_user(request)).await
+    }
+
+    async fn grant_reserved_keys(&self) {
+        let grant = pb::AuthRoleGrantPermissionRequest {
+            name: USER.into(),
+            perm: Some(Permission {
+                perm_type: permission::Type::Readwrite.into(),
+                key: "baton.recipes/".into(),
+                range_end: "baton.recipes0".into(),
+            }),
+        };
+        self.as_root("/etcdserverpb.Auth/RoleGrantPermission", grant)
+            .await;
+    }
+
+    async fn change_password(&self) {
+        let change = pb::AuthUserChangePasswordRequest {
+            name: USER.into(),
+            password: "another".into(),
+            ..Default::default()
+        };
+        self.as_root("/etcdserverpb.Auth/UserChangePassword", change)
+            .await;
+    }
+
+    async fn delete_user(&self) {
+        let delete = pb::AuthUserDeleteRequest { name: USER.into() };
+        self.as_root("/etcdserverpb.Auth/UserDelete", delete).await;
+    }
+
+    async fn push_job(&self) {
+        let push = v1::PushJobRequest {
+            queue: "q".into(),
+            ..Default::default()
+        };
+        self.as_root("/baton.v1.Baton/PushJob", push).await;
+    }
+
+    async fn exists(&self, key: &[u8]) -> bool {
+        let range = pb::RangeRequest {
+            key: key.to_vec().into(),
+            ..Default::default()
+        };
+        let found = self.ask(&self.root, "/etcdserverpb.KV/Range", range).await;
+        let found: pb::RangeResponse = found.expect("a range");
+        found.count > 0
+    }
+
+    async fn until_gone(&self, key: &[u8]) {
+        let gone = async {
+            while self.exists(key).await {
+                poll_again().await;
+            }
+        };
+        let gone = tokio::time::timeout(PATIENCE, gone).await;
+        gone.expect("the key is removed");
+    }
+}
+
+fn of(what: What) -> HoldRequest {
+    HoldRequest {
+        what: Some(what),
+        ..HoldRequest::default()
+    }
+}
+
+fn candidate(election: &str) -> HoldRequest {
+    HoldRequest {
+        priority: Some(0),
+        ..of(What::Election(election.into()))
+    }
+}
+
+/// One request for each kind of hold. Those that take a path use `<prefix><kind>`.
+pub fn every_kind(prefix: &str) -> [HoldRequest; 6] {
+    [
+        lock(&format!("{prefix}lock")),
+        candidate(&format!("{prefix}election")),
+        HoldRequest {
+            instance: Some(Instance {
+                address: "127.0.0.1:1".into(),
+                ..Instance::default()
+            }),
+            ..of(What::Service(format!("{prefix}service")))
+        },
+        HoldRequest {
+            member: "m".into(),
+            ..of(What::Group(format!("{prefix}group")))
+        },
+        of(What::Semaphore("s".into())),
+        of(What::Queue("q".into())),
+    ]
+}
+
+#[tokio::test]
+async fn a_release_request_leaves_the_lease_to_its_holder_and_to_no_other_user() {
+    let server = Server::start().await;
+    let mut call = server.hold(lock("k/lock")).await;
+    let (id, _) = call.held_with_session().await;
+    let request = v1::AskToReleaseRequest {
+        of: Some(v1::ask_to_release_request::Of::Lock("k/lock".into())),
+        ..Default::default()
+    };
+    server
+        .as_root("/baton.v1.Baton/AskToRelease", request)
+        .await;
+    let stranger = log_in(&server.site.client().channel(), "reader").await;
+    for (token, code) in [
+        (&stranger, Some(Code::PermissionDenied)),
+        (&server.user, None),
+    ] {
+        let renew = pb::LeaseKeepAliveRequest { id };
+        let put = pb::PutRequest {
+            key: "k/data".into(),
+            lease: id,
+            ..Default::default()
+        };
+        let revoke = pb::LeaseRevokeRequest { id };
+        let outcomes: [Result<(), Status>; 3] = [
+            server
+                .ask(token, "/etcdserverpb.Lease/LeaseKeepAlive", renew)
+                .await,
+            server.ask(token, "/etcdserverpb.KV/Put", put).await,
+            server
+                .ask(token, "/etcdserverpb.Lease/LeaseRevoke", revoke)
+                .await,
+        ];
+        assert_eq!(outcomes.map(|it| it.err().map(|it| it.code())), [code; 3]);
+    }
+}
+
+#[tokio::test]
+async fn a_narrow_role_can_resume_a_hold() {
+    let server = Server::start().await;
+    let mut first = server.hold(lock("k/lock")).await;
+    let (session, held) = first.held_with_session().await;
+    let resume = HoldRequest {
+        session,
+        fencing_token: held.fencing_token,
+        ..lock("k/lock")
+    };
+    assert_eq!(server.hold(resume).await.held().await, held);
+}
+
+#[tokio::test]
+async fn every_kind_of_hold_ends_with_its_user() {
+    let server = Server::start().await;
+    server.grant_reserved_keys().await;
+    server.push_job().await;
+    let mut holds = Vec::new();
+    for request in every_kind("k/") {
+        let request = HoldRequest {
+            ttl_ms: 4000,
+            ..request
+        };
+        let mut call = server.hold(request).await;
+        holds.push((call.held().await.key, call));
+    }
+    server.delete_user().await;
+    for (key, call) in holds {
+        assert!(call.lost().await.contains("permission"));
+        server.until_gone(&key).await;
+    }
+}
+
+#[tokio::test]
+async fn a_revoked_permission_ends_the_call_but_keeps_the_promised_time() {
+    let server = Server::start().await;
+    let long = |name| HoldRequest {
+        ttl_ms: 3_600_000,
+        ..lock(name)
+    };
+    let mut holder = server.hold(long("k/lock")).await;
+    let held = holder.held().await;
+    let mut waiter = server.hold(long("k/lock")).await;
+    let waiting = waiter.next().await.unwrap().unwrap();
+    assert!(matches!(waiting.event, Some(Event::Waiting(_))));
+    let revoke = pb::AuthUserRevokeRoleRequest {
+        name: USER.into(),
+        role: USER.into(),
+    };
+    server
+        .as_root("/etcdserverpb.Auth/UserRevokeRole", revoke)
+        .await;
+    assert!(holder.lost().await.contains("permission"));
+    let refusal = waiter.next().await.unwrap_err();
+    assert_eq!(refusal.code(), Code::PermissionDenied);
+    let place = format!("k/lock/{:x}", waiting.session);
+    server.until_gone(place.as_bytes()).await;
+    assert!(server.exists(&held.key).await);
+}
+
+#[tokio::test]
+async fn a_waiting_take_ends_with_its_user() {
+    let server = Server::start().await;
+    server.grant_reserved_keys().await;
+    let take = v1::TakeJobsRequest {
+        queue: "q".into(),
+        wait_ms: 3_600_000,
+        ..Default::default()
+    };
+    let taking = server.ask::<_, ()>(&server.user, "/baton.v1.Baton/TakeJobs", take);
+    let deleting = async {
+        loop {
+            let stats = v1::QueueStatsRequest { queue: "q".into() };
+            let stats = server.ask(&server.root, "/baton.v1.Baton/QueueStats", stats);
+            let stats: v1::QueueStatsResponse = stats.await.unwrap();
+            if stats.waiting > 0 {
+                break server.delete_user().await;
+            }
+            poll_again().await;
+        }
+    };
+    let both = tokio::time::timeout(PATIENCE, async { tokio::join!(taking, deleting) });
+    let (taken, ()) = both.await.expect("the call ends");
+    assert_eq!(taken.unwrap_err().code(), Code::PermissionDenied);
+}
+
+#[tokio::test]
+async fn open_calls_survive_a_password_change() {
+    let server = Server::start().await;
+    server.grant_reserved_keys().await;
+    let mut worker = server.hold(of(What::Queue("q".into()))).await;
+    let waiting = worker.next().await.unwrap().unwrap();
+    assert!(matches!(waiting.event, Some(Event::Waiting(_))));
+    let follow = server.as_user(v1::FollowRequest {
+        prefix: "k/".into(),
+    });
+    let mut client = BatonClient::new(server.site.client().channel());
+    let mut values = client.follow(follow).await.unwrap().into_inner();
+    values.message().await.unwrap();
+
+    server.change_password().await;
+    server.push_job().await;
+    let put = pb::PutRequest {
+        key: "k/new".into(),
+        ..Default::default()
+    };
+    server.as_root("/etcdserverpb.KV/Put", put).await;
+    assert!(worker.held().await.job.is_some());
+    while values.message().await.unwrap().unwrap().values.is_empty() {}
+}
+
+#[tokio::test]
+async fn a_candidate_needs_permission_for_the_election() {
+    let server = Server::start().await;
+    server.grant_reserved_keys().await;
+    let mut client = BatonClient::new(server.site.client().channel());
+    let refused = client.hold(server.as_user(candidate("other"))).await;
+    assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
+    // As the Rust library and batonctl do it.
+    let put = pb::PutRequest {
+        key: "baton.recipes/candidates/other/00000/1".into(),
+        ..Default::default()
+    };
+    let refused = server.ask::<_, ()>(&server.user, "/etcdserverpb.KV/Put", put);
+    assert_eq!(refused.await.unwrap_err().code(), Code::PermissionDenied);
+}
+
+#[tokio::test]
+async fn reserved_names_are_refused_even_for_root() {
+    let server = Server::start().await;
+    let root = &server.root;
+    for name in ["baton.recipes", "baton.recipes/queue/q/job/01000"] {
+        let mut outcomes: Vec<Result<(), Status>> = Vec::new();
+        let also = HoldRequest {
+            also: vec![name.into()],
+            ..lock("a")
+        };
+        let paths = every_kind(&format!("{name}/")).into_iter().take(4);
+        for request in paths.chain([lock(name), also]) {
+            outcomes.push(server.ask(root, HOLD, request).await);
+        }
+        let barrier = v1::BarrierRequest {
+            barrier: name.into(),
+        };
+        let close = server.ask(root, "/baton.v1.Baton/CloseBarrier", barrier);
+        outcomes.push(close.await);
+        let release = v1::ReleaseRequest {
+            of: Some(v1::release_request::Of::Lock(name.into())),
+            fencing_token: 1,
+        };
+        outcomes.push(server.ask(root, "/baton.v1.Baton/Release", release).await);
+        let lock = v3lockpb::LockRequest {
+            name: name.into(),
+            lease: 0,
+        };
+        outcomes.push(server.ask(root, "/v3lockpb.Lock/Lock", lock).await);
+        let campaign = v3electionpb::CampaignRequest {
+            name: name.into(),
+            ..Default::default()
+        };
+        let campaign = server.ask(root, "/v3electionpb.Election/Campaign", campaign);
+        outcomes.push(campaign.await);
+        for (at, outcome) in outcomes.into_iter().enumerate() {
+            let refusal = outcome.expect_err(&format!("call {at} with {name}"));
+            assert_eq!(refusal.code(), Code::InvalidArgument);
+            assert!(refusal.message().contains(name), "{refusal}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_lock_of_the_once_recipe_is_accepted() {
+    let server = Server::start().await;
+    let once = lock("baton.recipes/once/work/line");
+    let first: HoldResponse = server.ask(&server.root, HOLD, once).await.unwrap();
+    assert!(matches!(first.event, Some(Event::Held(_))));
+}

@@ -207,6 +207,7 @@ impl Latch {
     ) -> Result<(), RpcError> {
         let news = News::of_range(&services.core, &self.directory());
         services.core.read_barrier().await?;
+        let caller = &services.established(caller)?;
         let mut told = None;
         while told != Some(0) {
             let missing = self.missing(services, caller).await?;

@@ -40,6 +40,7 @@ pub(super) async fn follow(
     // What changes after this is announced, however long the first answer takes.
     let news = News::of_range(core, &KeyRange::new(all.key.clone(), all.range_end.clone()));
     core.read_barrier().await?;
+    let caller = &services.established(caller)?;
     loop {
         let (found, revision) = scan::range(core, caller, &all).await?;
         let bytes: usize = found

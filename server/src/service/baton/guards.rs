@@ -3,7 +3,7 @@
 use baton_proto::log::{AddGuard, Caller, RemoveGuard};
 use baton_proto::v1 as pb;
 
-use super::check_name;
+use super::check_lock;
 use crate::service::Services;
 use crate::service::status::RpcError;
 
@@ -16,7 +16,7 @@ pub(super) async fn add(
     request: pb::AddGuardRequest,
 ) -> Result<(), RpcError> {
     let pb::AddGuardRequest { prefix, lock } = request;
-    let lock = check_name(lock)?;
+    let lock = check_lock(lock)?;
     if prefix.is_empty() || prefix.len().max(lock.len()) > BYTES_MAX {
         return Err(RpcError::InvalidPrefix);
     }

@@ -5,7 +5,7 @@ use baton_proto::log::{Caller, KeepHistory, StoredHold};
 use baton_proto::v1 as pb;
 use baton_state_machine::KeyRange;
 
-use super::check_name;
+use super::check_lock;
 use crate::service::Services;
 use crate::service::status::RpcError;
 
@@ -37,7 +37,7 @@ pub(super) async fn read(
     let pb::HistoryRequest { lock, after } = request;
     let keys = match lock.is_empty() {
         true => KeyRange::all(),
-        false => KeyRange::directory(check_name(lock.clone())?.as_bytes()),
+        false => KeyRange::directory(check_lock(lock.clone())?.as_bytes()),
     };
     let (key, range_end) = keys.bounds_on_wire();
     let line = RangeRequest {

@@ -1,5 +1,5 @@
 //! To hold something takes one call, and no lease, renewal or release: the member that serves the call sees to them. The keys in
-//! line are the call's own. When the client goes away, the call is dropped, and the keys removed.
+//! line are the call's own. They are removed when the call ends: at once, or after a [`Retention`].
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -14,18 +14,21 @@ use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
 use baton_state_machine::State;
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tonic::Status;
 
-use super::check_name;
 use super::presence::{Presence, Present};
 use super::queue::{Queue, Taken, Worker};
+use super::retention::Retention;
 use super::session::{ENDED, Session};
-use super::standing::{check_semaphore, release_request};
+use super::standing::check_semaphore;
+use super::{check_lock, check_name};
 use crate::chaos::{Mutant, planted};
 use crate::clock::uptime;
-use crate::line::{self, News, NoPlace, Place, Spot, Stay};
+use crate::core_thread::patient;
+use crate::line::{self, News, NoPlace, Place, Spot, Stay, release_request};
 use crate::scan;
 use crate::service::Services;
 use crate::service::hold::{Kind, Waiting};
@@ -37,6 +40,7 @@ const NEWS_INTERVAL: Duration = Duration::from_secs(1);
 const COUNTED_OFTEN: usize = 1000;
 /// Locks that are held together. As many as in the recipes.
 const LOCKS_MAX: usize = 60;
+const DENIED: &str = "the user was deleted or no longer has permission for this hold";
 
 pub(super) type Answers = mpsc::Sender<Result<pb::HoldResponse, Status>>;
 
@@ -60,6 +64,11 @@ pub(super) struct Hold {
     resumed: i64,
     /// Of the place in line, 0 before there is one.
     fencing_token: AtomicI64,
+    /// Set before the client is told that it holds.
+    held_keys: OnceLock<Vec<Bytes>>,
+    keeps_on_disconnect: bool,
+    /// Keys that outlive the call if it ends now.
+    retention: Mutex<Option<Retention>>,
     pub(super) session: Session,
 }
 
@@ -162,7 +171,7 @@ impl Wanted {
         }
         Ok(match what {
             Some(What::Lock(name)) => {
-                let names = also.into_iter().chain([name]).map(check_name);
+                let names = also.into_iter().chain([name]).map(check_lock);
                 let names = names.collect::<Result<BTreeSet<_>, _>>()?;
                 if names.len() > LOCKS_MAX {
                     return Err(RpcError::TooManyOps);
@@ -227,6 +236,21 @@ impl Wanted {
         }
     }
 
+    /// The keys that the caller must be allowed to write.
+    fn keys(&self, lease: i64) -> Vec<Bytes> {
+        let other = match self {
+            Self::Presence(presence) => Some(presence.key.clone()),
+            // A candidate waits under `baton.recipes/`, but leads by a key of the election.
+            Self::Leadership {
+                name,
+                priority: Some(_),
+            } => Some(line::key(name.as_bytes(), lease)),
+            _ => None,
+        };
+        let spots = self.spots(lease, 0).into_iter();
+        spots.map(|spot| spot.key).chain(other).collect()
+    }
+
     /// Where its holder is asked to release it.
     fn release_requests(&self, lease: i64) -> Vec<Bytes> {
         match self {
@@ -279,17 +303,14 @@ impl Hold {
             services.core.read_barrier().await?;
         }
         // Before there is a lease for it.
-        let spots = wanted.spots(request.session, 0);
-        let mut keys: Vec<&Bytes> = spots.iter().map(|spot| &spot.key).collect();
-        if let Wanted::Presence(presence) = &wanted {
-            keys.push(&presence.key);
-        }
-        for key in keys {
+        for key in &wanted.keys(request.session) {
             services.core.state().read().may_write(Some(&caller), key)?;
         }
         let session = Session::open(&services, &caller, request.session, request.ttl_ms).await?;
         let patience = request.wait_ms.map(u64::from).map(Duration::from_millis);
-        Ok(Self {
+        let mut hold = Self {
+            keeps_on_disconnect: request.keep_on_disconnect
+                || services.limits.keep_holds_on_disconnect,
             services,
             caller,
             wanted,
@@ -303,8 +324,33 @@ impl Hold {
             over_at: OnceLock::new(),
             resumed: request.fencing_token,
             fencing_token: AtomicI64::new(0),
+            held_keys: OnceLock::new(),
+            retention: Mutex::default(),
             session,
-        })
+        };
+        hold.caller = hold.services.established(&hold.caller)?;
+        if hold.keeps_on_disconnect && is_joined {
+            // The client relies on these keys already, so a disconnect while it resumes must not release them.
+            hold.retain(&hold.resumed_keys());
+        }
+        Ok(hold)
+    }
+
+    /// The keys of an earlier call that this call takes over.
+    fn resumed_keys(&self) -> Vec<Bytes> {
+        let lease = self.session.lease;
+        let wanted = self.wanted.keys(lease);
+        let state = self.services.core.state().read();
+        let is_resumed =
+            |key: &&Bytes| wanted.contains(key) || state.create_revision(key) == Some(self.resumed);
+        let keys = state.lease(lease).into_iter().flat_map(|it| &it.keys);
+        keys.filter(is_resumed).cloned().collect()
+    }
+
+    /// Makes `keys` outlive the call, in place of any that were retained before.
+    fn retain(&self, keys: &[Bytes]) {
+        let retention = Retention::new(&self.services, self.session.lease, keys);
+        *self.retention.lock() = Some(retention);
     }
 
     /// Whether it wants what it can have at once, or nothing.
@@ -312,17 +358,57 @@ impl Hold {
         self.patience == Some(Duration::ZERO)
     }
 
-    /// Answers until nothing is held any more.
-    pub(super) async fn run(&self, answers: &Answers) -> Result<(), RpcError> {
+    /// Serves the call until the hold ends, the client disconnects or `end` returns.
+    pub(super) async fn serve(self, answers: Answers, end: impl Future<Output = RpcError>) {
         // Where it does not fit, there is more to read already.
         let renewed = || drop(answers.try_send(Ok(self.answer(None))));
-        let reason = tokio::select! {
-            reason = self.session.keep(&self.services, renewed) => reason,
-            reason = self.hold(answers) => reason?,
+        // Whatever reads the state is `patient`, so that it never blocks the renewals.
+        let ended = tokio::select! {
+            biased;
+            () = answers.closed() => None,
+            error = end => Some(Err(error)),
+            reason = self.session.keep(&self.services, renewed) => Some(Ok(reason)),
+            denied = patient(self.until_denied()) => Some(denied),
+            ended = patient(self.hold(&answers)) => Some(ended),
         };
-        let reason = reason.to_owned();
-        self.tell(answers, Event::Lost(pb::Lost { reason })).await;
-        Ok(())
+        let last = ended.map(|ended| {
+            let reason = ended?.to_owned();
+            Ok(self.answer(Some(Event::Lost(pb::Lost { reason }))))
+        });
+        let finish = async move {
+            if let Some(last) = last {
+                let _ = answers.send(last).await;
+            }
+        };
+        // Concurrently: a client that does not read must not prolong the retention.
+        tokio::join!(finish, self.expire_retention());
+    }
+
+    /// Returns when the caller may no longer write the keys of the hold, and so may no longer have them renewed.
+    async fn until_denied(&self) -> Result<&'static str, RpcError> {
+        let denied = self.services.until_denied(|state| {
+            let keys = self.held_keys.get().cloned();
+            let keys = keys.unwrap_or_else(|| self.wanted.keys(self.session.lease));
+            keys.iter()
+                .try_for_each(|key| state.may_write(Some(&self.caller), key))
+        });
+        let error = denied.await;
+        let keys = self.held_keys.get().ok_or(error)?;
+        // The holder did not release, and may hear of this late: the time that it was promised stands.
+        self.retain(keys);
+        Ok(DENIED)
+    }
+
+    /// Keeps the retained keys until every `safe_until_ms` that the client was given has passed.
+    async fn expire_retention(&self) {
+        let Some(retention) = self.retention.lock().take() else {
+            return;
+        };
+        let mut time = self.session.expires_in();
+        if let Some(over_at) = self.over_at.get() {
+            time = time.min(over_at.saturating_sub(uptime()));
+        }
+        Box::pin(patient(retention.expire_after(&self.services, time))).await;
     }
 
     fn answer(&self, event: Option<Event>) -> pb::HoldResponse {
@@ -366,7 +452,11 @@ impl Hold {
         if let Some(time_limit) = self.time_limit {
             let _ = self.over_at.set(uptime() + time_limit);
         }
-        let (keys, fencing_token) = (held.keys(), held.create_revision());
+        let keys = self.held_keys.get_or_init(|| held.keys());
+        if self.keeps_on_disconnect {
+            self.retain(keys);
+        }
+        let fencing_token = held.create_revision();
         self.fencing_token.store(fencing_token, Ordering::Relaxed);
         let told = pb::Held {
             fencing_token,
@@ -390,7 +480,7 @@ impl Hold {
         }
         tokio::select! {
             biased;
-            () = line.gone(&keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.why_gone()),
+            () = line.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.why_gone()),
             () = passed(self.time_limit) => Ok("its time limit is over"),
             error = self.pass_on_requests(answers, fencing_token) => Err(error),
         }
@@ -457,6 +547,10 @@ impl Hold {
             return Ok(Obtained::Claim(taken.into()));
         }
         if let Wanted::Presence(presence) = &self.wanted {
+            if self.is_joined {
+                let key = std::iter::once(presence.key.clone());
+                services.line.take_over(key, lease).await?;
+            }
             let present = presence.begin(services, caller, lease).await?;
             return Ok(Obtained::Present(present));
         }
@@ -536,6 +630,8 @@ impl Hold {
             turn = &mut turn => return turn,
             () = place.has_to_wait() => {}
         }
+        // A resumed waiter holds nothing that the client could rely on.
+        self.retention.lock().take();
         let mut told = 0;
         loop {
             let ahead = self.services.line.ahead(place);

@@ -9,6 +9,7 @@ use baton_proto::v1 as pb;
 use baton_state_machine::Remembered;
 use bytes::Bytes;
 use prost::Message;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tonic::Response;
 
@@ -16,6 +17,7 @@ use super::copies::Copy;
 use super::once::noting;
 use super::queue::{MOST, Queue, Taken, Worker};
 use super::session::Session;
+use crate::core_thread::patient;
 use crate::line::Spot;
 use crate::service::Services;
 use crate::service::hold::{Kind, Waiting};
@@ -101,7 +103,7 @@ pub(super) async fn take(
         Some(session) => session,
         None => open(services, &caller, begun.lease, limit).await?,
     };
-    let worker = Worker {
+    let mut worker = Worker {
         lease: session.lease,
         value: request.value.into(),
         attempts: (request.attempts > 0).then_some(request.attempts),
@@ -124,20 +126,26 @@ pub(super) async fn take(
     if taken.is_empty() && request.wait_ms > 0 {
         let patience = Duration::from_millis(request.wait_ms.into());
         let waiting = Waiting::new(Kind::Queue);
+        worker.caller = services.established(&worker.caller)?;
+        let denied = services.until_denied(|state| queue.may_change(state, &worker.caller));
+        // A task of its own, because this call is paused while a long entry is applied. Dropping the set aborts it.
+        let (mut renewing, for_renewals) = (JoinSet::new(), services.clone());
+        renewing.spawn(async move { session.keep(&for_renewals, || {}).await });
         taken = tokio::select! {
             biased;
             taken = wait(services, &queue, &worker, most) => taken?,
+            error = denied => return Err(error),
             () = grows_old => return Err(RpcError::SentAgain),
             () = sleep(patience) => Vec::new(),
             // The next call gets another one.
-            _ = session.keep(services, || {}) => {
+            _ = renewing.join_next() => {
                 answer.session = 0;
                 return Ok(Response::new(answer));
             }
         };
         waiting.granted();
         // The time limit begins now.
-        session = Session::open(services, &worker.caller, session.lease, limit).await?;
+        session = Session::open(services, &worker.caller, worker.lease, limit).await?;
     }
     if copy.as_ref().is_some_and(Copy::is_old) {
         return Err(RpcError::SentAgain);
@@ -198,7 +206,9 @@ async fn take_now(
     most: usize,
 ) -> Result<Vec<Taken>, RpcError> {
     let (services, queue, worker) = (services.clone(), queue.clone(), worker.clone());
-    let taking = tokio::spawn(async move { queue.take(&services, &worker, most).await });
+    let taking = tokio::spawn(patient(async move {
+        queue.take(&services, &worker, most).await
+    }));
     taking.await.unwrap_or(Err(RpcError::Stopped))
 }
 
@@ -215,13 +225,13 @@ async fn wait(
     // The session may stand there from a call whose member stopped. That place is this call's now, and goes with it, even if
     // nobody waits any more by then.
     let (line, worker_of_it) = (services.line.clone(), worker.clone());
-    let entering = tokio::spawn(async move {
+    let entering = tokio::spawn(patient(async move {
         let Worker { caller, lease, .. } = worker_of_it;
         line.take_over([spot.key.clone()].into_iter(), lease)
             .await?;
         let place = line.enter_for_call(&caller, vec![spot], lease, value);
         Ok::<_, RpcError>(place.await?)
-    });
+    }));
     let place = entering.await.map_err(|_| RpcError::Stopped)??;
     let left = queue.turn(services, worker, &place, most).await?;
     if !left.is_empty() {

@@ -9,8 +9,10 @@ mod history;
 mod hold;
 mod jobs;
 mod once;
+mod permission;
 mod presence;
 mod queue;
+mod retention;
 mod session;
 mod standing;
 
@@ -23,7 +25,7 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_proto::v1::{new_job, push_job_request, why_request};
-use baton_state_machine::Remembered;
+use baton_state_machine::{Remembered, State};
 use bytes::Bytes;
 use futures_util::TryFutureExt;
 use prost::Message;
@@ -33,7 +35,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::status::RpcError;
+use super::validate::{check_unreserved, check_unreserved_lock};
 use super::{Services, metadata};
+use crate::core_thread::patient;
 use crate::line::{if_created, op};
 use crate::scan;
 use crate::silence::SilenceMax;
@@ -55,8 +59,20 @@ pub(super) struct Baton {
 /// So often there is an answer at least where somebody follows something. Whoever hears nothing for longer has lost the connection.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
-/// The name of a lock or an election. What ends with a slash would be another one's key.
+/// Validates the name of an election, a service or a group.
 fn check_name(name: String) -> Result<String, RpcError> {
+    check_unreserved(name.as_bytes())?;
+    check_directory(name)
+}
+
+/// Validates the name of a lock.
+fn check_lock(name: String) -> Result<String, RpcError> {
+    check_unreserved_lock(name.as_bytes())?;
+    check_directory(name)
+}
+
+/// With a trailing slash, the keys of a name would lie among those of another name.
+fn check_directory(name: String) -> Result<String, RpcError> {
     match name.is_empty() || name.ends_with('/') {
         true => Err(RpcError::InvalidName),
         false => Ok(name),
@@ -79,6 +95,7 @@ async fn read(
 
 /// The key of a barrier. It is there while the barrier is closed.
 fn barrier_of(request: pb::BarrierRequest) -> Result<Bytes, RpcError> {
+    check_unreserved(request.barrier.as_bytes())?;
     match request.barrier.is_empty() {
         true => Err(RpcError::InvalidName),
         false => Ok(request.barrier.into()),
@@ -107,6 +124,16 @@ impl Baton {
         let core = &self.services.core;
         let caller = metadata::admit(core, request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        let (services, user) = (self.services.clone(), caller.clone());
+        let end = async move {
+            // Each read checks permissions, but would not notice a user that was deleted and added again.
+            let exists = |state: &State| state.auth().rights(Some(&user)).map(drop);
+            tokio::select! {
+                biased;
+                error = end => error,
+                error = services.until_denied(exists) => error,
+            }
+        };
         Ok((self.services.clone(), caller, end))
     }
 
@@ -172,7 +199,7 @@ macro_rules! answering {
     ($end:expr, |$answers:ident| $call:expr) => {{
         let ($answers, receiver) = mpsc::channel(ANSWERS_MAX);
         let end = $end;
-        tokio::spawn(async move {
+        tokio::spawn(patient(async move {
             let ended = tokio::select! {
                 biased;
                 () = $answers.closed() => return,
@@ -182,7 +209,7 @@ macro_rules! answering {
             if let Err(error) = ended {
                 let _ = $answers.send(Err(error.into())).await;
             }
-        });
+        }));
         Response::new(ReceiverStream::new(receiver))
     }};
 }
@@ -199,14 +226,16 @@ impl pb::baton_server::Baton for Baton {
         let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         // Its own task: where nobody waits for it any more, the lease ends as soon as it is there.
-        let opening = tokio::spawn(Hold::open(
+        let opening = tokio::spawn(patient(Hold::open(
             self.services.clone(),
             caller,
             request.into_inner(),
-        ));
+        )));
         let hold = opening.await.unwrap_or(Err(RpcError::Stopped))?;
         let silence_max = SilenceMax(hold.session.ttl);
-        let mut response = answering!(end, |answers| hold.run(&answers));
+        let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
+        tokio::spawn(hold.serve(answers, end));
+        let mut response = Response::new(ReceiverStream::new(receiver));
         response.extensions_mut().insert(silence_max);
         Ok(response)
     }
@@ -649,11 +678,8 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::BarrierRequest>,
     ) -> Result<Response<Self::WaitAtBarrierStream>, Status> {
-        let core = &self.services.core;
-        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
-        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        let (services, caller, end) = self.streaming(&request)?;
         let key = barrier_of(request.into_inner())?;
-        let services = self.services.clone();
         Ok(answering!(end, |answers| wait_at_barrier(
             &services, &caller, &key, &answers
         )))
@@ -665,11 +691,8 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::FollowRequest>,
     ) -> Result<Response<Self::FollowStream>, Status> {
-        let core = &self.services.core;
-        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
-        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        let (services, caller, end) = self.streaming(&request)?;
         let prefix = request.into_inner().prefix;
-        let services = self.services.clone();
         Ok(answering!(end, |answers| follow::follow(
             &services, &caller, &prefix, &answers
         )))

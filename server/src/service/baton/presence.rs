@@ -20,7 +20,8 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::{SILENCE_MAX, check_name};
-use crate::line::{Claim, News, Stay};
+use crate::core_thread::patient;
+use crate::line::{Claim, News, Stay, taken_over};
 use crate::scan;
 use crate::service::Services;
 use crate::service::status::RpcError;
@@ -93,7 +94,7 @@ impl Presence {
         };
         let (services, caller, key) = (services.clone(), caller.clone(), self.key.clone());
         // Its own task: where nobody waits for it any more, the key is removed as soon as it is there.
-        let putting = tokio::spawn(async move {
+        let putting = tokio::spawn(patient(async move {
             let answer = services.write(&caller, put).await?;
             let mod_revision = answer.header.map_or(0, |header| header.revision);
             let claim = Claim {
@@ -107,7 +108,7 @@ impl Presence {
                 stay: services.line.own(&key, claim),
                 key,
             })
-        });
+        }));
         putting.await.unwrap_or(Err(RpcError::Stopped))
     }
 }
@@ -122,6 +123,11 @@ impl Present {
             let Some(mod_revision) = changed else {
                 return;
             };
+            let resumed_at = core.state().read().mod_revision(&taken_over(&self.key));
+            if resumed_at.is_some_and(|at| at > self.claim.create_revision) {
+                // The lease is the same, but the key is now that of the call that resumed it.
+                return self.stay.keep();
+            }
             // Or it would not be removed.
             self.claim.mod_revision = mod_revision;
             self.stay.entered(self.claim);
@@ -276,6 +282,7 @@ impl Directory {
     ) -> Result<(), RpcError> {
         let news = News::of_range(&services.core, &self.0);
         services.core.read_barrier().await?;
+        let caller = &services.established(caller)?;
         let mut told = None;
         loop {
             let now = Some(answer(&self.read(services, caller).await?));

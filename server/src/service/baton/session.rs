@@ -71,6 +71,11 @@ impl Session {
         self.until.lock().saturating_sub(uptime())
     }
 
+    /// Time until the lease can expire if it is not renewed: [`safe_for`](Self::safe_for) without the margin for clock drift.
+    pub(super) fn expires_in(&self) -> Duration {
+        (*self.until.lock() + margin(self.ttl)).saturating_sub(uptime())
+    }
+
     /// Renews the lease, and calls `renewed` each time, until that fails. Gives the reason.
     pub(super) async fn keep(&self, services: &Services, renewed: impl Fn()) -> &'static str {
         loop {
@@ -101,5 +106,9 @@ impl Session {
 pub(super) const ENDED: &str = "its lease has expired, or somebody revoked it";
 
 fn deadline(asked: Duration, ttl: Duration) -> Duration {
-    asked + ttl.saturating_sub(MARGIN.min(ttl / 4).max(ttl / 10))
+    asked + ttl.saturating_sub(margin(ttl))
+}
+
+fn margin(ttl: Duration) -> Duration {
+    MARGIN.min(ttl / 4).max(ttl / 10)
 }

@@ -10,8 +10,8 @@ use baton_proto::v1 as pb;
 use baton_state_machine::KeyRange;
 use bytes::Bytes;
 
-use super::check_name;
 use super::once::noting;
+use super::{check_lock, check_name};
 use crate::admission::txn_cost;
 use crate::line::{
     self, READERS, Spot, Wait, if_created, limit_of, op, permits_of, priority_of, put_again,
@@ -61,12 +61,6 @@ pub(super) fn check_semaphore(name: String) -> Result<String, RpcError> {
     }
 }
 
-/// Where the holder with this lease hears that somebody would like to have `name`. The recipes have the same key.
-pub(super) fn release_request(name: &str, lease: i64) -> Bytes {
-    let lease = line::hex(lease);
-    format!("{}release-requests/{name}/{lease}", line::RESERVED).into()
-}
-
 /// A line as of one revision.
 pub(super) struct Standing {
     /// What the recipes call it.
@@ -82,11 +76,13 @@ pub(super) struct Standing {
 impl Of {
     /// What the recipes call it, and the directory of its line.
     fn line(self) -> Result<(String, KeyRange, bool), RpcError> {
+        let exclusive = |name: String| {
+            let directory = KeyRange::directory(name.as_bytes());
+            (name, directory, false)
+        };
         Ok(match self {
-            Self::Lock(name) | Self::Election(name) => {
-                let directory = KeyRange::directory(check_name(name.clone())?.as_bytes());
-                (name, directory, false)
-            }
+            Self::Lock(name) => exclusive(check_lock(name)?),
+            Self::Election(name) => exclusive(check_name(name)?),
             Self::Semaphore(name) => {
                 let semaphore = line::semaphore(&check_semaphore(name)?);
                 let directory = KeyRange::directory(format!("{semaphore}/line").as_bytes());
@@ -386,7 +382,7 @@ impl Services {
         let ask = |holder: &&KeyValue| {
             // It goes with the holder's session.
             let put = Request::RequestPut(PutRequest {
-                key: release_request(&standing.name, holder.lease),
+                key: line::release_request(&standing.name, holder.lease),
                 value: reason.clone().into(),
                 lease: holder.lease,
                 ..PutRequest::default()

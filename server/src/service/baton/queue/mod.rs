@@ -37,7 +37,7 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_proto::v1::job::Content;
-use baton_state_machine::KeyRange;
+use baton_state_machine::{ApplyError, KeyRange, State};
 use bytes::Bytes;
 use tokio::time::sleep;
 
@@ -98,7 +98,7 @@ impl Queue {
     }
 
     fn directory(&self, what: &str) -> String {
-        format!("baton.recipes/queue/{}/{what}", self.0)
+        format!("{}queue/{}/{what}", line::RESERVED, self.0)
     }
 
     fn range(&self, what: &str) -> KeyRange {
@@ -122,8 +122,11 @@ impl Queue {
 
     /// Refuses those who may not change the queue, before they learn what is in it.
     pub(super) fn check(&self, services: &Services, caller: &Caller) -> Result<(), RpcError> {
-        let state = services.core.state().read();
-        Ok(state.may_write(Some(caller), &self.line().into())?)
+        Ok(self.may_change(&services.core.state().read(), caller)?)
+    }
+
+    pub(super) fn may_change(&self, state: &State, caller: &Caller) -> Result<(), ApplyError> {
+        state.may_write(Some(caller), &self.line().into())
     }
 
     pub(super) fn news<'a>(&'a self, services: &'a Services, caller: &'a Caller) -> News<'a> {

@@ -12,6 +12,7 @@ use super::end::{End, Fate, Held};
 use super::free::Found;
 use super::ticket::Ticket;
 use super::{MOST, Queue, nested, pairs, told};
+use crate::core_thread::patient;
 use crate::line::{self, Stay, if_created, op};
 use crate::service::Services;
 use crate::service::status::RpcError;
@@ -64,8 +65,9 @@ impl Queue {
             }
             // It goes on without the call, for nobody else would give back what a client that has just gone away gets.
             let (queue, for_claim, worker) = (self.clone(), services.clone(), worker.clone());
-            let claiming =
-                tokio::spawn(async move { queue.claim(&for_claim, &worker, &chosen.found).await });
+            let claiming = tokio::spawn(patient(async move {
+                queue.claim(&for_claim, &worker, &chosen.found).await
+            }));
             let (taken, count) = claiming.await.map_err(|_| RpcError::Stopped)??;
             services.taking.took(count);
             // Where others were faster there are fewer jobs now: this comes to an end.

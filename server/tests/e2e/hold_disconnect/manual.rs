@@ -1,0 +1,146 @@
+//! The manual's lock examples, run against a competing client.
+
+use std::fs;
+use std::process::Stdio;
+
+use baton_proto::v1::HoldRequest;
+use baton_proto::v1::hold_response::Event;
+use baton_test_cluster::process::Program;
+use baton_test_cluster::skip;
+use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::process::Command;
+use tokio::time::timeout;
+use tonic::Code;
+
+use crate::hold::{Call, lock};
+use crate::line::{PATIENCE, Site, line};
+
+struct Language {
+    /// The tag of its code blocks.
+    tag: &'static str,
+    extension: &'static str,
+    /// The interpreter, then other programs that the examples run.
+    tools: &'static [&'static str],
+    /// A statement that prints `inside` and waits for standard input to close.
+    pause: &'static str,
+}
+
+const SHELL: Language = Language {
+    tag: "sh",
+    extension: "sh",
+    tools: &["bash", "curl", "jq"],
+    pause: "echo inside; cat > /dev/null",
+};
+const PYTHON: Language = Language {
+    tag: "python",
+    extension: "py",
+    tools: &["python3"],
+    pause: r#"print("inside", flush=True); __import__("sys").stdin.read()"#,
+};
+const JAVASCRIPT: Language = Language {
+    tag: "js",
+    extension: "mjs",
+    tools: &["node"],
+    pause: r#"console.log("inside"); await new Promise(done => process.stdin.readableEnded ? done() : process.stdin.on("end", done).resume())"#,
+};
+
+/// Returns the first code block of a page that is in this language and contains `text`.
+fn block(page: &str, language: &Language, text: &str) -> String {
+    let path = format!("{}/../docs/{page}", env!("CARGO_MANIFEST_DIR"));
+    let page = fs::read_to_string(path).expect("the page exists");
+    let opening = format!("```{}\n", language.tag);
+    let blocks = page.split(&opening).skip(1);
+    let mut blocks = blocks.filter_map(|rest| rest.split("```").next());
+    let found = blocks.find(|block| block.contains(text));
+    found.expect("the page has the example").to_owned()
+}
+
+/// Runs an example with a pause in place of the first line that contains `critical`. During the pause a competing client must not
+/// acquire the lock `name`, and after the program has ended the lock must be free.
+async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, name: &str) {
+    for tool in language.tools {
+        if Program::installed(&tool.to_uppercase(), tool).is_none() {
+            return skip(&format!("{tool} is not installed"));
+        }
+    }
+    let example = block(page, language, critical);
+    let replaced = example.lines().find(|line| line.contains(critical));
+    let example = example.replacen(replaced.expect("a line").trim(), language.pause, 1);
+    // The program itself, or the `hold` function that it imports.
+    let calls_hold = match example.contains("/v1/hold") {
+        true => example.clone(),
+        false => block("recipes/hold.md", language, "/v1/hold"),
+    };
+    assert!(calls_hold.contains("keep_on_disconnect"));
+
+    let site = Site::of(1).await;
+    let (client, directory) = (site.client(), site.cluster.directory());
+    let address = site.cluster.members[0].address();
+    for (stem, text) in [("hold", calls_hold), ("example", example)] {
+        let file = directory.join(stem).with_extension(language.extension);
+        fs::write(file, text.replace("127.0.0.1:2379", &address)).expect("it is written");
+    }
+    let mut program = Command::new(language.tools[0])
+        .arg(format!("example.{}", language.extension))
+        .current_dir(directory)
+        .env("no_proxy", "127.0.0.1")
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true)
+        .spawn()
+        .expect("the interpreter starts");
+    let mut output = BufReader::new(program.stdout.take().expect("a pipe")).lines();
+    let first = timeout(PATIENCE, output.next_line()).await;
+    let first = first.expect("output in time").expect("text");
+    assert_eq!(first.as_deref(), Some("inside"));
+
+    let competing = HoldRequest {
+        wait_ms: Some(500),
+        ..lock(name)
+    };
+    let mut competitor = Call::of(client, competing).await;
+    let refusal = loop {
+        match competitor.next().await {
+            Ok(Some(response)) => assert!(!matches!(response.event, Some(Event::Held(_)))),
+            ended => break ended.expect_err("the wait times out"),
+        }
+    };
+    assert_eq!(refusal.code(), Code::Aborted);
+
+    let holder = line(client, name).await[0];
+    drop(program.stdin.take());
+    let status = timeout(PATIENCE, program.wait()).await;
+    assert!(status.expect("an end in time").expect("a status").success());
+    assert!(!line(client, name).await.contains(&holder));
+}
+
+#[tokio::test]
+async fn the_shell_example_of_the_http_page_excludes_a_competitor() {
+    excludes_a_competitor("http.md", &SHELL, "the lock is held", "deploy").await;
+}
+
+#[tokio::test]
+async fn the_python_example_of_the_http_page_excludes_a_competitor() {
+    excludes_a_competitor("http.md", &PYTHON, "the lock is held", "deploy").await;
+}
+
+#[tokio::test]
+async fn the_javascript_example_of_the_http_page_excludes_a_competitor() {
+    excludes_a_competitor("http.md", &JAVASCRIPT, "the lock is held", "deploy").await;
+}
+
+#[tokio::test]
+async fn the_python_example_of_the_lock_recipe_excludes_a_competitor() {
+    excludes_a_competitor("recipes/lock.md", &PYTHON, "with token", "locks/orders/42").await;
+}
+
+#[tokio::test]
+async fn the_javascript_example_of_the_lock_recipe_excludes_a_competitor() {
+    excludes_a_competitor(
+        "recipes/lock.md",
+        &JAVASCRIPT,
+        "with token",
+        "locks/orders/42",
+    )
+    .await;
+}
