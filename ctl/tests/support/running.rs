@@ -28,7 +28,10 @@ impl Running {
 
     /// Another program, which becomes `batonctl`: its path is in the variable `BATONCTL`.
     pub fn start_program(program: &str, endpoint: &str, arguments: &[&str]) -> Self {
-        let mut child = Command::new(program)
+        // Children inherit ignored signals: SIGHUP under nohup, SIGINT and SIGQUIT in a background job. `env` resets them and
+        // execs the program, so the pid stays the same.
+        let mut child = Command::new("env")
+            .args(["--default-signal", program])
             .args(arguments)
             .env("BATONCTL_ENDPOINTS", endpoint)
             .env("BATONCTL", env!("CARGO_BIN_EXE_batonctl"))
