@@ -186,9 +186,9 @@ impl Election {
     }
 }
 
-/// What an observer is told.
+/// A change of leadership, as reported by [`Election::observe`].
+// Released programs match on this exhaustively: it cannot gain a variant or become `#[non_exhaustive]`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum LeaderEvent {
     /// There is a new leader.
     Elected(Leader),

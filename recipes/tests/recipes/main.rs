@@ -2,6 +2,7 @@
 
 mod barrier;
 mod cache;
+mod compatibility;
 mod config;
 mod counting;
 mod cron;
