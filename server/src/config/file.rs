@@ -4,44 +4,98 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use super::flags;
+use super::flags::{self, Flag};
 use super::value::Kind;
 
-/// Reads the file into values as they would be written on a command line.
-///
-/// Durations are whole nanoseconds in the file; TLS settings stand in a section each for clients
-/// and for peers.
-pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, String> {
+/// The section with the TLS settings for clients.
+pub(super) const CLIENT_SECTION: &str = "client-transport-security";
+/// The section with the TLS settings for peers.
+pub(super) const PEER_SECTION: &str = "peer-transport-security";
+
+/// A key in the file, with its value as it would be written on a command line.
+#[derive(Debug)]
+pub(super) struct Entry {
+    /// The keys of the enclosing mappings, outermost first.
+    pub(super) parents: Vec<String>,
+    pub(super) key: String,
+    /// `None` for an unknown key.
+    pub(super) flag: Option<&'static Flag>,
+    pub(super) text: String,
+}
+
+impl Entry {
+    /// Returns the key with its parents, as spelled in the file.
+    pub(super) fn path(&self) -> String {
+        let parts = self.parents.iter().chain([&self.key]);
+        parts.map(String::as_str).collect::<Vec<_>>().join(".")
+    }
+
+    /// Returns whether the key is inside the given top-level section.
+    pub(super) fn is_in(&self, section: &str) -> bool {
+        let outermost = self.parents.first();
+        outermost.is_some_and(|name| name.eq_ignore_ascii_case(section))
+    }
+}
+
+/// Returns the file's entries. As in etcd, keys match case-insensitively and durations are whole nanoseconds.
+pub(super) fn parse(text: &str) -> Result<Vec<Entry>, String> {
     // An empty file, or one of comments only, is a valid one.
     let top: Option<BTreeMap<String, Value>> =
         serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
     let mut entries = Vec::new();
     for (key, value) in top.unwrap_or_default() {
-        match key.as_str() {
-            "client-transport-security" => section(&key, value, client_flag, &mut entries)?,
-            "peer-transport-security" => section(&key, value, peer_flag, &mut entries)?,
-            _ => entries.extend(entry(&key, &value)?),
-        }
+        collect(&[], key, value, &mut entries)?;
     }
     Ok(entries)
 }
 
-fn section(
-    name: &str,
+fn collect(
+    parents: &[String],
+    key: String,
     value: Value,
-    flag_of: fn(&str) -> String,
-    entries: &mut Vec<(String, String)>,
+    entries: &mut Vec<Entry>,
 ) -> Result<(), String> {
-    match value {
-        Value::Null => Ok(()),
-        Value::Object(settings) => {
-            for (key, value) in settings {
-                entries.extend(entry(&flag_of(&key), &value)?);
-            }
-            Ok(())
+    let name = key.to_ascii_lowercase();
+    let is_section = parents.is_empty() && [CLIENT_SECTION, PEER_SECTION].contains(&&*name);
+    let flag = match parents {
+        // etcd's file has no such key, so `Version: 3.6` is only a note.
+        [] if name == "version" => None,
+        [] => flags::find(&name),
+        [section] if section.eq_ignore_ascii_case(CLIENT_SECTION) => {
+            flags::find(&client_flag(&name))
         }
-        _ => Err(format!("{name} is not a section")),
+        [section] if section.eq_ignore_ascii_case(PEER_SECTION) => flags::find(&peer_flag(&name)),
+        _ => None,
+    };
+    let text = match value {
+        Value::Null => return Ok(()),
+        // Unknown mappings are searched too, because they may contain a misplaced security setting.
+        Value::Object(children) if flag.is_none() => {
+            let parents = [parents, &[key]].concat();
+            let mut children = children.into_iter();
+            return children.try_for_each(|(key, value)| collect(&parents, key, value, entries));
+        }
+        _ if is_section => return Err(format!("{key} is not a section")),
+        Value::Number(ns) if flag.is_some_and(|flag| flag.kind == Kind::Duration) => {
+            format!("{ns}ns")
+        }
+        Value::Array(items) => match items.iter().map(scalar).collect::<Option<Vec<_>>>() {
+            Some(texts) => texts.join(","),
+            None if flag.is_none() => Value::Array(items).to_string(),
+            None => return Err(format!("{key} is not a list of values")),
+        },
+        value => scalar(&value).ok_or_else(|| format!("{key} is not a value"))?,
+    };
+    // As with the environment, an empty value is none.
+    if !text.is_empty() {
+        entries.push(Entry {
+            parents: parents.to_vec(),
+            key,
+            flag,
+            text,
+        });
     }
+    Ok(())
 }
 
 fn client_flag(key: &str) -> String {
@@ -59,29 +113,6 @@ fn peer_flag(key: &str) -> String {
         "allowed-hostname" => "peer-cert-allowed-hostname".to_owned(),
         _ => format!("peer-{key}"),
     }
-}
-
-/// `None` for a key without a value.
-fn entry(key: &str, value: &Value) -> Result<Option<(String, String)>, String> {
-    let is_duration = flags::find(key).is_some_and(|flag| flag.kind == Kind::Duration);
-    let text = match value {
-        Value::Null => return Ok(None),
-        Value::Number(ns) if is_duration => format!("{ns}ns"),
-        Value::Array(items) => items
-            .iter()
-            .map(scalar)
-            .collect::<Option<Vec<_>>>()
-            .map(|texts| texts.join(","))
-            .ok_or_else(|| format!("{key} is not a list of values"))?,
-        // A key that is no flag is ignored, whatever its shape.
-        Value::Object(_) if flags::find(key).is_none() => String::new(),
-        _ => scalar(value).ok_or_else(|| format!("{key} is not a value"))?,
-    };
-    // As with the environment, an empty value is none.
-    if text.is_empty() && flags::find(key).is_some() {
-        return Ok(None);
-    }
-    Ok(Some((key.to_owned(), text)))
 }
 
 fn scalar(value: &Value) -> Option<String> {

@@ -1,5 +1,9 @@
 //! Collects what was given: command line and environment, or a file instead of both.
 
+mod security;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -130,13 +134,13 @@ impl Settings {
                 continue;
             };
             match flag.effect {
-                Effect::Inert(why) if !same_value(flag, text) => {
+                Effect::Inert(why) if !same_value(flag, text, flag.default) => {
                     self.warnings.push(format!("--{name} has no effect: {why}"))
                 }
-                Effect::Refused(why) if !same_value(flag, text) => {
+                Effect::Refused(why) if !same_value(flag, text, flag.default) => {
                     return Err(refusal(name, text, why));
                 }
-                Effect::RefusedWithoutData(why) if !same_value(flag, text) => {
+                Effect::RefusedWithoutData(why) if !same_value(flag, text, flag.default) => {
                     self.first_start_refusal
                         .get_or_insert_with(|| refusal(name, text, why));
                 }
@@ -151,11 +155,11 @@ impl Settings {
     }
 }
 
-/// Whether `text` means the flag's default.
-fn same_value(flag: &Flag, text: &str) -> bool {
+/// Returns whether two texts are the same value of `flag`.
+fn same_value(flag: &Flag, text: &str, other: &str) -> bool {
     match flag.kind {
-        Kind::Bool => value::parse_bool(text) == value::parse_bool(flag.default),
-        _ => text == flag.default,
+        Kind::Bool => value::parse_bool(text) == value::parse_bool(other),
+        _ => text == other,
     }
 }
 
@@ -172,14 +176,17 @@ pub(super) fn read(
     if value::parse_bool(from_args.get("version")) == Some(true) {
         return Ok(Request::Version);
     }
-    let mut settings = if from_args.is_given("config-file") {
-        let path = from_args.get("config-file").to_owned();
-        from_file(&path, from_args.given.len() > 1, read_file)?
-    } else if let Some(path) = config_file_of(env) {
-        from_file(path, !from_args.given.is_empty(), read_file)?
-    } else {
-        read_env(env, &mut from_args)?;
-        from_args
+    let path = from_args.given.remove("config-file");
+    let mut settings = match path.as_deref().or_else(|| config_file_of(env)) {
+        Some(path) => {
+            let settings = from_file(path, !from_args.given.is_empty(), read_file)?;
+            security::check_overridden(&settings, &from_args, env, path)?;
+            settings
+        }
+        None => {
+            read_env(env, &mut from_args)?;
+            from_args
+        }
     };
     settings.rename()?;
     settings.weigh()?;
@@ -203,23 +210,22 @@ fn from_file(
             "the config file {path} is used: all other flags are ignored"
         ));
     }
-    let entries = file::parse(&text)
-        .map_err(|error| Refusal::fatal(format!("the config file {path} is not valid: {error}")))?;
-    for (key, text) in entries {
-        match flags::find(&key) {
+    let invalid = |why| Refusal::fatal(format!("the config file {path} is not valid: {why}"));
+    let entries = file::parse(&text).map_err(invalid)?;
+    for entry in &entries {
+        let (key, text) = (entry.path(), &entry.text);
+        match entry.flag {
             Some(flag) => {
-                value::check(flag.kind, &text).map_err(|error| {
-                    Refusal::fatal(format!(
-                        "the config file {path} is not valid: {text:?} for {key}: {error}"
-                    ))
-                })?;
-                settings.given.insert(flag.name, text);
+                value::check(flag.kind, text)
+                    .map_err(|error| invalid(format!("{text:?} for {key}: {error}")))?;
+                settings.given.insert(flag.name, text.clone());
             }
             None => settings
                 .warnings
                 .push(format!("unknown key {key} in the config file is ignored")),
         }
     }
+    security::check_file(&settings, &entries).map_err(invalid)?;
     Ok(settings)
 }
 
@@ -344,8 +350,9 @@ fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), Ref
             set_by = Some(variable);
         }
     }
-    for (name, _) in env {
-        if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) && !known.contains(name) {
+    for (name, text) in env.iter().filter(|(name, _)| !known.contains(name)) {
+        security::check_unknown_variable(settings, name, text)?;
+        if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
             settings.warnings.push(format!(
                 "unrecognized environment variable {name} is ignored"
             ));
