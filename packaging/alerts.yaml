@@ -35,8 +35,24 @@ groups:
           summary: "Syncing to disk takes {{ $value | humanizeDuration }} on {{ $labels.instance }}"
           description: "Every write waits for it. It should take less than 10 ms."
 
+      # Every member reports every alarm. server_id is the member that the alarm names, or 0 for the whole cluster.
+      - alert: BatonCorruptAlarm
+        expr: max by (job, server_id) (etcd_debugging_server_alarms{job="baton", alarm_type="CORRUPT"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'CORRUPT alarm for {{ if eq $labels.server_id "0" }}the whole cluster{{ else }}member {{ $labels.server_id }}{{ end }}'
+          description: "Replicas have diverged, and the affected members refuse requests. Run `batonctl alarm list` and read the server logs."
+
+      - alert: BatonNoSpaceAlarm
+        expr: max by (job, server_id) (etcd_debugging_server_alarms{job="baton", alarm_type="NOSPACE"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "NOSPACE alarm raised by member {{ $labels.server_id }}"
+          description: "The cluster refuses writes that add data. Free space or raise quota-backend-bytes, then run `batonctl alarm disarm`."
+
+      # The quota gauge is 0 when the quota is disabled.
       - alert: BatonNearlyFull
-        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="baton"} / etcd_server_quota_backend_bytes{job="baton"} > 0.8
+        expr: etcd_mvcc_db_total_size_in_use_in_bytes{job="baton"} / (etcd_server_quota_backend_bytes{job="baton"} > 0) > 0.8
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -5,7 +5,7 @@
 //! that subtracts two series shows nothing while one of them is missing. What can be read off at
 //! any time (sizes, revisions, the leader) is written into its gauge when somebody asks.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,6 +37,8 @@ pub struct Metrics {
     handle: PrometheusHandle,
     /// As it was when somebody asked last.
     cluster_version: Arc<Mutex<Option<ClusterVersion>>>,
+    /// Member IDs that have alarm series, which must return to 0 when an alarm is cleared.
+    alarm_members: Arc<Mutex<BTreeSet<u64>>>,
 }
 
 /// Facts that are read when metrics are asked for, not recorded as they change.
@@ -105,6 +107,7 @@ impl Metrics {
         Self {
             handle: recorder.handle(),
             cluster_version: Arc::default(),
+            alarm_members: Arc::default(),
         }
     }
 
@@ -117,8 +120,27 @@ impl Metrics {
     pub fn render(&self, facts: &Facts) -> String {
         write_facts(facts);
         self.write_cluster_version(facts.cluster_version);
+        self.write_alarms(facts);
         process::write();
         self.handle.render()
+    }
+
+    /// Reports every alarm in the cluster. `server_id` is the member that the alarm names, or 0 for the whole cluster.
+    fn write_alarms(&self, facts: &Facts) {
+        let mut members = self.alarm_members.lock();
+        members.insert(facts.member_id);
+        members.extend(facts.alarms.iter().map(|(member, _)| member));
+        for member in members.iter() {
+            for kind in ["CORRUPT", "NOSPACE"] {
+                let is_active = facts.alarms.contains(&(*member, kind));
+                metrics::gauge!(
+                    "etcd_debugging_server_alarms",
+                    "alarm_type" => kind,
+                    "server_id" => format!("{member:x}")
+                )
+                .set(f64::from(u8::from(is_active)));
+            }
+        }
     }
 
     /// A series for each version that the cluster has had since the start; only that of today is 1.
@@ -559,18 +581,6 @@ fn write_facts(facts: &Facts) {
         )
         .set(1.0);
     }
-    for kind in ["CORRUPT", "NOSPACE"] {
-        let is_active = facts
-            .alarms
-            .iter()
-            .any(|(member, name)| *member == facts.member_id && *name == kind);
-        metrics::gauge!(
-            "etcd_debugging_server_alarms",
-            "alarm_type" => kind,
-            "server_id" => format!("{:x}", facts.member_id)
-        )
-        .set(flag(is_active));
-    }
 }
 
 /// A series for each feature that etcd has a gate for.
@@ -699,6 +709,24 @@ mod tests {
             "etcd_cluster_version{cluster_version=\"3.7\"} 1",
         ] {
             assert!(lines(&text).contains(&expected), "{expected} in\n{text}");
+        }
+    }
+
+    #[test]
+    fn alarms_of_the_cluster_and_of_other_members_are_reported_until_cleared() {
+        let (recorder, metrics) = Metrics::local();
+        for member in [0, 2] {
+            for (alarms, value) in [(vec![(member, "CORRUPT")], 1), (Vec::new(), 0)] {
+                let facts = Facts {
+                    member_id: 1,
+                    alarms,
+                    ..Facts::default()
+                };
+                let text = metrics::with_local_recorder(&recorder, || metrics.render(&facts));
+                let labels = format!("alarm_type=\"CORRUPT\",server_id=\"{member}\"");
+                let expected = format!("etcd_debugging_server_alarms{{{labels}}} {value}");
+                assert!(lines(&text).contains(&&*expected), "{expected} in\n{text}");
+            }
         }
     }
 
