@@ -7,11 +7,14 @@ use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, Command};
 use bytes::Bytes;
 
-use super::Auth;
 use super::grants::{Access, Rights};
+use super::{Auth, session_keys};
 use crate::lease::LeaseTable;
 use crate::planted::{Mutant, planted};
 use crate::{ApplyError, KeyRange, State, reserved};
+
+/// Checks that the caller may renew, revoke and attach keys to a lease.
+type LeaseCheck<'a> = &'a mut dyn FnMut(i64) -> Result<(), ApplyError>;
 
 impl State {
     /// Whether whoever asked for a command may have it applied.
@@ -29,12 +32,13 @@ impl State {
         }
         let user = command.caller.as_ref().map(|caller| caller.user.clone());
         leases.writer = user.map(|user| (user, auth.revision(), rights.has_recipe_rules()));
+        let leases = &mut |lease| may_write_all(&rights, leases, lease);
         match &command.op {
             Some(Op::Put(put)) => may_put(&rights, leases, put),
-            Some(Op::DeleteRange(delete)) => may_delete(&rights, delete),
+            Some(Op::DeleteRange(delete)) => may_delete(&rights, leases, delete),
             Some(Op::Txn(txn)) => may_run(&rights, leases, txn),
             Some(Op::LeaseGrant(_) | Op::GrantLease(_)) => Ok(()),
-            Some(Op::LeaseRevoke(revoke)) => may_write_all(&rights, leases, revoke.id),
+            Some(Op::LeaseRevoke(revoke)) => leases(revoke.id),
             Some(Op::Alarm(alarm)) if alarm.action == AlarmAction::Get as i32 => Ok(()),
             _ => rights.everything(),
         }
@@ -49,7 +53,8 @@ impl State {
         caller: Option<&Caller>,
         range: &RangeRequest,
     ) -> Result<(), ApplyError> {
-        may_read(&self.auth.rights(caller)?, range)
+        let leases = &mut |lease| self.may_touch_lease(caller, Access::Write, lease);
+        may_read(&self.auth.rights(caller)?, leases, range)
     }
 
     /// Whether a caller may have a transaction answered that [is no write](Self::is_write_txn).
@@ -62,10 +67,11 @@ impl State {
         txn: &TxnRequest,
     ) -> Result<(), ApplyError> {
         let rights = self.auth.rights(caller)?;
-        may_compare(&rights, txn)?;
+        let leases = &mut |lease| self.may_touch_lease(caller, Access::Write, lease);
+        may_compare(&rights, leases, txn)?;
         let mut ops = txn.success.iter().chain(&txn.failure);
         ops.try_for_each(|op| match &op.request {
-            Some(Request::RequestRange(range)) => may_read(&rights, range),
+            Some(Request::RequestRange(range)) => may_read(&rights, leases, range),
             _ => rights.everything(),
         })
     }
@@ -120,13 +126,16 @@ impl Auth {
 /// A put, whose lease takes all its keys with it one day.
 fn may_put(
     rights: &Rights<'_>,
-    leases: &mut LeaseTable,
+    leases: LeaseCheck<'_>,
     put: &PutRequest,
 ) -> Result<(), ApplyError> {
     let key = one(&put.key);
-    rights.check(Access::Write, &key)?;
+    // A session key must end with its session.
+    if session_keys::lease_of(rights, Access::Write, &put.key) != Some(put.lease) {
+        rights.check(Access::Write, &key)?;
+    }
     if put.prev_kv {
-        rights.check(Access::Read, &key)?;
+        may_access(rights, leases, Access::Read, &key)?;
     }
     // Otherwise permission for `baton.recipes/` would suffice to stand in any election, or to make any holder yield.
     if rights.has_recipe_rules()
@@ -134,47 +143,72 @@ fn may_put(
     {
         rights.check(Access::Write, &one(&hold))?;
     }
-    may_write_all(rights, leases, put.lease)
+    leases(put.lease)
 }
 
 /// A transaction with all that is nested in it, whichever branches are taken: which they are would tell of the keys that
 /// are compared.
 fn may_run(
     rights: &Rights<'_>,
-    leases: &mut LeaseTable,
+    leases: LeaseCheck<'_>,
     txn: &TxnRequest,
 ) -> Result<(), ApplyError> {
-    may_compare(rights, txn)?;
+    may_compare(rights, leases, txn)?;
     let mut ops = txn.success.iter().chain(&txn.failure);
     ops.try_for_each(|op| match &op.request {
-        Some(Request::RequestRange(range)) => may_read(rights, range),
+        Some(Request::RequestRange(range)) => may_read(rights, leases, range),
         Some(Request::RequestPut(put)) => may_put(rights, leases, put),
-        Some(Request::RequestDeleteRange(delete)) => may_delete(rights, delete),
+        Some(Request::RequestDeleteRange(delete)) => may_delete(rights, leases, delete),
         Some(Request::RequestTxn(_)) if planted(Mutant::NestedUnchecked) => Ok(()),
         Some(Request::RequestTxn(nested)) => may_run(rights, leases, nested),
         None => Ok(()),
     })
 }
 
-fn may_compare(rights: &Rights<'_>, txn: &TxnRequest) -> Result<(), ApplyError> {
+fn may_compare(
+    rights: &Rights<'_>,
+    leases: LeaseCheck<'_>,
+    txn: &TxnRequest,
+) -> Result<(), ApplyError> {
     txn.compare.iter().try_for_each(|compare| {
         let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
-        rights.check(Access::Read, &range)
+        may_access(rights, leases, Access::Read, &range)
     })
 }
 
-fn may_read(rights: &Rights<'_>, range: &RangeRequest) -> Result<(), ApplyError> {
+fn may_read(
+    rights: &Rights<'_>,
+    leases: LeaseCheck<'_>,
+    range: &RangeRequest,
+) -> Result<(), ApplyError> {
     let range = KeyRange::new(range.key.clone(), range.range_end.clone());
-    rights.check(Access::Read, &range)
+    may_access(rights, leases, Access::Read, &range)
 }
 
-fn may_delete(rights: &Rights<'_>, delete: &DeleteRangeRequest) -> Result<(), ApplyError> {
+fn may_delete(
+    rights: &Rights<'_>,
+    leases: LeaseCheck<'_>,
+    delete: &DeleteRangeRequest,
+) -> Result<(), ApplyError> {
     let range = KeyRange::new(delete.key.clone(), delete.range_end.clone());
-    rights.check(Access::Write, &range)?;
+    may_access(rights, leases, Access::Write, &range)?;
     if delete.prev_kv {
-        rights.check(Access::Read, &range)?;
+        may_access(rights, leases, Access::Read, &range)?;
     }
     Ok(())
+}
+
+/// Checks access to a range, which may be a single [session key](session_keys).
+fn may_access(
+    rights: &Rights<'_>,
+    leases: LeaseCheck<'_>,
+    access: Access,
+    range: &KeyRange,
+) -> Result<(), ApplyError> {
+    rights.check(access, range).or_else(|denied| {
+        let lease = session_keys::lease_of(rights, access, range.start());
+        leases(lease.filter(|_| range.is_single()).ok_or(denied)?)
+    })
 }
 
 fn may_write_all(
@@ -205,6 +239,10 @@ fn check_keys<'a>(
     // Others attach markers, so markers must not change who can use the lease.
     keys.into_iter()
         .filter(|key| !(rights.has_recipe_rules() && reserved::is_marker(key)))
+        // Listing leases takes read access, and must not reveal sessions that hold nothing yet.
+        .filter(|key| {
+            access == Access::Read || session_keys::lease_of(rights, access, key).is_none()
+        })
         .try_for_each(|key| rights.check(access, &one(key)))
 }
 

@@ -419,3 +419,64 @@ fn candidacies_and_markers_need_permission_for_their_hold() {
         allowed(&mut world, foreign);
     }
 }
+
+const SESSION: &str = "baton.recipes/sessions/1";
+const LANE: &str = "baton.recipes/lanes/1/0";
+
+/// `ann` and `bob` may use their own sessions, and the caller is `ann`, whose lease 1 holds the lock `a`.
+fn with_sessions() -> World {
+    let mut world = guarded();
+    for role in ["ann", "bob"] {
+        allowed(
+            &mut world,
+            allow(role, Readwrite, "baton.recipes/sessions", ""),
+        );
+    }
+    world.level = RECIPE_RULES_LEVEL;
+    world.caller = caller("ann");
+    allowed(&mut world, grant(1, 60));
+    for key in [SESSION, LANE, "a/1"] {
+        allowed(&mut world, leased(key, "", 1));
+    }
+    world
+}
+
+#[test]
+fn session_keys_are_open_to_the_users_who_may_renew_their_lease() {
+    let mut world = with_sessions();
+    for key in [SESSION, LANE] {
+        let read = |user| world.state.may_read(caller(user).as_ref(), &get(key));
+        assert_eq!(read("ann"), Ok(()));
+        assert_eq!(read("bob"), Err(ApplyError::PermissionDenied));
+        world.caller = caller("bob");
+        denied(&mut world, leased(key, "", 1));
+        denied(&mut world, delete(key));
+    }
+    denied(&mut world, revoke(1));
+    world.caller = caller("ann");
+    allowed(&mut world, revoke(1));
+}
+
+#[test]
+fn own_sessions_cover_only_single_keys_attached_to_their_lease() {
+    let mut world = with_sessions();
+    allowed(&mut world, grant(2, 60));
+    denied(&mut world, put(SESSION, ""));
+    denied(&mut world, leased(SESSION, "", 2));
+    denied(&mut world, put("baton.recipes/sessions/0", ""));
+    denied(&mut world, leased("baton.recipes/sessions/01", "", 1));
+    denied(&mut world, delete_range(SESSION, "baton.recipes/sessions0"));
+}
+
+#[test]
+fn own_sessions_need_the_permission_and_the_feature_level() {
+    let mut world = with_sessions();
+    world.level = RECIPE_RULES_LEVEL - 1;
+    denied(&mut world, leased(SESSION, "", 1));
+
+    let mut world = guarded();
+    world.level = RECIPE_RULES_LEVEL;
+    world.caller = caller("ann");
+    allowed(&mut world, grant(1, 60));
+    denied(&mut world, leased(SESSION, "", 1));
+}
