@@ -9,7 +9,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 
 use crate::Error;
@@ -68,7 +68,20 @@ pub(crate) type Source = Box<dyn Fn() -> io::Result<Tls> + Send + Sync>;
 pub(crate) struct Ready {
     first: Tls,
     source: Option<Source>,
-    used: Mutex<Option<(Tls, TlsConnector)>>,
+    used: Mutex<Option<(Tls, Connector)>>,
+}
+
+#[derive(Clone)]
+struct Connector {
+    inner: TlsConnector,
+    /// When a CA next expires or becomes valid. Cached sessions skip verification, so they must not outlive this time.
+    stale_at: Option<UnixTime>,
+}
+
+impl Connector {
+    fn is_current(&self) -> bool {
+        self.stale_at.is_none_or(|at| UnixTime::now() < at)
+    }
 }
 
 impl Ready {
@@ -95,17 +108,22 @@ impl Ready {
             None => Ok(self.first.clone()),
         };
         let mut used = self.used.lock();
-        let renewed = tls.and_then(|tls| match &*used {
-            Some((same, connector)) if *same == tls => Ok((tls, connector.clone())),
+        let prepare = |tls: Tls| match &*used {
+            Some((same, connector)) if *same == tls && connector.is_current() => {
+                Ok((tls, connector.clone()))
+            }
             _ => connector(&tls).map(|connector| (tls, connector)),
+        };
+        let renewed = tls.and_then(prepare).or_else(|error| match &*used {
+            None => Err(error),
+            Some((previous, _)) => {
+                tracing::warn!(error, "keeping the certificates as they were");
+                prepare(previous.clone())
+            }
         });
-        match renewed {
-            Ok(renewed) => *used = Some(renewed),
-            Err(error) if used.is_none() => return Err(error),
-            Err(error) => tracing::warn!(error, "keeping the certificates as they were"),
-        }
+        *used = Some(renewed?);
         let (tls, connector) = used.as_ref().ok_or("no certificates")?;
-        Ok((connector.clone(), tls.server_name.clone()))
+        Ok((connector.inner.clone(), tls.server_name.clone()))
     }
 }
 
@@ -147,16 +165,18 @@ pub(crate) fn explain(error: &io::Error) -> String {
     }
 }
 
-fn connector(tls: &Tls) -> Result<TlsConnector, String> {
+fn connector(tls: &Tls) -> Result<Connector, String> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
+    let mut stale_at = None;
     let verifier: Arc<dyn ServerCertVerifier> = if tls.insecure_skip_verify {
         Arc::new(Anyone(Arc::clone(&provider)))
     } else {
-        Trusted::servers(authorities(tls)?, Arc::clone(&provider))
-            .map_err(|error| error.to_string())?
+        let authorities = authorities(tls)?;
+        stale_at = authorities.next_change(UnixTime::now());
+        Trusted::servers(authorities, Arc::clone(&provider)).map_err(|error| error.to_string())?
     };
     let builder = builder
         .dangerous()
@@ -173,7 +193,10 @@ fn connector(tls: &Tls) -> Result<TlsConnector, String> {
         }
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(TlsConnector::from(Arc::new(config)))
+    Ok(Connector {
+        inner: TlsConnector::from(Arc::new(config)),
+        stale_at,
+    })
 }
 
 fn authorities(tls: &Tls) -> Result<Authorities, String> {
@@ -206,6 +229,23 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use super::*;
+
+    #[test]
+    fn cached_sessions_are_discarded_when_a_ca_expires() {
+        let ca = rcgen::generate_simple_self_signed([]).unwrap();
+        let tls = Tls {
+            ca: ca.cert.pem().into(),
+            ..Tls::default()
+        };
+        let ready = Ready::new(tls, None).unwrap();
+        let config = || Arc::clone(ready.connector().unwrap().0.config());
+        let first = config();
+        assert!(Arc::ptr_eq(&first, &config()));
+        let now = Some(UnixTime::now());
+        let expiry = std::mem::replace(&mut ready.used.lock().as_mut().unwrap().1.stale_at, now);
+        assert!(expiry > now);
+        assert!(!Arc::ptr_eq(&first, &config()));
+    }
 
     #[test]
     fn certificates_that_cannot_be_read_any_more_stay_in_use() {

@@ -1,9 +1,11 @@
 #![doc = include_str!("../README.md")]
 //!
 //! # What it adds
-//! [`Trusted`] adds one rule to those of rustls: a trusted certificate is trusted when somebody presents it as its own, too.
-//! That is what `openssl req -x509` makes, one certificate that is its own authority, and what Go's programs take. Whoever uses
-//! it may have [further conditions](Authorities::only). [`Anyone`] trusts whoever answers. [`shown`] is the other side of it.
+//! [`Trusted`] adds two rules to those of rustls: a peer may present a trusted certificate as its own, and a CA is trusted only
+//! during its validity period. Callers can add [further conditions](Authorities::only). [`Anyone`] accepts any server.
+//! [`shown`] loads a client's own certificate.
+
+mod validity;
 
 use std::sync::Arc;
 
@@ -20,8 +22,10 @@ use tokio_rustls::rustls::server::{ParsedCertificate, VerifierBuilderError, WebP
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, InconsistentKeys,
-    OtherError, RootCertStore, SignatureScheme,
+    OtherError, SignatureScheme,
 };
+
+use validity::{Roots, Verifier};
 
 /// What a client shows of itself: a certificate, with those between it and its authority, and its key. rustls alone refuses a
 /// certificate of X.509 version 1, which servers may take.
@@ -87,7 +91,7 @@ impl Conditions {
 /// The certificates that are trusted.
 #[derive(Clone, Debug)]
 pub struct Authorities {
-    store: RootCertStore,
+    store: Roots,
     /// Those that may also be presented themselves.
     certificates: Vec<CertificateDer<'static>>,
     conditions: Conditions,
@@ -99,7 +103,7 @@ impl Authorities {
     /// # Errors
     /// One can't be read.
     pub fn of(certificates: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
-        let mut store = RootCertStore::empty();
+        let mut store = Roots::empty();
         for certificate in &certificates {
             store.add(certificate.clone())?;
         }
@@ -112,8 +116,10 @@ impl Authorities {
 
     /// What the operating system trusts, as far as it can be read.
     pub fn of_the_system(certificates: Vec<CertificateDer<'static>>) -> Self {
-        let mut store = RootCertStore::empty();
-        store.add_parsable_certificates(certificates);
+        let mut store = Roots::empty();
+        for certificate in certificates {
+            let _ = store.add(certificate);
+        }
         Self {
             store,
             certificates: Vec::new(),
@@ -142,6 +148,12 @@ impl Authorities {
         &self.certificates
     }
 
+    /// Returns the first time after `now` at which one of the CAs expires or becomes valid. A resumed TLS session skips
+    /// verification, so discard session tickets and caches at that time.
+    pub fn next_change(&self, now: UnixTime) -> Option<UnixTime> {
+        self.store.next_change(now)
+    }
+
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.store.is_empty()
@@ -153,7 +165,7 @@ impl Authorities {
 pub struct Trusted<V: ?Sized> {
     certificates: Vec<CertificateDer<'static>>,
     conditions: Conditions,
-    verifier: Arc<V>,
+    verifier: Verifier<V>,
 }
 
 impl Trusted<WebPkiServerVerifier> {
@@ -170,12 +182,13 @@ impl Trusted<WebPkiServerVerifier> {
             certificates,
             conditions,
         } = roots;
-        let roots = Arc::new(store);
-        let verifier = WebPkiServerVerifier::builder_with_provider(roots, provider).build();
+        let build = move |roots| {
+            WebPkiServerVerifier::builder_with_provider(roots, provider.clone()).build()
+        };
         Ok(Arc::new(Self {
             certificates,
             conditions,
-            verifier: verifier?,
+            verifier: Verifier::new(store, Box::new(build))?,
         }))
     }
 }
@@ -194,12 +207,13 @@ impl Trusted<dyn ClientCertVerifier> {
             certificates,
             conditions,
         } = roots;
-        let roots = Arc::new(store);
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
+        let build = move |roots| {
+            WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).build()
+        };
         Ok(Arc::new(Self {
             certificates,
             conditions,
-            verifier: verifier?,
+            verifier: Verifier::new(store, Box::new(build))?,
         }))
     }
 }
@@ -221,9 +235,9 @@ impl ServerCertVerifier for Trusted<WebPkiServerVerifier> {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verified = self
-            .verifier
-            .verify_server_cert(presented, others, name, ocsp, now);
+        let verified = self.verifier.verify_at(now, |verifier| {
+            verifier.verify_server_cert(presented, others, name, ocsp, now)
+        });
         match verified {
             Err(error) if self.is_itself(presented, &error) => {
                 verify_server_name(&ParsedCertificate::try_from(presented)?, name)?;
@@ -242,6 +256,7 @@ impl ServerCertVerifier for Trusted<WebPkiServerVerifier> {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         self.verifier
+            .undated
             .verify_tls12_signature(message, certificate, signature)
     }
 
@@ -252,17 +267,18 @@ impl ServerCertVerifier for Trusted<WebPkiServerVerifier> {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         self.verifier
+            .undated
             .verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
+        self.verifier.undated.supported_verify_schemes()
     }
 }
 
 impl ClientCertVerifier for Trusted<dyn ClientCertVerifier> {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.verifier.root_hint_subjects()
+        self.verifier.undated.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -271,7 +287,10 @@ impl ClientCertVerifier for Trusted<dyn ClientCertVerifier> {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.verifier.verify_client_cert(presented, others, now) {
+        let verified = self.verifier.verify_at(now, |verifier| {
+            verifier.verify_client_cert(presented, others, now)
+        });
+        match verified {
             Err(error) if self.is_itself(presented, &error) => {}
             Err(error) => return Err(error),
             Ok(_) => {}
@@ -287,6 +306,7 @@ impl ClientCertVerifier for Trusted<dyn ClientCertVerifier> {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         self.verifier
+            .undated
             .verify_tls12_signature(message, certificate, signature)
     }
 
@@ -297,11 +317,12 @@ impl ClientCertVerifier for Trusted<dyn ClientCertVerifier> {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         self.verifier
+            .undated
             .verify_tls13_signature(message, certificate, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.verifier.supported_verify_schemes()
+        self.verifier.undated.supported_verify_schemes()
     }
 }
 

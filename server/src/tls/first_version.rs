@@ -39,11 +39,14 @@ impl AnyVersion {
         now: UnixTime,
     ) -> Result<(), CertificateError> {
         let now = i64::try_from(now.as_secs()).map(ASN1Time::from_timestamp);
-        if !matches!(now, Ok(Ok(now)) if certificate.validity().is_valid_at(now)) {
+        let is_valid =
+            |it: &X509Certificate<'_>| matches!(now, Ok(Ok(now)) if it.validity().is_valid_at(now));
+        if !is_valid(certificate) {
             return Err(CertificateError::Expired);
         }
         let has_signed = |authority| {
-            files::parse(authority).is_ok_and(|authority| has_signed(&authority, certificate))
+            files::parse(authority)
+                .is_ok_and(|authority| is_valid(&authority) && has_signed(&authority, certificate))
         };
         if !self.authorities.iter().any(has_signed) {
             return Err(CertificateError::UnknownIssuer);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use baton_trust::{Anyone, Authorities, Trusted};
 use tokio_rustls::rustls::client::danger::ServerCertVerifier;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{self, ClientConfig, ServerConfig, SupportedCipherSuite};
 use x509_parser::prelude::X509Version;
@@ -29,6 +29,8 @@ pub(super) struct Materials {
     pub(super) validities: BTreeMap<PathBuf, Validity>,
     /// Why files are used as they were before.
     pub(super) refusals: Vec<String>,
+    /// When a CA next expires or becomes valid. Resumed sessions skip verification, so they must not outlive this time.
+    pub(super) stale_at: Option<UnixTime>,
     parts: Parts,
 }
 
@@ -66,6 +68,7 @@ impl Materials {
             parts: Parts::default(),
             validities: BTreeMap::new(),
             refusals: Vec::new(),
+            stale_at: None,
         };
         if let Some(path) = &settings.revocations {
             let revoked = Revoked::read(path).map(Arc::new);
@@ -80,6 +83,7 @@ impl Materials {
             },
             validities: reader.validities,
             refusals: reader.refusals,
+            stale_at: reader.stale_at,
             parts: reader.parts,
         })
     }
@@ -104,6 +108,7 @@ struct Reader<'a> {
     parts: Parts,
     validities: BTreeMap<PathBuf, Validity>,
     refusals: Vec<String>,
+    stale_at: Option<UnixTime>,
 }
 
 impl Reader<'_> {
@@ -220,6 +225,8 @@ impl Reader<'_> {
     fn authorities(&mut self) -> Result<Authorities, String> {
         let conditions = self.conditions();
         let authorities = self.trusted()?;
+        let next_change = || authorities.next_change(UnixTime::now());
+        self.stale_at = self.stale_at.or_else(next_change);
         Ok(authorities.only(move |own, others| conditions.check(own, others)))
     }
 

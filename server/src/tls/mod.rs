@@ -5,6 +5,8 @@
 
 mod address;
 mod conditions;
+#[cfg(test)]
+mod expiry_tests;
 mod files;
 mod first_version;
 mod handshake;
@@ -26,7 +28,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::config::{self, KeyPair};
@@ -142,12 +144,14 @@ impl Tls {
         }
     }
 
-    /// Reads the files anew if they have changed, and tells how long their certificates are valid.
+    /// Reloads the files if they changed or a CA expired or became valid, and reports how long the certificates remain valid.
     fn look(&self) {
         let endpoint = self.settings.endpoint;
         let mut looked = self.looked.lock();
         let files = files::identify(&self.settings);
-        if looked.files != files {
+        let has_changed = looked.files != files;
+        let stale_at = self.materials().stale_at;
+        if has_changed || stale_at.is_some_and(|at| at <= UnixTime::now()) {
             looked.files = files;
             let refusals = match self.read() {
                 Ok(materials) => {
@@ -158,7 +162,7 @@ impl Tls {
                 Err(error) => vec![error],
             };
             looked.is_usable = refusals.is_empty();
-            if looked.is_usable {
+            if has_changed && looked.is_usable {
                 tracing::info!(endpoint, "TLS files have changed and are in use");
             }
             for error in refusals {

@@ -13,14 +13,14 @@ use crate::config::{Action, Config};
 use crate::metrics::{Facts, Metrics};
 
 /// A member's configuration by its flags.
-fn configured(flags: &[String]) -> Config {
+pub(super) fn configured(flags: &[String]) -> Config {
     match config::load(flags, &[]).unwrap() {
         Action::Serve(config) => *config,
         other => panic!("{other:?}"),
     }
 }
 
-fn flag(name: &str, path: impl Into<PathBuf>) -> String {
+pub(super) fn flag(name: &str, path: impl Into<PathBuf>) -> String {
     format!("--{name}={}", path.into().display())
 }
 
@@ -64,7 +64,7 @@ async fn call_from(
 }
 
 /// What becomes of a call on the caller's side, and on the server's.
-async fn both_ends(
+pub(super) async fn both_ends(
     caller: &Tls,
     server: &Tls,
     address: Option<IpAddr>,
@@ -131,13 +131,13 @@ async fn a_revoked_certificate_does_not_resume_its_session() {
 }
 
 /// A file that `openssl` made, with what our own authority can't make.
-fn made_by_openssl(name: &str) -> PathBuf {
+pub(super) fn made_by_openssl(name: &str) -> PathBuf {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     directory.join("src/tls/testdata").join(name)
 }
 
 /// Connects with a certificate to whoever answers.
-fn showing(
+pub(super) fn showing(
     certificate: &str,
     key: &str,
     version: &'static SupportedProtocolVersion,
