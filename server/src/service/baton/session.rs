@@ -49,10 +49,7 @@ impl Session {
             if !planted(Mutant::SessionUnrenewed) && services.renew(resumed).await? == 0 {
                 return Err(RpcError::LeaseNotFound);
             }
-            let ttl = || {
-                let state = services.core.state().read();
-                state.lease(resumed).map(|lease| lease.time_to_live())
-            };
+            let ttl = || services.core.lease_view().ttl(resumed);
             // Another member may have granted it a moment ago.
             if ttl().is_none() {
                 services.core.read_barrier().await?;
