@@ -191,7 +191,84 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             ],
         },
     ];
-    runs.into_iter().map(|aim| aim.plan(seed)).collect()
+    let mut plans: Vec<Plan> = runs.into_iter().map(|aim| aim.plan(seed)).collect();
+    plans.extend([store(seed, 0, 1), noisy(seed, 0, 8000)]);
+    plans
+}
+
+/// Returns a run that stresses the state store: `rounds` of backups, snapshot catch-ups and defragmentation under large writes
+/// and a stalled flusher. Successive `turn`s go through all combinations of joins, TLS and authentication.
+pub fn store(seed: u64, turn: u64, rounds: u64) -> Plan {
+    const ROUND_MS: u64 = 12_000;
+    let (all, any, follower) = (Target::All, Target::Any, Target::Follower);
+    let round = [
+        (
+            0,
+            11_000,
+            Fault::StallFlusher {
+                target: all,
+                ms: 12,
+            },
+        ),
+        (1000, 0, Fault::Backup { target: any }),
+        (500, 4000, Fault::Kill { target: follower }),
+        (5500, 0, Fault::Defragment { target: any }),
+        (7000, 2500, Fault::Isolate { target: follower }),
+    ];
+    let faults = (0..rounds).flat_map(|number| {
+        round.clone().map(|(at_ms, hold_ms, fault)| PlannedFault {
+            at_ms: number * ROUND_MS + at_ms,
+            hold_ms,
+            fault,
+        })
+    });
+    // At most 4 MiB/s, which the stalled flusher can just keep up with.
+    let mut workloads = vec![Load {
+        workload: Workload::Bulk,
+        clients: 2,
+        pause_ms: 1000,
+    }];
+    let has_joins = turn & 1 == 1;
+    workloads.extend(has_joins.then(|| load(Workload::Members)));
+    let name = format!("store {turn}");
+    let mut plan = with_gates(Plan {
+        seed: seed::stream_seed(seed, &name),
+        name,
+        members: 3,
+        server: Server {
+            // A member that is away for a moment needs a snapshot.
+            snapshot_count: 8,
+            flags: has_joins.then(|| HURRY.to_owned()).into_iter().collect(),
+            tls: turn & 2 == 0,
+            users: turn & 4 == 0,
+            ..Server::default()
+        },
+        duration_ms: rounds * ROUND_MS,
+        workloads,
+        faults: faults.collect(),
+        gates: vec![Gate::new("store/snapshots sent", 1)],
+    });
+    // Small writes keep the Raft log moving. Their gates do not apply, since large writes may starve them.
+    plan.workloads.push(load(Workload::Register));
+    plan
+}
+
+/// Returns a run with a noisy neighbour and no faults, so that no expired lease is excused.
+pub fn noisy(seed: u64, turn: u64, duration_ms: u64) -> Plan {
+    let name = format!("noisy {turn}");
+    with_gates(Plan {
+        seed: seed::stream_seed(seed, &name),
+        name,
+        members: if turn % 3 == 2 { 1 } else { 3 },
+        server: Server {
+            users: turn & 1 == 1,
+            ..Server::default()
+        },
+        duration_ms,
+        workloads: vec![load(Workload::Neighbour)],
+        faults: Vec::new(),
+        gates: Vec::new(),
+    })
 }
 
 /// The run of the quick campaign in which everybody speaks TLS.
@@ -259,12 +336,20 @@ fn load(workload: Workload) -> Load {
     }
 }
 
+/// Rounds of a [`store`] run in a soak.
+pub const STORE_ROUNDS: u64 = 12;
+
 /// Of so many runs of a soak, one is long.
 const LONG_EVERY: u64 = 20;
 
-/// Run number `number` of a soak that began with `seed`: drawn whole, of one to three minutes; or, now and then, a [`long`]
-/// one.
+/// Run number `number` of a soak that began with `seed`: drawn whole, of one to three minutes; or, now and then, a [`store`],
+/// [`noisy`] or [`long`] one.
 pub fn soak(seed: u64, number: u64) -> Plan {
+    match number % 10 {
+        0 => return store(seed, number / 10, STORE_ROUNDS),
+        6 => return noisy(seed, number / 10, 60_000),
+        _ => {}
+    }
     let seed = seed::stream_seed(seed, &format!("soak {number}"));
     if number % LONG_EVERY == LONG_EVERY / 4 {
         return long(seed, number);
@@ -450,6 +535,11 @@ pub fn with_gates(mut plan: Plan) -> Plan {
                 gate("jobs/pushed", 2);
             }
             Workload::RecipesMisused => {}
+            Workload::Bulk => {
+                gate("store/large writes", 3);
+                gate("store/old values read", 1);
+            }
+            Workload::Neighbour => gate("renewals/leases that outlived a heavy request", 1),
             // Nobody else can say the same where there is one member.
             Workload::Maintenance if plan.members == 1 => gate("hashes/HashKV under load", 1),
             Workload::Maintenance => gate("hashes/revisions compared under load", 1),
@@ -486,7 +576,10 @@ pub const SEEN_BY_QUICK: &[&str] = &[
 pub const SEEN_BY_SOAK: &[&str] = &[
     "exclusion/control broken",
     "exclusion/fenced writes refused",
+    "faults/backup proved",
+    "faults/stall_flusher proved",
     "lease/expired across a leader change",
+    "store/rewrites",
 ];
 
 /// What the runs of a campaign have not seen of what they have to, in words.
@@ -529,14 +622,14 @@ mod tests {
             .iter()
             .flat_map(|plan| plan.workloads.iter().map(|load| load.workload))
             .collect();
-        assert_eq!(loads.len(), 12);
+        assert_eq!(loads.len(), 14);
         assert!(!loads.contains(&Workload::Overload));
     }
 
     #[test]
     fn the_quick_campaign_fits_into_five_minutes() {
         let load_ms: u64 = quick(1).iter().map(|plan| plan.duration_ms).sum();
-        assert!(load_ms < 150_000, "{load_ms} ms of load");
+        assert!(load_ms < 175_000, "{load_ms} ms of load");
     }
 
     #[test]

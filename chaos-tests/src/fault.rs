@@ -629,6 +629,22 @@ faults! {
     } in Link {
         simulated(12, 3, 50..=500) |c| { target: some(c, 6) }
     }
+    /// The thread that writes the target's state store stalls at every write, in the middle of its batches.
+    StallFlusher {
+        /// The affected members.
+        target: Target,
+        /// Delay per system call, in milliseconds.
+        ms: u64,
+    } in Disk {
+        not_simulated("a simulated state store writes a batch in one step")
+    }
+    /// A backup of the target is downloaded and compared with the model.
+    Backup {
+        /// The members to back up.
+        target: Target,
+    } in Upkeep {
+        not_simulated("the server makes a backup on a thread of its own")
+    }
 }
 
 impl Fault {

@@ -97,6 +97,10 @@ pub fn plan(seed: u64, wish: &Wish) -> Plan {
     };
     draw_users(&mut plan, wish.workloads.is_empty());
     draw_members(&mut plan, wish.workloads.is_empty());
+    if plan.has(Workload::Bulk) {
+        // It would fill a loop-mounted disk.
+        plan.server.disk = wish.disk.unwrap_or(DiskKind::Directory);
+    }
     plan.server.tls = seed::stream(seed, "tls").random_range(0..4) == 0;
     plan
 }
@@ -112,8 +116,7 @@ pub fn draw_members(plan: &mut Plan, may_add: bool) {
             pause_ms: 20,
         });
     }
-    let mut loads = plan.workloads.iter();
-    if loads.any(|load| load.workload == Workload::Members) {
+    if plan.has(Workload::Members) {
         plan.faults.retain(|planned| !damages(&planned.fault));
         plan.server
             .flags

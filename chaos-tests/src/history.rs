@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::verdict::Judgement;
+use crate::workload::bulk::strip_padding;
 
 /// Nanoseconds since the run began, by the harness's monotonic clock; simulated time in simulation.
 pub type Nanos = u64;
@@ -557,6 +558,10 @@ pub enum MemberEvent {
     Usage(Usage),
     /// A line of its log that no fault explains: a panic, a failed assertion.
     Alarming(String),
+    /// The member's state store did something that a run may require, such as a rewrite. The text names the fact.
+    Did(String),
+    /// The member reported a divergence, rejected a Raft snapshot or sent an invalid backup.
+    Inconsistent(String),
 }
 
 /// What a process takes of the host.
@@ -737,7 +742,8 @@ impl Recorder {
     }
 
     /// Adds a record.
-    pub fn add(&self, record: Record) {
+    pub fn add(&self, mut record: Record) {
+        strip_padding(&mut record);
         self.inner.lock().records.push(record);
     }
 

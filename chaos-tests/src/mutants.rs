@@ -38,7 +38,8 @@ pub enum Mode {
 }
 
 use Workload::{
-    Election, Lease, Lock, Maintenance, Members, Recipes, Register, Roles, Watch as Watching,
+    Election, Lease, Lock, Maintenance, Members, Neighbour, Recipes, Register, Roles,
+    Watch as Watching,
 };
 
 const LEADER: Target = Target::Leader;
@@ -448,6 +449,22 @@ pub const TRIALS: &[Trial] = &[
         &[Members],
         Vec::new(),
         &["simulation", "revisions", "real time"],
+        4
+    ),
+    trial!(
+        "torn-snapshot",
+        3,
+        &[Register],
+        vec![(3000, Fault::Kill { target: FOLLOWER }); 2],
+        &["store", "hashes", "revisions"],
+        2
+    ),
+    trial!(
+        "renewal-behind-apply",
+        3,
+        &[Neighbour],
+        vec![],
+        &["renewals"],
         4
     ),
 ];

@@ -29,8 +29,12 @@ pub struct Plan {
 impl Plan {
     /// Whether clients have to say who they are: always where it is about what they may do.
     pub fn has_users(&self) -> bool {
-        let mut loads = self.workloads.iter();
-        self.server.users || loads.any(|load| load.workload == Workload::Roles)
+        self.server.users || self.has(Workload::Roles)
+    }
+
+    /// Returns whether the plan includes `workload`.
+    pub fn has(&self, workload: Workload) -> bool {
+        self.workloads.iter().any(|load| load.workload == workload)
     }
 }
 
@@ -120,6 +124,10 @@ pub enum Workload {
     Recipes,
     /// The same in wrong ways, which the checkers have to find.
     RecipesMisused,
+    /// Transactions of 1 MiB, reads of old values, and compactions that make the server rewrite its store.
+    Bulk,
+    /// Requests that take seconds to apply, beside holders that renew their leases on time.
+    Neighbour,
 }
 
 /// A fault and when it is made.

@@ -1,5 +1,4 @@
-//! The comparison of products. Where the host cannot make a box, or there is no Baton or no etcd, the test says so and passes.
-#![allow(clippy::print_stderr, reason = "a test that is skipped says why")]
+//! The comparison of products. Where the host cannot make a box, or there is no Baton or no etcd, the test is skipped.
 
 use std::fs;
 use std::path::Path;
@@ -18,7 +17,7 @@ fn a_leader_that_is_killed_is_missed_on_both_products() {
         false => Some("batond is not built".to_owned()),
     };
     if let Some(reason) = lacking {
-        return eprintln!("skipped: {reason}");
+        return baton_test_cluster::skip(reason);
     }
     let home = tempfile::tempdir().unwrap();
     let page = home.path().join("page.md");

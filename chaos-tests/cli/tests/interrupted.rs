@@ -1,6 +1,5 @@
 //! Runs of real processes that are to end before their time. Where the host cannot make a box, or there is no server, a test
-//! says so and passes.
-#![allow(clippy::print_stderr, reason = "a test that is skipped says why")]
+//! is skipped.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
@@ -28,7 +27,7 @@ fn begin(out: &Path) -> Option<(Child, BufReader<ChildStderr>)> {
     let server = match boxed::missing().map_or_else(server, Err) {
         Ok(server) => server,
         Err(reason) => {
-            eprintln!("skipped: {reason}");
+            baton_test_cluster::skip(reason);
             return None;
         }
     };

@@ -33,8 +33,10 @@ pub mod processes;
 pub mod queue;
 pub mod real_time;
 pub mod recipes;
+pub mod renewals;
 pub mod revisions;
 pub mod roles;
+pub mod store;
 pub mod timing;
 pub mod waiters;
 pub mod watch;
@@ -80,6 +82,7 @@ const OTHERS: &[(&str, Judge)] = &[
     (lease::CHECKER, |history, plan| {
         lease::judge(history, lease::Slack::of_election(election_timeout(plan)))
     }),
+    (renewals::CHECKER, |history, _| renewals::judge(history)),
     (exclusion::CHECKER, |history, _| exclusion::judge(history)),
     (waiters::CHECKER, |history, _| waiters::judge(history)),
     (watch::CHECKER, |history, plan| {
@@ -121,6 +124,7 @@ const OTHERS: &[(&str, Judge)] = &[
     (members::CHECKER, |history, _| members::judge(history)),
     (leaders::CHECKER, |history, _| leaders::judge(history)),
     (hashes::CHECKER, |history, _| hashes::judge(history)),
+    (store::CHECKER, store::judge),
     (liveness::CHECKER, |history, plan| {
         liveness::judge(history, plan.members)
     }),

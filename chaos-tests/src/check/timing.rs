@@ -5,6 +5,7 @@
 
 use super::known::Known;
 use crate::history::{FaultStep, History, Member, MemberEvent, Nanos, Phase, Request};
+use crate::workload::neighbour;
 
 /// Bounds of the times of revisions, and the times of trouble.
 #[derive(Debug)]
@@ -19,8 +20,19 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Reads a history.
+    /// Reads a history. Harness stalls and a noisy neighbour's heavy requests count as trouble, since they delay everything.
     pub fn of(history: &History) -> Self {
+        let stalls = history.stalls.iter();
+        let stalls = stalls.map(|(until, nanos)| (until.saturating_sub(*nanos), *until));
+        Self::with_delays(history, stalls.chain(neighbour::heavy_requests(history)))
+    }
+
+    /// Reads a history. Only faults, downtime and leader changes count as trouble.
+    pub fn of_faults(history: &History) -> Self {
+        Self::with_delays(history, std::iter::empty())
+    }
+
+    fn with_delays(history: &History, delays: impl Iterator<Item = (Nanos, Nanos)>) -> Self {
         let mut timing = Self {
             known: Known::of(history),
             called: called(history),
@@ -29,9 +41,7 @@ impl Timing {
         };
         let changes = leader_changes(history);
         timing.reigns = changes.iter().map(|(_, seen)| *seen).collect();
-        let stalls = history.stalls.iter();
-        let mut troubles: Vec<(Nanos, Nanos)> = stalls
-            .map(|(until, nanos)| (until.saturating_sub(*nanos), *until))
+        let mut troubles: Vec<(Nanos, Nanos)> = delays
             .chain(faults(&history.faults))
             .chain(downtimes(history).map(|(_, from, to)| (from, to)))
             .chain(changes)

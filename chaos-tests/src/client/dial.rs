@@ -67,6 +67,16 @@ pub enum Users {
 #[derive(Debug, Clone, Default)]
 pub struct Tokens(Arc<Mutex<BTreeMap<String, HeaderValue>>>);
 
+impl Users {
+    /// Returns the token with which `user` last logged in.
+    pub fn token(&self, user: &str) -> Option<String> {
+        let Self::Tokens(Tokens(tokens)) = self else {
+            return None;
+        };
+        Some(tokens.lock().get(user)?.to_str().ok()?.to_owned())
+    }
+}
+
 impl Dial {
     /// Dials a member by `open`, which is also told the user who does: nobody, as long as there are none.
     pub fn new<F>(open: impl Fn(Member, &str) -> F + Send + Sync + 'static) -> Self

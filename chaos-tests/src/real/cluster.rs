@@ -25,7 +25,7 @@ use super::tls::Certificates;
 use super::wait::until;
 use crate::client::{Tokens, Users};
 use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder, nanos};
-use crate::plan::{DiskKind, Plan};
+use crate::plan::{DiskKind, Plan, Workload};
 use crate::workload::machines::{Deed, Machines};
 
 /// How often each member is asked for its status.
@@ -310,8 +310,9 @@ fn arguments(
     // What a member that was away is sent entries of, instead of a snapshot: few, so that snapshots are sent.
     let catchup =
         knows_catchup.then(|| format!("--snapshot-catchup-entries={}", server.snapshot_count / 2));
-    // One member reads from its disk what the others have in memory.
-    let uncached = (knows_cache && member == 1).then(|| "--value-cache-bytes=0".to_owned());
+    // One member reads from its disk what the others have in memory. A noisy neighbour must slow down all members.
+    let is_uncached = member == 1 || plan.has(Workload::Neighbour);
+    let uncached = (knows_cache && is_uncached).then(|| "--value-cache-bytes=0".to_owned());
     // The processors are for other work than hashing passwords.
     let hashing = plan.has_users().then(|| "--bcrypt-cost=4".to_owned());
     own.iter()
@@ -395,7 +396,7 @@ async fn observe(node: Arc<Node>, seen: Arc<Mutex<BTreeMap<Member, Seen>>>, reco
                 revision: header.revision,
             },
         }));
-        hashes.follow(&recorder).await;
+        hashes.follow(&recorder, node.token()).await;
     }
 }
 

@@ -17,7 +17,7 @@ use super::cluster::Cluster;
 use super::nemesis::Scene;
 use super::net::{self, Party};
 use super::wait::until;
-use super::{disk, interrupt};
+use super::{backup, disk, interrupt};
 use crate::check;
 use crate::history::{History, Record, Recorder};
 use crate::plan::{Plan, Workload};
@@ -153,11 +153,7 @@ async fn drive(
         plan.seed,
         is_over.clone(),
     ));
-    if plan
-        .workloads
-        .iter()
-        .any(|load| load.workload == Workload::Pulse)
-    {
+    if plan.has(Workload::Pulse) {
         let is_steady = || async { pulse::is_steady(recorder, plan.members).then_some(()) };
         until(STEADY, is_steady).await;
     }
@@ -196,6 +192,17 @@ async fn drive(
     wind_up(&mut loads, errors).await;
     let everybody: Vec<u64> = (1..=plan.members).collect();
     let last = final_reads::run(&context, &everybody).await;
+    // Reads and HashKV may be served from memory. A backup shows what the state store holds.
+    for node in cluster.nodes.iter().filter(|_| last > 0) {
+        let take = || backup::take(node, &context.dial, recorder);
+        // A member that restarted rejects the first call for its token.
+        if take().await.is_err()
+            && let Err(error) = take().await
+        {
+            let why = format!("m{} sent no final backup: {error:#}", node.member);
+            harness.inconclusive.push(why);
+        }
+    }
     let last = last.max(last_revision(cluster).await);
     witnesses.reach(&everybody, last, CATCHING_UP).await;
     witnesses.stop().await;

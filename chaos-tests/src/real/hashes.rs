@@ -39,13 +39,13 @@ impl Hashes {
     }
 
     /// Takes down what is new.
-    pub async fn follow(&mut self, recorder: &Recorder) {
+    pub async fn follow(&mut self, recorder: &Recorder, token: Option<String>) {
         if !self.shown {
             return;
         }
         let path = format!("/debug/state-hashes?from={}", self.next);
         // It may be down at the moment.
-        let Ok((status, body)) = http::ask(self.member, "GET", &path).await else {
+        let Ok((status, body)) = http::get(self.member, &path, token).await else {
             return;
         };
         if status == 404 {

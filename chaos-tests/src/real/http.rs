@@ -26,13 +26,27 @@ pub async fn ask(member: Member, method: &str, path: &str) -> Result<(u16, Strin
 /// # Errors
 /// As for [`ask`].
 pub async fn ask_as(member: Member, method: &str, path: &str, host: &str) -> Result<(u16, String)> {
+    send(member, method, path, &format!("Host: {host}")).await
+}
+
+/// Gets a page with a login token, which pages under `/debug/` require once authentication is enabled.
+///
+/// # Errors
+/// As for [`ask`].
+pub async fn get(member: Member, path: &str, token: Option<String>) -> Result<(u16, String)> {
+    let mut headers = format!("Host: {}", Party::Member(member).address());
+    headers.extend(token.map(|token| format!("\r\nAuthorization: {token}")));
+    send(member, "GET", path, &headers).await
+}
+
+async fn send(member: Member, method: &str, path: &str, headers: &str) -> Result<(u16, String)> {
     let exchange = async {
         let socket = TcpSocket::new_v4()?;
         socket.bind((Party::Observer.address(), 0).into())?;
         let to = (Party::Member(member).address(), CLIENT_PORT).into();
         let mut stream = socket.connect(to).await?;
         // The end of the answer is that of the connection, in this version.
-        let request = format!("{method} {path} HTTP/1.0\r\nHost: {host}\r\n\r\n");
+        let request = format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).await?;

@@ -2,6 +2,7 @@
 //!
 //! Every fault proves that it took hold and that it is gone. What a host cannot do is skipped by name.
 
+mod backup;
 pub mod boxed;
 pub mod clock;
 pub mod cluster;

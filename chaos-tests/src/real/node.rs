@@ -42,6 +42,15 @@ const ALARMING: [&str; 6] = [
     "SIGSEGV",
 ];
 
+/// Log messages with which a server reports a divergence, or a snapshot that would have caused one.
+const INCONSISTENT: [&str; 2] = ["found data inconsistency", "rejected snapshot"];
+
+/// Log messages that prove work of the state store, and the facts they count as.
+const WORK: [(&str, &str); 2] = [
+    ("sent database snapshot", "snapshots sent"),
+    ("gave disk space back", "rewrites"),
+];
+
 /// A member and everything it has on this host.
 #[derive(Debug)]
 pub struct Node {
@@ -271,7 +280,8 @@ impl Node {
         Ok(id)
     }
 
-    fn record(&self, event: MemberEvent) {
+    /// Records an event of this member.
+    pub fn record(&self, event: MemberEvent) {
         self.recorder.add(Record::Member(MemberStep {
             member: self.member,
             at: self.recorder.now(),
@@ -429,6 +439,11 @@ impl Node {
         }
     }
 
+    /// Returns the observer's login token, if authentication is enabled.
+    pub fn token(&self) -> Option<String> {
+        self.observer.users().token(ROOT)
+    }
+
     /// Waits until it answers the observer; false if it does not within `limit`, or ends.
     pub async fn answers(&self, limit: Duration) -> bool {
         let answers = || async {
@@ -457,11 +472,13 @@ impl Node {
             .rposition(|byte| *byte == b'\n')
             .map_or(0, |end| end + 1);
         *scanned += u64::try_from(whole).unwrap_or_default();
-        if self.excused.load(Ordering::SeqCst) > 0 {
-            return;
-        }
+        let is_excused = self.excused.load(Ordering::SeqCst) > 0;
         for line in String::from_utf8_lossy(&text[..whole]).lines() {
-            if ALARMING.iter().any(|words| line.contains(words)) {
+            if INCONSISTENT.iter().any(|words| line.contains(words)) {
+                self.record(MemberEvent::Inconsistent(line.to_owned()));
+            } else if let Some((_, fact)) = WORK.iter().find(|(words, _)| line.contains(words)) {
+                self.record(MemberEvent::Did((*fact).to_owned()));
+            } else if !is_excused && ALARMING.iter().any(|words| line.contains(words)) {
                 self.record(MemberEvent::Alarming(line.to_owned()));
             }
         }

@@ -248,9 +248,12 @@ fn lane(member: Member, history: &History, end: Nanos) -> Lane {
                 lane.applied.push((at, *applied_index));
                 heard = at;
             }
-            MemberEvent::Alarming(line) => lane.alarming.push((at, line.clone())),
+            MemberEvent::Alarming(line) | MemberEvent::Inconsistent(line) => {
+                lane.alarming.push((at, line.clone()))
+            }
             MemberEvent::StateHash { .. }
             | MemberEvent::Usage(_)
+            | MemberEvent::Did(_)
             | MemberEvent::Leaves
             | MemberEvent::Stays
             | MemberEvent::Joins { .. } => {}

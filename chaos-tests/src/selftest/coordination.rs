@@ -17,7 +17,9 @@ use crate::check::deleters::{Deleters, place};
 use crate::check::lease::account::accounts;
 use crate::check::line::{Place, lines};
 use crate::check::timing::Timing;
-use crate::check::{barrier, effects, election, exclusion, lease, queue, waiters, witness};
+use crate::check::{
+    barrier, effects, election, exclusion, lease, queue, renewals, waiters, witness,
+};
 use crate::history::{
     Answer, Error, History, HoldEnd, MemberEvent, Nanos, Operation, Outcome, Request, nanos,
 };
@@ -59,6 +61,11 @@ pub const MUTATIONS: &[Mutation] = &[
         "a member says that a lease was granted for longer",
         lease::CHECKER,
         say_longer,
+    ),
+    row(
+        "a lease expires despite a timely renewal",
+        renewals::CHECKER,
+        refuse_timely_renewal,
     ),
     row("a lease is granted twice", lease::CHECKER, grant_twice),
     row(
@@ -439,6 +446,31 @@ fn renew_revoked(history: &mut History, chance: &mut SmallRng) -> bool {
                 answer.ttl = 2;
             }
             is_gone
+        }
+        _ => false,
+    })
+}
+
+fn refuse_timely_renewal(history: &mut History, chance: &mut SmallRng) -> bool {
+    // Faults and leader changes would excuse the expiry.
+    history.faults.clear();
+    history.members.clear();
+    history
+        .operations
+        .retain(|op| !matches!(op.outcome, Outcome::Failed(_)));
+    let accounts = accounts(history);
+    change_answer(history, chance, |op, answer| match answer {
+        Answer::LeaseKeepAlive(answer) if answer.ttl > 0 => {
+            let is_timely = accounts.get(&answer.id).is_some_and(|account| {
+                let until = account.promised_before(op.called).unwrap_or_default();
+                account.is_single()
+                    && op.called + renewals::MARGIN <= until
+                    && !account.may_be_revoked_by(op.returned)
+            });
+            if is_timely {
+                answer.ttl = 0;
+            }
+            is_timely
         }
         _ => false,
     })

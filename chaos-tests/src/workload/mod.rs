@@ -7,6 +7,7 @@ pub mod append;
 pub mod ask;
 pub mod await_event;
 pub mod barrier;
+pub mod bulk;
 pub mod contender;
 pub mod election;
 pub mod final_reads;
@@ -16,6 +17,7 @@ pub mod lock;
 pub mod machines;
 pub mod maintenance;
 pub mod members;
+pub mod neighbour;
 pub mod overload;
 pub mod pulse;
 pub mod queue;
@@ -85,6 +87,8 @@ async fn make(load: Load, mut context: Context) {
         Workload::Members => members::run(context, clients).await,
         Workload::Recipes => recipes::run(context, clients, false).await,
         Workload::RecipesMisused => recipes::run(context, clients, true).await,
+        Workload::Bulk => bulk::run(context, clients).await,
+        Workload::Neighbour => neighbour::run(context, clients).await,
     }
 }
 

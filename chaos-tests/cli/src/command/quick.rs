@@ -17,6 +17,9 @@ pub struct Quick {
     /// How many simulated runs there are besides.
     #[arg(long, default_value_t = 20)]
     sim_seeds: u64,
+    /// Plays only the runs whose names contain this text, without the self-test and simulation.
+    #[arg(long, value_name = "NAME")]
+    only: Option<String>,
     #[command(flatten)]
     common: Common,
 }
@@ -26,8 +29,16 @@ impl Quick {
     pub fn run(self) -> Result<Outcome> {
         ensure_as_shipped(&super::server(self.common.bin.clone())?)?;
         let mut series = Series::begin(self.common, "quick")?;
-        let mut outcome = series.ask(&["selftest", "--seeds", "10"])?;
-        if self.sim_seeds > 0 && !interrupt::is_wished() {
+        let is_whole = self.only.is_none();
+        let only = self.only.unwrap_or_default();
+        let mut plans = campaign::quick(self.seed);
+        plans.retain(|plan| plan.name.contains(&only));
+        ensure!(!plans.is_empty(), "--only {only:?} matches no run's name");
+        let mut outcome = match is_whole {
+            true => series.ask(&["selftest", "--seeds", "10"])?,
+            false => Outcome::Valid,
+        };
+        if is_whole && self.sim_seeds > 0 && !interrupt::is_wished() {
             let seeds = self.sim_seeds.to_string();
             let from = self.seed.to_string();
             let out = series.out().display().to_string();
@@ -37,13 +48,13 @@ impl Quick {
             let simulated = series.ask(&simulated)?;
             outcome = outcome.max(simulated);
         }
-        for plan in campaign::quick(self.seed) {
+        for plan in plans {
             if interrupt::is_wished() {
                 break;
             }
             series.play(&plan)?;
         }
-        outcome = outcome.max(series.end(campaign::SEEN_BY_QUICK)?);
+        outcome = outcome.max(series.end(campaign::SEEN_BY_QUICK.iter().filter(|_| is_whole))?);
         println!("{outcome}");
         Ok(outcome)
     }

@@ -36,6 +36,9 @@ pub struct Soak {
     /// for, and has to be found.
     #[arg(long, value_name = "PATH")]
     planted_bin: Option<PathBuf>,
+    /// Plays only runs that stress the state store: joins and snapshot catch-ups under large writes.
+    #[arg(long)]
+    store: bool,
     #[command(flatten)]
     common: Common,
 }
@@ -63,6 +66,9 @@ impl Soak {
         while began.elapsed() < length && !interrupt::is_wished() {
             let number = self.from + series.len();
             match &self.planted_bin {
+                _ if self.store => {
+                    series.play(&campaign::store(seed, number, campaign::STORE_ROUNDS))?;
+                }
                 Some(bin) if number % POINTS_EVERY == POINTS_EVERY - 1 => {
                     series.play_on(Some(bin), &campaign::points(seed, number / POINTS_EVERY))?;
                 }
@@ -80,7 +86,7 @@ impl Soak {
             }
         }
         let wanted = [campaign::SEEN_BY_QUICK, campaign::SEEN_BY_SOAK].concat();
-        let enough = series.len() >= ENOUGH;
+        let enough = series.len() >= ENOUGH && !self.store;
         let mut outcome = series.end(wanted.iter().filter(|_| enough))?;
         for (mutant, hunt) in &hunts {
             println!("planted: {mutant:26} {hunt}");

@@ -10,6 +10,7 @@ use super::{Act, Trouble, idle, names};
 use crate::client::Client;
 use crate::history::{Answer, Member, Outcome};
 use crate::plan::Target;
+use crate::real::backup;
 use crate::real::wait::until;
 
 /// The name of this client in histories.
@@ -76,6 +77,27 @@ pub(super) async fn defragment(act: &mut Act, target: Target) -> Result<(), Trou
         return idle("no target answers");
     }
     act.proved(format!("done by {}", names(&done)));
+    act.healing();
+    act.healed("there is nothing to take back");
+    Ok(())
+}
+
+pub(super) async fn backup(act: &mut Act, target: Target) -> Result<(), Trouble> {
+    let targets = act.aim(target).await?;
+    act.installing();
+    let mut done = Vec::new();
+    for node in targets
+        .iter()
+        .filter_map(|member| act.cluster().node(*member))
+    {
+        if let Ok(bytes) = backup::take(node, &act.scene.dial, &act.scene.recorder).await {
+            done.push(format!("{bytes} bytes from m{}", node.member));
+        }
+    }
+    if done.is_empty() {
+        return idle("no target sent a backup");
+    }
+    act.proved(format!("downloaded {}", done.join(", ")));
     act.healing();
     act.healed("there is nothing to take back");
     Ok(())

@@ -1,6 +1,7 @@
 //! Syncs that take long, and syncs, writes and reads that fail, made by tracing the process: this needs no disk of its own,
 //! but a tracer per process.
 
+use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,6 +47,50 @@ pub(super) async fn slow(act: &mut Act, target: Target, ms: u64) -> Result<(), T
     }
     act.healed(format!("not traced any more, after {seen} slow syncs"));
     Ok(())
+}
+
+/// Delays the writes of the flusher thread alone. Claims no member, so other faults may kill and replace the targets meanwhile.
+pub(super) async fn stall_flusher(act: &mut Act, target: Target, ms: u64) -> Result<(), Trouble> {
+    need("strace")?;
+    let targets = act.aim(target).await?;
+    act.installing();
+    let mut tracers = Vec::new();
+    for node in targets
+        .iter()
+        .filter_map(|member| act.cluster().node(*member))
+    {
+        let Some(thread) = flusher(node) else {
+            continue;
+        };
+        match Tracer::attach(act.number, node, Some(thread), "write", &longer(ms)).await {
+            Ok(tracer) => tracers.push(tracer),
+            Err(error) if flusher(node) == Some(thread) => return Err(error.into()),
+            // The process ended meanwhile.
+            Err(_) => {}
+        }
+    }
+    let seen = await_effect(&tracers, "DELAYED", SHOWS.max(act.hold)).await;
+    if seen == 0 {
+        let_go(tracers).await?;
+        return idle("no flusher thread wrote anything");
+    }
+    act.proved(format!("{seen} writes took {ms} ms longer so far"));
+    act.hold().await;
+    act.healing();
+    let seen: usize = tracers.iter().map(|tracer| tracer.effects("DELAYED")).sum();
+    let_go(tracers).await?;
+    act.healed(format!("no longer traced, after {seen} slow writes"));
+    Ok(())
+}
+
+/// Returns the ID of the thread that writes the member's state store.
+fn flusher(node: &Node) -> Option<u32> {
+    let threads = fs::read_dir(format!("/proc/{}/task", node.pid()?)).ok()?;
+    let is_flusher = |thread: &fs::DirEntry| {
+        fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name == "flush\n")
+    };
+    let thread = threads.flatten().find(is_flusher)?;
+    thread.file_name().to_str()?.parse().ok()
 }
 
 /// All syncs take long, and the targets die of something else.
@@ -142,7 +187,7 @@ async fn trace(
 ) -> anyhow::Result<Vec<Tracer>> {
     let mut tracers = Vec::new();
     for node in nodes {
-        tracers.push(Tracer::attach(act.number, node, calls, what).await?);
+        tracers.push(Tracer::attach(act.number, node, None, calls, what).await?);
     }
     Ok(tracers)
 }
@@ -157,22 +202,29 @@ async fn let_go(tracers: Vec<Tracer>) -> anyhow::Result<()> {
 /// `strace` at a process.
 struct Tracer {
     node: Arc<Node>,
+    /// The traced process or thread.
+    pid: u32,
     child: Child,
     log: PathBuf,
 }
 
 impl Tracer {
+    /// Traces one `thread` of the member, or all of them.
     async fn attach(
         fault: usize,
         node: &Arc<Node>,
+        thread: Option<u32>,
         calls: &str,
         what: &str,
     ) -> anyhow::Result<Self> {
         let strace = program("strace").map_err(anyhow::Error::msg)?;
-        let pid = node.pid().context("there is no process to trace")?;
+        let pid = thread
+            .or(node.pid())
+            .context("there is no process to trace")?;
         let log = node.home().join(format!("strace-{fault}"));
         let child = Command::new(strace)
-            .args(["-f", "-qq", "-p", &pid.to_string(), "-o"])
+            .args(thread.is_none().then_some("-f"))
+            .args(["-qq", "-p", &pid.to_string(), "-o"])
             .arg(&log)
             .args(["-e", &format!("trace={calls}")])
             .args(["-e", &format!("inject={calls}:{what}")])
@@ -182,6 +234,7 @@ impl Tracer {
             .spawn()?;
         let mut tracer = Self {
             node: node.clone(),
+            pid,
             child,
             log,
         };
@@ -200,10 +253,11 @@ impl Tracer {
 
     /// Whether the process is traced.
     fn holds(&self) -> bool {
-        let Some(pid) = self.node.pid() else {
+        if !self.node.runs() {
             return false;
-        };
-        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        }
+        let pid = self.pid;
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
         let tracer = status
             .lines()
             .find_map(|line| line.strip_prefix("TracerPid:"));
@@ -212,7 +266,7 @@ impl Tracer {
 
     /// How often it did what it is for.
     fn effects(&self, word: &str) -> usize {
-        let text = std::fs::read(&self.log).unwrap_or_default();
+        let text = fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(&text).matches(word).count()
     }
 

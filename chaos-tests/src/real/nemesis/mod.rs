@@ -225,6 +225,8 @@ impl Act {
             Fault::RollBack { target } => damage::roll_back(self, target).await,
             Fault::Compact { behind } => admin::compact(self, behind).await,
             Fault::Defragment { target } => admin::defragment(self, target).await,
+            Fault::Backup { target } => admin::backup(self, target).await,
+            Fault::StallFlusher { target, ms } => files::stall_flusher(self, target, ms).await,
             Fault::MoveLeader => admin::move_leader(self).await,
             Fault::MoveLeaderToDead => admin::move_leader_to_dead(self).await,
             Fault::Messages { .. } | Fault::StaleSnapshot { .. } => {

@@ -1,0 +1,73 @@
+//! Promise 3: members never diverge, and the server's self-repair does not hide it if they do.
+//!
+//! Also counts what the state stores went through, so that a run can require it.
+
+use super::lives::lives;
+use crate::fault::Family;
+use crate::history::{History, MemberEvent, Request};
+use crate::plan::Plan;
+use crate::verdict::{Judgement, Violation};
+use crate::workload::bulk::BULK;
+
+/// The checker's name.
+pub const CHECKER: &str = "store";
+
+/// Judges a history. Facts: `large writes`, `old values read`, and the name of each [`MemberEvent::Did`].
+pub fn judge(history: &History, plan: &Plan) -> Judgement {
+    let promise =
+        "Without injected damage, no member diverges and no snapshot or backup is invalid.";
+    let mut judgement = Judgement::new(CHECKER, promise);
+    let damage = lives(history).into_iter().filter_map(|(number, life)| {
+        let damages = plan.faults.get(number)?.fault.family() == Family::Corruption;
+        (damages && life.skipped.is_none()).then_some(life.from)
+    });
+    let damaged_at = damage.min();
+    for step in &history.members {
+        match &step.event {
+            MemberEvent::Did(fact) => judgement.count(fact, 1),
+            MemberEvent::Inconsistent(why) if damaged_at.is_none_or(|at| step.at < at) => {
+                let what = format!("m{} has or found inconsistent data: {why}", step.member);
+                judgement.violated(Violation::new(what).at(step.at));
+            }
+            _ => {}
+        }
+    }
+    for (op, answer) in history.answered().filter(|(op, _)| op.workload == BULK) {
+        match &op.request {
+            Request::Txn(_) => judgement.count("large writes", 1),
+            Request::Range(read) if read.revision < answer.header().revision => {
+                judgement.count("old values read", 1);
+            }
+            _ => {}
+        }
+    }
+    judgement
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::check::testing::{fault, plan};
+    use crate::history::{MemberStep, Phase, Record};
+    use crate::plan::{Fault, Target, in_turn};
+
+    #[test]
+    fn only_earlier_damage_excuses_a_detected_divergence() {
+        let target = Target::Any;
+        for (injected, at, violations) in [
+            (Fault::RollBack { target }, 10, 0),
+            (Fault::RollBack { target }, 30, 1),
+            (Fault::Kill { target }, 10, 1),
+        ] {
+            let detected = Record::Member(MemberStep {
+                member: 2,
+                at: 20,
+                event: MemberEvent::Inconsistent("found data inconsistency".into()),
+            });
+            let history = History::of([fault(&injected.kind(), at, Phase::Installing), detected]);
+            let faults = in_turn(0, 0, [(0, injected)]);
+            let judged = judge(&history, &Plan { faults, ..plan() });
+            assert_eq!(judged.violations.len(), violations);
+        }
+    }
+}

@@ -1,0 +1,176 @@
+//! Large concurrent writes that keep the state store flushing, merging and rewriting, with reads of old values in between.
+//!
+//! Every call is recorded and checked like any other. Each value is a unique label followed by the same [`PADDING`], which the
+//! history omits. A value with damaged padding is recorded whole, and so differs from what was written.
+
+use std::ops::Range;
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use baton_proto::etcdserverpb as pb;
+use baton_proto::mvccpb::KeyValue;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use pb::request_op::Request as Op;
+use pb::response_op::Response;
+use rand::{Rng, RngCore};
+use tokio::task::JoinSet;
+
+use super::{Context, ask};
+use crate::client::Client;
+use crate::history::{Answer, Outcome, Record, Request, WatchEvent};
+use crate::seed;
+
+/// Workload name in histories, and key prefix.
+pub const BULK: &str = "bulk";
+
+/// Keys per transaction: 1 MiB of values.
+pub const BATCH_KEYS: u32 = 32;
+
+/// Transactions between compactions. The server rewrites its store only if that frees more than 64 MiB.
+const COMPACT_EVERY: u32 = 90;
+
+/// Timeout for a large request.
+pub const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Suffix of every large value. Random, so that the store cannot compress it.
+static PADDING: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let mut padding = vec![0; 32 << 10];
+    seed::stream(0, BULK).fill_bytes(&mut padding);
+    padding
+});
+
+/// Runs `clients` writers, each on its own keys. The first one also compacts.
+pub async fn run(context: Context, clients: u32) {
+    let compact_every = (COMPACT_EVERY / clients.max(1)).max(1) as usize;
+    let writer = |number| {
+        write(
+            context.clone(),
+            number,
+            (number == 0).then_some(compact_every),
+        )
+    };
+    join_all((0..clients).map(writer)).await;
+}
+
+async fn write(mut context: Context, number: u32, compact_every: Option<usize>) {
+    let prefix = format!("{BULK}/{number}/");
+    let mut chance = context.chance(&prefix);
+    let mut client = context.client(BULK, context.any_member(&mut chance));
+    // Revisions of this writer's acknowledged transactions since it last compacted.
+    let mut written = Vec::new();
+    let mut reads = JoinSet::new();
+    while !context.stopped() {
+        let puts = puts(&context, &prefix, 0..BATCH_KEYS);
+        let Outcome::Ok(answer) = client.call_within(puts, TIMEOUT).await else {
+            client.move_to(context.any_member(&mut chance));
+            context.rest(&mut chance).await;
+            continue;
+        };
+        let revision = answer.header().revision;
+        written.push(revision);
+        // The server keeps no overwritten value in its value cache.
+        for member in 1..=context.members {
+            let read = pb::RangeRequest {
+                revision: written[chance.random_range(0..written.len())],
+                ..ask::get(&format!("{prefix}{}", chance.random_range(0..BATCH_KEYS)))
+            };
+            // Not awaited: a member that is down or behind must not slow down the writer.
+            let mut reader = context.client(BULK, member);
+            reads.spawn(async move { drop(reader.call(read).await) });
+        }
+        if compact_every.is_some_and(|every| written.len() >= every) {
+            compact(&context, &mut client, revision).await;
+            written.clear();
+        }
+        context.rest(&mut chance).await;
+    }
+    reads.join_all().await;
+}
+
+/// Returns a transaction that puts a unique large value at each of `keys` under `prefix`.
+pub fn puts(context: &Context, prefix: &str, keys: Range<u32>) -> pb::TxnRequest {
+    let serial = context.recorder.now();
+    let put = |key| {
+        let key = format!("{prefix}{key}");
+        let value = [format!("{key}/{serial}").as_bytes(), &PADDING].concat();
+        let request = Some(Op::RequestPut(ask::put(&key, value, 0)));
+        pb::RequestOp { request }
+    };
+    pb::TxnRequest {
+        success: keys.map(put).collect(),
+        ..Default::default()
+    }
+}
+
+/// Compacts at `revision` once a witness has seen it.
+pub async fn compact(context: &Context, client: &mut Client, revision: i64) {
+    if context.witnessed.has(revision, TIMEOUT).await {
+        let physical = false;
+        let request = pb::CompactionRequest { revision, physical };
+        client.call(request).await;
+    }
+}
+
+/// Removes the padding from all values in `record`, which would otherwise make a history gigabytes long.
+pub fn strip_padding(record: &mut Record) {
+    match record {
+        Record::Operation(operation) => {
+            if let Request::Txn(txn) = &mut operation.request {
+                for op in &mut txn.success {
+                    if let Some(Op::RequestPut(put)) = &mut op.request {
+                        strip(&mut put.value);
+                    }
+                }
+            }
+            match &mut operation.outcome {
+                Outcome::Ok(Answer::Range(range)) => range.kvs.iter_mut().for_each(strip_pair),
+                Outcome::Ok(Answer::Txn(txn)) => {
+                    for op in &mut txn.responses {
+                        if let Some(Response::ResponseDeleteRange(deleted)) = &mut op.response {
+                            deleted.prev_kvs.iter_mut().for_each(strip_pair);
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        Record::Watch(watch) => {
+            if let WatchEvent::Received(response) = &mut watch.step {
+                for event in &mut response.events {
+                    let pairs = event.kv.iter_mut().chain(&mut event.prev_kv);
+                    pairs.for_each(strip_pair);
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+fn strip_pair(pair: &mut KeyValue) {
+    strip(&mut pair.value);
+    // A decoded key is a slice of the receive buffer, and would keep the padding in memory.
+    pair.key = Bytes::copy_from_slice(&pair.key);
+}
+
+fn strip(value: &mut Bytes) {
+    *value = match value.strip_suffix(&PADDING[..]) {
+        Some(label) => [label, b"..."].concat().into(),
+        None => Bytes::copy_from_slice(value),
+    };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_intact_padding_is_stripped() {
+        let intact = [b"label", &PADDING[..]].concat();
+        let mut damaged = intact.clone();
+        damaged[1000] ^= 1;
+        let mut values = [intact, damaged.clone()].map(Bytes::from);
+        values.iter_mut().for_each(strip);
+        assert_eq!(values, [&b"label..."[..], &damaged[..]]);
+    }
+}
