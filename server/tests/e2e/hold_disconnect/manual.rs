@@ -60,7 +60,7 @@ fn block(page: &str, language: &Language, text: &str) -> String {
 async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, name: &str) {
     for tool in language.tools {
         if Program::installed(&tool.to_uppercase(), tool).is_none() {
-            return skip(&format!("{tool} is not installed"));
+            return skip(format!("{tool} is not installed"));
         }
     }
     let example = block(page, language, critical);
