@@ -1,98 +1,143 @@
-//! Members whose data differ from those of the others are found, end, and have the same again after their next start.
+//! A member that has diverged is detected, saves its state, and resynchronizes from the majority.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{self as pb, AlarmType};
-use baton_state_machine::{RowChange, Table};
+use baton_proto::log::StoredStateHash;
+use baton_proto::mvccpb::KeyValue;
+use baton_snapshot::{Database, Summary};
+use baton_state_machine::{Rev, RowChange, Table};
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::{Cluster, Member, poll_again};
-use batond::storage::{AllRows, DataDir, StateStore};
+use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
+use baton_test_cluster::watcher::Stream;
+use batond::storage::{DataDir, STATE_HASH_KEY, StateStore};
 use bytes::Bytes;
+use prost::Message;
 
 use crate::baton;
 
-/// How long a member may take to be found, and to leave.
-const FOUND_TIME: Duration = Duration::from_secs(20);
+/// Upper bound on every wait, so that a missed detection fails the test instead of hanging it.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The revision of the only write to `k`.
+const WRITTEN: i64 = 2;
+/// The revision of a write that only the diverged member has.
+const AHEAD: i64 = 5_000_000;
 
-async fn start(count: usize) -> Cluster {
-    let often = baton()
-        .flag("--corrupt-check-time=300ms")
-        .flag("--strict-reconfig-check=false");
-    Cluster::start(&often, count).await.expect("a cluster")
+const COMPARED: &str = "finished a full comparison";
+const REPAIRED: &str = "consistent with the majority again";
+
+async fn start(program: Program, count: usize) -> Cluster {
+    let program = program.flag("--strict-reconfig-check=false");
+    let cluster = Cluster::start(&program, count).await.expect("a cluster");
+    let client = cluster.members[0].client();
+    assert_eq!(client.put("k", "right").await.expect("a write"), WRITTEN);
+    cluster
 }
 
-/// Changes a value where a member keeps it while it does not run.
-fn damage(member: &Member) {
+async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let reached = tokio::time::timeout(TIMEOUT, async {
+        while !condition().await {
+            poll_again().await;
+        }
+    });
+    assert!(reached.await.is_ok(), "timed out waiting for: {what}");
+}
+
+fn log(member: &Member) -> String {
+    std::fs::read_to_string(member.log_file()).expect("a log")
+}
+
+async fn until_logged(member: &Member, text: &str) {
+    until(text, async || log(member).contains(text)).await;
+}
+
+fn comparisons(cluster: &Cluster) -> usize {
+    let of = |member| log(member).matches(COMPARED).count();
+    cluster.members.iter().map(of).sum()
+}
+
+/// Stops a member that has the write to `k`, and writes the row that `change` derives from its store.
+async fn tamper(member: &mut Member, change: impl FnOnce(&dyn StateStore) -> RowChange) {
+    until("the write to k", async || value(member).await.is_some()).await;
+    member.terminate().await.expect("a clean stop");
     let directory = DataDir::open(member.data_directory()).expect("its data");
     let store = directory.open_state().expect("its state");
-    let rows: Vec<_> = AllRows::of(&*store.snapshot()).collect();
-    let mut rows = rows.into_iter().map(|row| row.expect("a row"));
-    let holds = |value: &Bytes| value.windows(5).position(|part| part == b"right");
-    let (table, key, value, at) = rows
-        .find_map(|(table, key, value)| Some((table, key, value.clone(), holds(&value)?)))
-        .expect("the value that was written");
-    assert_eq!(table, Table::Rev);
-    let mut wrong = value.to_vec();
-    wrong[at..at + 5].copy_from_slice(b"wrong");
-    let value = Some(wrong.into());
-    store
-        .write(vec![RowChange { table, key, value }])
-        .expect("it is written");
-    store.sync().expect("it is durable");
+    store.write(vec![change(&store)]).expect("a write");
+    store.sync().expect("a sync");
 }
 
-async fn alarms(client: &Client) -> Vec<(u64, AlarmType)> {
-    let request = pb::AlarmRequest {
-        action: AlarmAction::Get.into(),
-        ..Default::default()
+fn pair(revision: i64, key: &'static str, value: &'static str) -> RowChange {
+    let pair = KeyValue {
+        key: key.into(),
+        value: value.into(),
+        create_revision: revision,
+        mod_revision: revision,
+        version: 1,
+        lease: 0,
     };
-    let answer = client.maintenance().alarm(request).await.expect("a list");
-    let alarms = answer.into_inner().alarms.into_iter();
-    alarms
-        .map(|alarm| (alarm.member_id, alarm.alarm()))
-        .collect()
+    let rev = Rev {
+        main: revision,
+        sub: 0,
+    };
+    RowChange {
+        table: Table::Rev,
+        key: rev.row_key().to_vec().into(),
+        value: Some(pair.encode_to_vec().into()),
+    }
 }
 
-async fn disarm(client: &Client) {
+fn altered_value(_: &dyn StateStore) -> RowChange {
+    pair(WRITTEN, "k", "wrong")
+}
+
+/// A write that the cluster lacks, with no trace in the running hash: the damage of a torn snapshot.
+fn extra_write(_: &dyn StateStore) -> RowChange {
+    pair(AHEAD, "only-here", "acknowledged")
+}
+
+/// Restarts a member with a changed row, and waits until it has been repaired.
+async fn diverge(member: &mut Member, change: impl FnOnce(&dyn StateStore) -> RowChange) {
+    tamper(member, change).await;
+    member.start().expect("a start");
+    until_logged(member, REPAIRED).await;
+    until("service", async || value(member).await.is_some()).await;
+    assert!(member.is_running(), "the same process serves again");
+}
+
+fn saved(member: &Member, extension: &str) -> PathBuf {
+    let files = std::fs::read_dir(member.data_directory().join("diverged"));
+    let mut paths = files.expect("a directory").map(|file| file.unwrap().path());
+    let found = paths.find(|path| path.extension().is_some_and(|it| it == extension));
+    found.expect("a saved file")
+}
+
+async fn alarm(client: &Client, action: AlarmAction) -> Option<Vec<u64>> {
     let request = pb::AlarmRequest {
-        action: AlarmAction::Deactivate.into(),
+        action: action.into(),
         member_id: 0,
         alarm: AlarmType::Corrupt.into(),
     };
-    let disarmed = client.maintenance().alarm(request).await;
-    disarmed.expect("it is disarmed");
+    let response = client.maintenance().alarm(request).await.ok()?;
+    let alarms = response.into_inner().alarms;
+    Some(alarms.iter().map(|alarm| alarm.member_id).collect())
 }
 
-async fn value(client: &Client) -> Bytes {
+/// Waits until the CORRUPT alarm is raised for exactly these members.
+async fn until_alarms(client: &Client, members: &[u64]) {
+    let matches = async || alarm(client, AlarmAction::Get).await.as_deref() == Some(members);
+    until(&format!("alarms for {members:x?}"), matches).await;
+}
+
+async fn value(member: &Member) -> Option<Bytes> {
     let request = pb::RangeRequest {
         key: "k".into(),
         serializable: true,
         ..Default::default()
     };
-    let answer = client.kv().range(request).await.expect("a read");
-    answer.into_inner().kvs[0].value.clone()
-}
-
-/// Damages a follower, which is found and ends. Returns it, and another member, both as places in the cluster.
-async fn find_one_that_differs(cluster: &mut Cluster) -> (usize, usize) {
-    let leader = cluster.leader().await.expect("a leader");
-    let [other, wrong] = [1, 2].map(|n| (leader + n) % 3);
-    let client = cluster.members[other].client();
-    client.put("k", "right").await.expect("a write");
-    assert_eq!(cluster.members[wrong].client().revision().await.unwrap(), 2);
-    let id = id_of(&cluster.members[wrong]).await;
-    cluster.members[wrong].terminate().await.expect("it stops");
-    damage(&cluster.members[wrong]);
-
-    cluster.members[wrong].start().expect("it starts");
-    let ended = cluster.members[wrong].ended(FOUND_TIME).await;
-    assert!(!ended.expect("it is found").success());
-    let log = cluster.members[wrong].log_tail();
-    assert!(log.contains("data differs from the majority's"), "{log}");
-    assert_eq!(alarms(&client).await, [(id, AlarmType::Corrupt)]);
-    client.put("k2", "").await.expect("the others go on");
-    (wrong, other)
+    let response = member.client().kv().range(request).await.ok()?;
+    Some(response.into_inner().kvs.pop()?.value)
 }
 
 async fn id_of(member: &Member) -> u64 {
@@ -101,87 +146,197 @@ async fn id_of(member: &Member) -> u64 {
 }
 
 #[tokio::test]
-async fn one_that_differs_is_replaced_and_its_alarm_goes_with_it() {
-    let mut cluster = start(3).await;
-    let (wrong, other) = find_one_that_differs(&mut cluster).await;
-    let client = cluster.members[other].client();
-    let [(id, _)] = alarms(&client).await[..] else {
-        panic!("one alarm");
+async fn an_altered_value_is_repaired_with_default_flags() {
+    let mut cluster = start(baton(), 3).await;
+    diverge(&mut cluster.members[2], altered_value).await;
+    assert_eq!(value(&cluster.members[2]).await.unwrap(), "right");
+    until_alarms(&cluster.members[0].client(), &[]).await;
+}
+
+#[tokio::test]
+async fn a_different_running_hash_is_enough_to_resynchronize_a_member() {
+    let mut cluster = start(baton(), 3).await;
+    until(COMPARED, async || comparisons(&cluster) > 0).await;
+    cluster.members[2]
+        .client()
+        .revision()
+        .await
+        .expect("a read");
+    let other_hash = |store: &dyn StateStore| {
+        let row = store.get(Table::Meta, STATE_HASH_KEY).unwrap().unwrap();
+        let mut stored = StoredStateHash::decode(row).unwrap();
+        assert!(stored.is_comparable);
+        stored.hash ^= 1;
+        RowChange {
+            table: Table::Meta,
+            key: STATE_HASH_KEY.into(),
+            value: Some(stored.encode_to_vec().into()),
+        }
     };
-    let remove = pb::MemberRemoveRequest { id };
-    let removed = client.cluster().member_remove(remove).await;
-    removed.expect("it is removed");
-    assert_eq!(alarms(&client).await, []);
+    diverge(&mut cluster.members[2], other_hash).await;
+}
+
+#[tokio::test]
+async fn a_write_that_only_the_minority_has_is_saved_and_reported() {
+    let mut cluster = start(baton(), 3).await;
+    let member = &mut cluster.members[2];
+    diverge(member, extra_write).await;
+    let report = std::fs::read_to_string(saved(member, "txt")).unwrap();
+    assert_eq!(report, "extra\tonly-here\n");
+    let backup = Database::open(&saved(member, "db")).expect("a backup");
+    assert!(Summary::of(&backup, |_| {}).unwrap().revision > AHEAD);
+}
+
+#[tokio::test]
+async fn the_revision_moves_past_the_tokens_of_the_minority() {
+    let mut cluster = start(baton(), 3).await;
+    diverge(&mut cluster.members[2], extra_write).await;
+    let client = cluster.members[0].client();
+    assert!(client.put("next", "").await.expect("a write") > AHEAD);
+}
+
+#[tokio::test]
+async fn watches_on_the_majority_continue_across_the_revision_bump() {
+    let mut cluster = start(baton(), 3).await;
+    let client = cluster.members[0].client();
+    let live = Stream::of_everything(&client, WRITTEN).await.unwrap();
+    diverge(&mut cluster.members[2], extra_write).await;
+    client.put("last", "").await.expect("a write");
+    // The repaired member has no recent events in memory, and reads them from its store.
+    let replayed = Stream::of_everything(&cluster.members[2].client(), WRITTEN).await;
+    for mut stream in [live, replayed.unwrap()] {
+        let mut keys = Vec::new();
+        while keys.len() < 4 {
+            let response = stream.responses.message().await.unwrap().unwrap();
+            keys.extend(response.events.into_iter().map(|it| it.kv.unwrap().key));
+        }
+        let marker = "baton.recipes/revision-bump";
+        assert_eq!(keys, ["k", marker, marker, "last"]);
+    }
+}
+
+#[tokio::test]
+async fn a_learner_is_repaired_from_a_single_voter() {
+    let mut cluster = start(baton(), 1).await;
     let add = pb::MemberAddRequest {
-        peer_ur_ls: vec![cluster.members[wrong].peer_url()],
-        is_learner: false,
+        peer_ur_ls: vec![cluster.another().peer_url()],
+        is_learner: true,
     };
-    client.cluster().member_add(add).await.expect("it is added");
-    let data = cluster.members[wrong].data_directory();
-    std::fs::remove_dir_all(data).expect("its old data");
-    cluster.members[wrong].start().expect("it starts");
-    cluster.ready().await.expect("it serves");
-    assert_ne!(id_of(&cluster.members[wrong]).await, id);
-    assert_eq!(value(&cluster.members[wrong].client()).await, "right");
-}
-
-#[tokio::test]
-async fn one_that_differs_ends_and_takes_over_the_data_of_another() {
-    let mut cluster = start(3).await;
-    let (wrong, other) = find_one_that_differs(&mut cluster).await;
-    let client = cluster.members[other].client();
-    cluster.members[wrong].start().expect("it starts again");
-    cluster.ready().await.expect("it serves");
-    assert_eq!(value(&cluster.members[wrong].client()).await, "right");
-    while !alarms(&client).await.is_empty() {
-        poll_again().await;
-    }
-}
-
-#[tokio::test]
-async fn it_is_found_before_it_serves_where_that_is_asked_for() {
-    let program = baton().flag("--feature-gates=InitialCorruptCheck=true");
-    let mut cluster = Cluster::start(&program, 3).await.expect("a cluster");
     let client = cluster.members[0].client();
-    client.put("k", "right").await.expect("a write");
-    assert_eq!(cluster.members[2].client().revision().await.unwrap(), 2);
-    cluster.members[2].terminate().await.expect("it stops");
-    damage(&cluster.members[2]);
-    cluster.members[2].start().expect("it starts");
-    let ended = cluster.members[2].ended(FOUND_TIME).await;
-    assert!(!ended.expect("it is found").success());
-    let log = cluster.members[2].log_tail();
-    let served = log.matches("ready to serve client requests").count();
-    assert_eq!(served, 1, "not after its data were damaged: {log}");
+    client.cluster().member_add(add).await.expect("a learner");
+    let learner = &mut cluster.members[1];
+    learner.start().expect("a start");
+    diverge(learner, altered_value).await;
+    assert_eq!(value(learner).await.unwrap(), "right");
 }
 
 #[tokio::test]
-async fn where_nobody_can_tell_who_is_right_the_cluster_serves_nobody_until_one_member_is_kept() {
-    let mut cluster = start(2).await;
+async fn a_state_that_cannot_be_saved_is_not_replaced() {
+    let mut cluster = start(baton(), 3).await;
+    let member = &mut cluster.members[2];
+    tamper(member, extra_write).await;
+    let obstacle = member.data_directory().join("diverged");
+    std::fs::write(&obstacle, "").unwrap();
+    member.start().expect("a start");
+    assert!(!member.ended(TIMEOUT).await.expect("an exit").success());
+    std::fs::remove_file(obstacle).unwrap();
+    member.start().expect("a start");
+    until_logged(member, REPAIRED).await;
+    let report = std::fs::read_to_string(saved(member, "txt")).unwrap();
+    assert_eq!(report, "extra\tonly-here\n");
+}
+
+#[tokio::test]
+async fn the_initial_check_repairs_a_member_before_it_serves() {
+    let program = baton()
+        .flag("--feature-gates=InitialCorruptCheck=true")
+        .flag("--divergence-check=false");
+    let mut cluster = start(program, 3).await;
+    let member = &mut cluster.members[2];
+    diverge(member, altered_value).await;
+    let log = log(member);
+    let (before_repair, _) = log.split_once(REPAIRED).unwrap();
+    assert_eq!(before_repair.matches("ready to serve").count(), 1, "{log}");
+}
+
+#[tokio::test]
+async fn etcds_periodic_check_works_on_its_own() {
+    let program = baton()
+        .flag("--corrupt-check-time=300ms")
+        .flag("--divergence-check=false");
+    let mut cluster = start(program, 3).await;
+    diverge(&mut cluster.members[2], altered_value).await;
+    assert_eq!(value(&cluster.members[2]).await.unwrap(), "right");
+}
+
+#[tokio::test]
+async fn without_a_majority_the_cluster_refuses_requests_until_one_member_is_kept() {
+    let mut cluster = start(baton(), 2).await;
     let client = cluster.members[0].client();
-    client.put("k", "right").await.expect("a write");
-    assert_eq!(cluster.members[1].client().revision().await.unwrap(), 2);
-    cluster.members[1].terminate().await.expect("it stops");
-    damage(&cluster.members[1]);
-    cluster.members[1].start().expect("it starts");
-    while alarms(&client).await != [(0, AlarmType::Corrupt)] {
-        poll_again().await;
-    }
-    let refusal = client.put("k", "v").await.expect_err("refused");
+    let id = id_of(&cluster.members[1]).await;
+    tamper(&mut cluster.members[1], altered_value).await;
+    cluster.members[1].start().expect("a start");
+    until_alarms(&client, &[0]).await;
+    let refusal = client.put("k", "v").await.expect_err("a refusal");
     assert_eq!(refusal.message(), "etcdserver: corrupt cluster");
 
-    // As long as they differ, it is raised again.
-    disarm(&client).await;
-    while alarms(&client).await != [(0, AlarmType::Corrupt)] {
-        poll_again().await;
-    }
-    let id = id_of(&cluster.members[1]).await;
+    // Disarming alone does not help.
+    alarm(&client, AlarmAction::Deactivate).await.unwrap();
+    until_alarms(&client, &[0]).await;
+
     let remove = pb::MemberRemoveRequest { id };
     let removed = client.cluster().member_remove(remove).await;
-    removed.expect("it is removed");
-    let ended = cluster.members[1].ended(FOUND_TIME).await;
-    ended.expect("it leaves");
-    disarm(&client).await;
-    client.put("k2", "").await.expect("the other goes on");
-    assert_eq!(value(&client).await, "right");
+    removed.expect("a removal");
+    cluster.members[1].ended(TIMEOUT).await.expect("an exit");
+    alarm(&client, AlarmAction::Deactivate).await.unwrap();
+    client.put("k2", "").await.expect("a write");
+}
+
+#[tokio::test]
+async fn a_voter_that_returns_breaks_the_tie() {
+    let mut cluster = start(baton(), 3).await;
+    let client = cluster.members[0].client();
+    tamper(&mut cluster.members[2], altered_value).await;
+    cluster.members[1].terminate().await.expect("a clean stop");
+    cluster.members[2].start().expect("a start");
+    let is_stopped = async || {
+        client
+            .put("x", "")
+            .await
+            .is_err_and(|e| e.message().contains("corrupt"))
+    };
+    until("the cluster-wide alarm", is_stopped).await;
+    cluster.members[1].start().expect("a start");
+    until_logged(&cluster.members[2], REPAIRED).await;
+    until_alarms(&client, &[]).await;
+}
+
+#[tokio::test]
+async fn writes_and_compactions_raise_no_false_alarm() {
+    let program = baton()
+        .flag("--corrupt-check-time=1ms")
+        .flag("--compaction-batch-limit=5");
+    let cluster = start(program, 3).await;
+    let client = cluster.members[0].client();
+    let mut round = 0;
+    until("three comparisons", async || {
+        round += 1;
+        for key in 0..20 {
+            let key = format!("{}/{key}", round % 3);
+            client.put(key, "v").await.expect("a write");
+        }
+        let delete = pb::DeleteRangeRequest {
+            key: "1/".into(),
+            range_end: "10".into(),
+            ..Default::default()
+        };
+        client.kv().delete_range(delete).await.expect("a deletion");
+        let revision = client.revision().await.expect("a read");
+        client.compact(revision - 5).await.expect("a compaction");
+        comparisons(&cluster) >= 3
+    })
+    .await;
+    for member in &cluster.members {
+        assert!(!log(member).contains("found data inconsistency"));
+    }
 }
