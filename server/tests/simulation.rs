@@ -27,7 +27,7 @@ use batond::raft::seeded;
 use batond::service::Guarded;
 use batond::sim::{self, Disks, SimNet};
 use batond::storage::log::{Driver, Log, LogEntry, LogId, LogOptions, Payload, survey};
-use batond::storage::{APPLIED_KEY, AllRows, MemStore, STATE_HASH_KEY, StateStore};
+use batond::storage::{APPLIED_KEY, AllRows, MemStore, StateStore};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
