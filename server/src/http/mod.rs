@@ -4,6 +4,7 @@ mod access;
 mod body;
 mod health;
 mod probe;
+mod routes;
 
 use std::any::Any;
 use std::convert::Infallible;
@@ -22,7 +23,8 @@ use crate::metrics::{self, Metrics};
 use crate::state_hash::StateHash;
 use access::Access;
 pub use body::{RequestBody, Unread};
-use health::Check;
+pub use routes::{MOUNTS, page_paths};
+use routes::{Page, RPC_MOUNTS};
 
 /// An answer, whole or a stream.
 ///
@@ -99,7 +101,11 @@ impl Http {
     }
 
     /// Has `pages` answer what clients ask for under paths that begin with `prefix`.
+    ///
+    /// # Panics
+    /// If `prefix` is not in [`MOUNTS`].
     pub fn add(&mut self, prefix: &'static str, pages: Pages) {
+        assert!(MOUNTS.contains(&prefix), "add {prefix} to http::MOUNTS");
         self.further.push((prefix, pages));
     }
 
@@ -108,7 +114,14 @@ impl Http {
         let http = Arc::new(self);
         Arc::new(move |paths, request| {
             let http = Arc::clone(&http);
-            Box::pin(async move { http.answer(paths, request).await })
+            let path = request.uri().path();
+            let is_rpc = RPC_MOUNTS.iter().any(|prefix| path.starts_with(prefix));
+            let answer = async move { http.answer(paths, request).await };
+            // Pages read the state, so they must not block this thread while a heavy entry holds its lock.
+            match is_rpc {
+                true => Box::pin(answer),
+                false => Box::pin(crate::core_thread::patient(answer)),
+            }
         })
     }
 
@@ -149,30 +162,23 @@ impl Http {
         {
             return refusal;
         }
-        match (paths, request.uri.path()) {
-            (Paths::Client | Paths::Peer, "/version") => {
-                get(request, async { self.version() }).await
-            }
-            (Paths::Client, "/debug/vars") => get(request, async { self.vars() }).await,
-            (Paths::Client, "/debug/state-hashes") => {
-                get(request, async { self.state_hashes(request) }).await
-            }
+        let Some(page) = Page::find(paths, request.uri.path()) else {
+            return not_found();
+        };
+        match page {
+            Page::Version => get(request, async { self.version() }).await,
+            Page::Vars => get(request, async { self.vars() }).await,
+            Page::StateHashes => get(request, async { self.state_hashes(request) }).await,
             #[cfg(feature = "chaos")]
-            (Paths::Client, "/debug/chaos/points") => chaos_points(request),
+            Page::ChaosPoints => chaos_points(request),
             #[cfg(feature = "chaos")]
-            (Paths::Client, "/debug/chaos/mutants") => {
+            Page::ChaosMutants => {
                 get(request, async { json(crate::chaos::mutants().to_string()) }).await
             }
-            (Paths::Peer, "/members") => get(request, async { self.members() }).await,
-            (Paths::Peer, _) => not_found(),
-            (_, "/health") => get(request, health::health(probe, request)).await,
-            (_, "/livez") => get(request, health::checks(probe, Check::LIVEZ, request)).await,
-            (_, "/readyz") => get(request, health::checks(probe, Check::READYZ, request)).await,
-            (_, "/metrics") => get(request, async { self.metrics() }).await,
-            (_, path) => match sub_check(path) {
-                Some(check) => get(request, health::checks(probe, check, request)).await,
-                None => not_found(),
-            },
+            Page::Members => get(request, async { self.members() }).await,
+            Page::Health => get(request, health::health(probe, request)).await,
+            Page::Checks(checks) => get(request, health::checks(probe, checks, request)).await,
+            Page::Metrics => get(request, async { self.metrics() }).await,
         }
     }
 
@@ -262,16 +268,6 @@ fn chaos_points(request: &request::Parts) -> Answer {
         }
     }
     json(crate::chaos::points().to_string() + "\n")
-}
-
-/// `/livez/<check>` and `/readyz/<check>`.
-fn sub_check(path: &str) -> Option<&'static [Check]> {
-    let (checks, name) = match path.strip_prefix("/livez/") {
-        Some(name) => (Check::LIVEZ, name),
-        None => (Check::READYZ, path.strip_prefix("/readyz/")?),
-    };
-    let at = checks.iter().position(|check| check.name() == name)?;
-    Some(&checks[at..=at])
 }
 
 /// Answers only a GET.

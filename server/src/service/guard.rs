@@ -34,7 +34,8 @@ impl Guard {
         Self { core, auth }
     }
 
-    /// Who sends a request, if it may do everything.
+    /// Authenticates a plain HTTP request and requires the root role. Only a token counts: a browser presents its client
+    /// certificate on behalf of any web page.
     ///
     /// # Errors
     /// It may not, or does not say who it is.
@@ -42,7 +43,7 @@ impl Guard {
         if !self.auth.is_enabled() {
             return Ok(Caller::default());
         }
-        let caller = self.identify(request).await?;
+        let caller = self.identify(&request.headers, None).await?;
         self.check(&caller, Need::Everything)?;
         Ok(caller)
     }
@@ -67,27 +68,32 @@ impl Guard {
         if need == Need::Nothing {
             return Ok(Caller::default());
         }
-        let caller = self.identify(request).await?;
+        let caller = self.identify(&request.headers, certified(request)).await?;
         self.check(&caller, need)?;
         Ok(caller)
     }
 
     fn check(&self, caller: &Caller, need: Need) -> Result<(), RpcError> {
-        let state = self.core.state().read();
+        let auth = self.core.lease_view().auth();
         match need {
             Need::Nothing | Need::Keys => {}
-            Need::Identity => drop(state.auth().rights(Some(caller))?),
-            Need::Everything => state.auth().rights(Some(caller))?.everything()?,
+            Need::Identity => drop(auth.rights(Some(caller))?),
+            Need::Everything => auth.rights(Some(caller))?.everything()?,
         }
         Ok(())
     }
 
-    async fn identify(&self, request: &request::Parts) -> Result<Caller, RpcError> {
+    /// Returns the user of the token in `headers`, or else the `certified` user.
+    async fn identify(
+        &self,
+        headers: &HeaderMap,
+        certified: Option<String>,
+    ) -> Result<Caller, RpcError> {
         // Before its token is looked at: a password that changes meanwhile shows by a later revision.
         let auth_revision = *self.auth.revision().borrow();
-        let user = match token(&request.headers) {
+        let user = match token(headers) {
             Some(token) => self.user_of(token).await?,
-            None => certified(request).unwrap_or_default(),
+            None => certified.unwrap_or_default(),
         };
         Ok(Caller {
             user,
@@ -120,7 +126,7 @@ impl Guard {
     async fn user_of_jwt(&self, jwt: &Jwt, token: &str) -> Result<String, RpcError> {
         let claims = jwt.verify(token, time_of_day());
         let claims = claims.ok_or(RpcError::InvalidAuthToken)?;
-        let revision = || self.core.state().read().auth().revision();
+        let revision = || self.core.lease_view().auth().revision();
         if claims.revision > revision() {
             // Another member made it, after a change that this one has yet to hear of.
             self.core.read_barrier().await?;

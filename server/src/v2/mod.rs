@@ -38,6 +38,30 @@ pub use watchers::Watchers;
 /// What its paths begin with.
 pub const PREFIX: &str = "/v2/";
 
+enum Route {
+    Keys,
+    Members,
+    Auth,
+    Machines,
+    Stats(fn(&V2) -> Answer),
+}
+
+/// The routing table. `tests/e2e/route_permissions.rs` requires an entry for every route in it.
+const ROUTES: [(&str, Route); 7] = [
+    ("/v2/keys", Route::Keys),
+    ("/v2/members", Route::Members),
+    ("/v2/auth", Route::Auth),
+    ("/v2/machines", Route::Machines),
+    ("/v2/stats/self", Route::Stats(V2::own_stats)),
+    ("/v2/stats/leader", Route::Stats(V2::leader_stats)),
+    ("/v2/stats/store", Route::Stats(V2::store_stats)),
+];
+
+/// Returns the path of each route. Some routes also serve the paths below theirs.
+pub fn route_paths() -> impl Iterator<Item = &'static str> {
+    ROUTES.into_iter().map(|(path, _)| path)
+}
+
 /// The longest body, as in Go.
 const BODY_BYTES_MAX: usize = 10 << 20;
 
@@ -95,21 +119,16 @@ impl V2 {
             Ok(path) => path,
             Err(answer) => return *answer,
         };
-        if let Some(key) = under("/v2/keys", &path) {
-            return self.keys(&request, body, key).await;
-        }
-        if let Some(id) = under("/v2/members", &path) {
-            let id = id.strip_prefix(b"/").unwrap_or(id);
-            return self.members(&request, body, id).await;
-        }
-        if let Some(path) = under("/v2/auth", &path) {
-            return self.users(&request, body, path).await;
-        }
-        match &path[..] {
-            b"/v2/machines" => self.machines(&request).await,
-            b"/v2/stats/self" => self.stats(&request, Self::own_stats).await,
-            b"/v2/stats/leader" => self.stats(&request, Self::leader_stats).await,
-            b"/v2/stats/store" => self.stats(&request, Self::store_stats).await,
+        let mut routes = ROUTES.iter();
+        match routes.find_map(|(start, route)| Some((route, under(start, &path)?))) {
+            Some((Route::Keys, key)) => self.keys(&request, body, key).await,
+            Some((Route::Members, id)) => {
+                let id = id.strip_prefix(b"/").unwrap_or(id);
+                self.members(&request, body, id).await
+            }
+            Some((Route::Auth, path)) => self.users(&request, body, path).await,
+            Some((Route::Machines, b"")) => self.machines(&request).await,
+            Some((Route::Stats(stats), b"")) => self.stats(&request, *stats).await,
             _ => pages::not_found(),
         }
     }
