@@ -65,6 +65,7 @@ mod error;
 mod fence;
 mod group;
 mod hold;
+mod labels;
 mod latch;
 mod line;
 mod multi_lock;

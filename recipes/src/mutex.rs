@@ -1,6 +1,6 @@
 //! Locks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::Deref;
 
 use baton_client::mvccpb::KeyValue;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::answers::{reads, revision};
 use crate::hold::{Hold, Kind};
-use crate::name::session_prefix;
+use crate::labels::Labels;
 use crate::spot::READERS;
 use crate::{Acquire, Error, Grant, Name, Session, SessionId, Token};
 
@@ -232,25 +232,6 @@ impl Waiter {
     }
 }
 
-/// What sessions say of themselves, by their leases.
-pub(crate) struct Labels(BTreeMap<i64, Bytes>);
-
-impl Labels {
-    /// At most one each: a session's own key is named after its lease.
-    pub(crate) fn of(sessions: Vec<KeyValue>) -> Self {
-        let labels = sessions.into_iter().map(|own| (own.lease, own.value));
-        Self(labels.filter(|(lease, _)| *lease != 0).collect())
-    }
-
-    /// Empty if it has none.
-    pub(crate) fn label(&self, lease: i64) -> String {
-        let label = self.0.get(&lease);
-        label.map_or_else(String::new, |label| {
-            String::from_utf8_lossy(label).into_owned()
-        })
-    }
-}
-
 /// Who holds a lock, and who is waiting for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockInfo {
@@ -318,13 +299,9 @@ impl LockInfo {
         name.check()?;
         use baton_client::pb::range_request::{SortOrder, SortTarget};
         let line = Get::prefix(name.prefix()).sort(SortTarget::Create, SortOrder::Ascend);
-        let txn = Txn::new().then(line).then(Get::prefix(session_prefix()));
-        let answer = client.txn(txn).await?;
+        let (answer, labels) = Labels::read_with(client, Txn::new().then(line)).await?;
         let revision = revision(answer.header.as_ref());
-        let mut reads = reads(answer);
-        let line = reads.next().unwrap_or_default();
-        let sessions = reads.next().unwrap_or_default();
-        let labels = Labels::of(sessions);
+        let line = reads(answer).next().unwrap_or_default();
         // Who writes has a place among the readers, too, for when it stops writing.
         let is_writer = |found: &KeyValue| !name.is_reader(&found.key);
         let writers = line.iter().filter(|found| is_writer(found));

@@ -19,9 +19,9 @@ use bytes::Bytes;
 use crate::answers::{reads, revision};
 use crate::election::{Election, Leadership};
 use crate::hold::{Hold, Kind};
+use crate::labels::Labels;
 use crate::line::Entry;
-use crate::mutex::Labels;
-use crate::name::{RESERVED, session_prefix};
+use crate::name::RESERVED;
 use crate::patience::watch_passes;
 use crate::session::Retry;
 use crate::{Acquire, Error, Name, SessionId, Token};
@@ -180,12 +180,9 @@ impl Election {
     pub async fn successors(&self) -> Result<Vec<Candidate>, Error> {
         self.name().check()?;
         let all = candidates(self.name()).prefix();
-        let txn = Txn::new()
-            .then(Get::prefix(&all).sort(SortTarget::Create, SortOrder::Ascend))
-            .then(Get::prefix(session_prefix()));
-        let mut reads = reads(self.session().client().txn(txn).await?);
-        let waiting = reads.next().unwrap_or_default();
-        let labels = Labels::of(reads.next().unwrap_or_default());
+        let txn = Txn::new().then(Get::prefix(&all).sort(SortTarget::Create, SortOrder::Ascend));
+        let (answer, labels) = Labels::read_with(self.session().client(), txn).await?;
+        let waiting = reads(answer).next().unwrap_or_default();
         let mut found: Vec<Candidate> = waiting
             .into_iter()
             .filter_map(|pair| {

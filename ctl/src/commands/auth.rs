@@ -1,5 +1,8 @@
 //! Users, roles, and whether they count.
 
+mod recipe_grant;
+mod recipe_keys;
+
 use std::ffi::OsString;
 use std::io::BufRead;
 
@@ -15,6 +18,7 @@ use crate::failure::{Failure, Result};
 use crate::go;
 use crate::output::{self, Answer};
 use crate::terminal;
+use recipe_grant::RecipeGrant;
 
 /// Turn authentication on or off
 #[derive(Debug, Subcommand)]
@@ -311,6 +315,7 @@ async fn get_role(context: &Context, name: &str) -> Result<()> {
 Examples:
   batonctl role add readers
   batonctl role grant-permission readers read --prefix config/
+  batonctl role grant-recipe billing lock billing/close-books
   batonctl role get readers")]
 pub enum Role {
     /// Add a role
@@ -343,7 +348,8 @@ pub enum Role {
 Examples:
   batonctl role grant-permission readers read greeting
   batonctl role grant-permission app readwrite --prefix app/
-  batonctl role grant-permission app readwrite --prefix baton.recipes/      for lock, elect and queue"
+
+For locks, elections, queues and other recipes, use `batonctl role grant-recipe`."
     )]
     GrantPermission(Permission),
     /// Take a permission away from a role: name the key and range that it was given for
@@ -351,6 +357,22 @@ Examples:
         override_usage = "batonctl role revoke-permission [options] <ROLE> <KEY> [RANGE_END]"
     )]
     RevokePermission(Permission),
+    /// Allow a role to use a lock, election, queue or other recipe, by name or name prefix
+    #[command(after_help = "\
+Examples:
+  batonctl role grant-recipe billing lock nightly-report
+  batonctl role grant-recipe billing queue invoices
+  batonctl role grant-recipe billing lock --prefix orders/      orders/1, orders/2, ...
+  batonctl role grant-recipe billing all --prefix billing.      every recipe whose name starts with billing.
+
+End a prefix with a separator: the prefix `billing` also matches `billing2`.")]
+    GrantRecipe(RecipeGrant),
+    /// Undo a grant-recipe: pass the same kind, name and --prefix
+    #[command(after_help = "\
+Examples:
+  batonctl role revoke-recipe billing queue invoices
+  batonctl role revoke-recipe billing all --prefix billing.")]
+    RevokeRecipe(RecipeGrant),
 }
 
 /// On which keys.
@@ -459,6 +481,8 @@ impl Role {
                 let answer = client.role_grant_permission(role, permitted).await?;
                 done(answer.header.as_ref(), format!("Role {role} updated"))
             }
+            Self::GrantRecipe(grant) => grant.grant(context).await,
+            Self::RevokeRecipe(grant) => grant.revoke(context).await,
             Self::RevokePermission(permission) => {
                 let [role, key @ ..] = &permission.arguments[..] else {
                     return Err(Failure::arguments(REVOKE_NEEDS));

@@ -26,25 +26,26 @@ use crate::supervise::{self, End, Story, Task, tell_of_renewals};
 /// A server has so much time for its first answer, however short somebody wants to wait in line.
 const ANSWER_TIME_MIN: Duration = Duration::from_secs(1);
 
-/// How it is waited for and held.
+/// Options shared by all commands that acquire and hold something.
 #[derive(Args, Debug)]
 pub struct Options {
-    /// Time without a renewal after which others can have it: seconds, or 1m30s. Servers round it up, by default to 2s at least
+    /// Lease TTL, after which an unrenewed hold is released: seconds, or a duration such as 1m30s. The server enforces
+    /// a minimum (2s by default)
     #[arg(long, default_value = "10", value_name = "TIME", value_parser = seconds)]
     pub ttl: Duration,
-    /// Stop waiting after this time, with exit code 75
+    /// Give up waiting after this long and exit with code 75
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub timeout: Option<Duration>,
-    /// Time between SIGTERM and SIGKILL if the command has to be stopped [default: a quarter of the TTL, 5s at most]
+    /// Time between SIGTERM and SIGKILL when the command must be stopped [default: a quarter of the TTL, at most 5s]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     pub grace: Option<Duration>,
-    /// Name that others see [default: user, host, process and command]
+    /// Label that identifies this session to other clients [default: user, host, PID and command]
     #[arg(long)]
     pub label: Option<String>,
-    /// Let the command read from the terminal; processes that it starts are then not stopped with it
+    /// Let the command read from the terminal; its child processes are then not stopped with it
     #[arg(long)]
     pub foreground: bool,
-    /// Do not stop what the command leaves running in the background
+    /// Keep the command's background processes running after it exits
     #[arg(long)]
     pub leave: bool,
     /// Print errors only
@@ -209,8 +210,8 @@ fn why_no_session(error: Error, options: &Options) -> Failure {
     }
     if is_denied {
         failure.text.push_str(
-            ": besides the keys of the lock, a user needs those of its session. Give them with \
-             `batonctl role grant-permission ROLE readwrite baton.recipes/ --prefix`",
+            ": besides the keys of the lock, a user needs those of its session. Grant both with \
+             `batonctl role grant-recipe ROLE KIND NAME`",
         );
     }
     failure

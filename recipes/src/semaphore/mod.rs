@@ -13,8 +13,8 @@ use tokio::sync::OnceCell;
 
 use crate::answers::{reads, revision};
 use crate::hold::{Hold, Kind};
-use crate::mutex::Labels;
-use crate::name::{RESERVED, session_prefix};
+use crate::labels::Labels;
+use crate::name::RESERVED;
 use crate::names::check_segment;
 use crate::{Acquire, Error, Grant, Name, Session, SessionId, Token};
 
@@ -141,15 +141,13 @@ impl Semaphore {
         let line = Get::prefix(line_prefix(&semaphore));
         let txn = Txn::new()
             .then(Get::key(limit_key(&semaphore)))
-            .then(line.sort(SortTarget::Create, SortOrder::Ascend))
-            .then(Get::prefix(session_prefix()));
-        let answer = self.session.client().txn(txn).await?;
+            .then(line.sort(SortTarget::Create, SortOrder::Ascend));
+        let (answer, labels) = Labels::read_with(self.session.client(), txn).await?;
         let revision = revision(answer.header.as_ref());
         let mut reads = reads(answer);
         let mut next = || reads.next().unwrap_or_default();
-        let (limit, line, sessions) = (next(), next(), next());
+        let (limit, line) = (next(), next());
         let limit = limit.first().map_or(Ok(self.limit), limit_of)?;
-        let labels = Labels::of(sessions);
         // They are in front, and the last of them may have told that it is one.
         let mut holders = line
             .iter()

@@ -1,0 +1,262 @@
+//! `role grant-recipe` gives a role full use of one recipe, and nothing else.
+
+mod support;
+
+use std::time::Duration;
+
+use baton_client::{Client, Credentials, Delete, Get, Options, Put, Refusal};
+use baton_recipes::{Config, Error, Group, Instance, Schedule, Service, Session};
+use baton_test_cluster::process::Cluster;
+use support::{Output, Tool, baton};
+
+/// For each kind of recipe, commands that succeed in this order on a recipe called `NAME`.
+#[rustfmt::skip]
+const USES: &[(&str, &[&str])] = &[
+    ("lock", &["lock NAME -- true", "lock NAME --read -- true", "lock show NAME", "why NAME", "history NAME"]),
+    ("election", &["elect NAME -- true", "elect NAME a --priority=1 -- true", "elect --candidates NAME"]),
+    ("semaphore", &["semaphore NAME --limit=2 -- true", "semaphore limit NAME 3", "semaphore show NAME"]),
+    ("queue", &[
+        "queue push NAME a --group=g", "queue list NAME", "queue pop NAME -- true", "queue dead NAME",
+    ]),
+    ("barrier", &["barrier close NAME", "barrier status NAME", "barrier open NAME", "barrier wait NAME"]),
+    ("latch", &["latch arrive NAME a --count=1", "latch wait NAME --count=1", "latch reset NAME"]),
+    ("counter", &["counter add NAME", "counter get NAME"]),
+    ("rate", &["rate NAME --limit=10"]),
+    ("once", &["once NAME -- true", "once status NAME", "once forget NAME"]),
+    ("service", &["service list NAME"]),
+    ("group", &["group list NAME"]),
+];
+
+/// A server with authentication enabled, and the users `a` and `b`, each with an empty role of the same name.
+struct Scene(Cluster);
+
+impl Scene {
+    async fn begin() -> Self {
+        let program = baton().flag("--bcrypt-cost=4");
+        let scene = Self(Cluster::start(&program, 1).await.expect("it starts"));
+        for name in ["root", "a", "b"] {
+            scene.ok("", &format!("user add {name}:pw")).await;
+            scene.ok("", &format!("role add {name}")).await;
+            scene
+                .ok("", &format!("user grant-role {name} {name}"))
+                .await;
+        }
+        scene.ok("", "auth enable").await;
+        scene
+    }
+
+    async fn run(&self, user: &str, line: &str) -> Output {
+        let line = match user {
+            "" => line.to_owned(),
+            user => format!("--user={user}:pw {line}"),
+        };
+        Tool::batonctl()
+            .run(&self.0.members[0].address(), &line, "")
+            .await
+    }
+
+    async fn ok(&self, user: &str, line: &str) -> String {
+        let output = self.run(user, line).await;
+        assert_eq!(output.code, Some(0), "{line}: {output}");
+        output.out
+    }
+
+    async fn denied(&self, user: &str, line: &str) {
+        let output = self.run(user, line).await;
+        assert!(output.err.contains("permission denied"), "{line}: {output}");
+    }
+
+    /// Runs `role grant-recipe` with these arguments.
+    async fn grant(&self, arguments: &str) {
+        self.ok("root", &format!("role grant-recipe {arguments}"))
+            .await;
+    }
+
+    async fn revoke(&self, arguments: &str) {
+        self.ok("root", &format!("role revoke-recipe {arguments}"))
+            .await;
+    }
+
+    async fn session(&self, user: &str) -> Session {
+        let options = Options {
+            credentials: Some(Credentials {
+                user: user.to_owned(),
+                password: "pw".to_owned(),
+            }),
+            ..Options::default()
+        };
+        let client = Client::with_options([self.0.members[0].address()], options);
+        let session = Session::builder(&client.expect("a client")).label(user);
+        session
+            .ttl(Duration::from_secs(60))
+            .open()
+            .await
+            .expect("a session")
+    }
+}
+
+#[tokio::test]
+async fn a_named_grant_covers_that_recipe_and_no_similar_name() {
+    let scene = Scene::begin().await;
+    scene.ok("root", "history --keep=10").await;
+    for (kind, lines) in USES {
+        scene.grant(&format!("a {kind} {kind}s")).await;
+        for line in *lines {
+            scene
+                .ok("a", &line.replace("NAME", &format!("{kind}s")))
+                .await;
+            scene
+                .denied("a", &line.replace("NAME", &format!("{kind}s2")))
+                .await;
+        }
+        scene.revoke(&format!("a {kind} {kind}s")).await;
+        scene
+            .denied("a", &lines[0].replace("NAME", &format!("{kind}s")))
+            .await;
+    }
+    assert_eq!(
+        scene.ok("root", "role get a").await,
+        scene
+            .ok("root", "role get b")
+            .await
+            .replace("Role b", "Role a")
+    );
+}
+
+#[tokio::test]
+async fn a_prefix_grant_for_all_kinds_covers_the_names_with_that_prefix() {
+    let scene = Scene::begin().await;
+    scene.grant("a all --prefix team.").await;
+    for (kind, lines) in USES {
+        scene
+            .ok("a", &lines[0].replace("NAME", &format!("team.{kind}")))
+            .await;
+        scene
+            .denied("a", &lines[0].replace("NAME", &format!("team2.{kind}")))
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn revoking_a_grant_keeps_what_the_other_grants_need() {
+    let scene = Scene::begin().await;
+    scene.grant("a lock x").await;
+    scene.grant("a election x").await;
+    scene.revoke("a election x").await;
+    scene.ok("a", "lock x -- true").await;
+    scene.denied("a", "elect x v --priority=1 -- true").await;
+    let again = scene.run("root", "role revoke-recipe a election x").await;
+    assert!(again.err.contains("grants are: lock \"x\""), "{again}");
+}
+
+#[tokio::test]
+async fn names_that_would_grant_more_than_one_recipe_are_refused() {
+    for (arguments, rule) in [
+        ("lock baton.recipes", "reserved"),
+        ("lock --prefix baton.recipes/queue/", "reserved"),
+        ("queue --prefix q/", "must not contain"),
+        ("lock x/", "use --prefix"),
+    ] {
+        let line = format!("role grant-recipe a {arguments}");
+        let output = Tool::batonctl().run_without_endpoint(&line).await;
+        assert!(output.err.contains(rule), "{line}: {output}");
+    }
+}
+
+#[tokio::test]
+async fn two_teams_that_share_a_lock_see_each_other_and_can_request_its_release()
+-> Result<(), Error> {
+    let scene = Scene::begin().await;
+    scene.grant("a lock shared").await;
+    scene.grant("b lock shared").await;
+    let (a, b) = (scene.session("a").await, scene.session("b").await);
+    let guard = a.mutex("shared").lock().await?;
+    let holder = b.mutex("shared").inspect().await?.holder;
+    assert_eq!(holder.expect("a holder").label, "a");
+    b.mutex("shared").request_release("please").await?;
+    assert_eq!(guard.grant().on_revocation().await, "please");
+    assert!(a.client().renew(a.id().lease()).await?.is_some());
+    guard.release().await?;
+    a.close().await
+}
+
+#[tokio::test]
+async fn the_library_works_with_named_grants() -> Result<(), Error> {
+    let scene = Scene::begin().await;
+    for grant in [
+        "election e/1",
+        "double-barrier d",
+        "cron c",
+        "config settings",
+        "group g",
+        "service s",
+    ] {
+        scene.grant(&format!("a {grant}")).await;
+    }
+    let session = scene.session("a").await;
+    let client = session.client().clone();
+    let session = Session::builder(&client).resume(session.detach()).await?;
+
+    let leadership = session
+        .election("e/1")
+        .campaign_with_priority("v", 1)
+        .await?;
+    leadership.proclaim("w").await?;
+    session.election("e/1").successors().await?;
+
+    let inside = session.double_barrier("d", 1, "me")?.enter().await;
+    inside.expect("the only member enters").leave().await?;
+
+    let run = session
+        .cron("c", Schedule::utc("* * * * * *")?)
+        .next()
+        .await?;
+    run.finish().await?;
+
+    let _membership = Group::new(&client, "g")?.join("me", "").await?;
+    let _registration = Service::new(&client, "s")?
+        .register(Instance::new("a:1"))
+        .await?;
+
+    let transactions = session.transactions();
+    let write = transactions.run(async |txn| {
+        txn.put("settings/size", "1");
+        Ok::<_, Error>(())
+    });
+    write.await?;
+    Config::<std::collections::BTreeMap<String, u32>>::open(&client, "settings/").await?;
+    session.close().await
+}
+
+#[tokio::test]
+async fn a_team_cannot_read_or_disturb_the_session_of_another() -> Result<(), Error> {
+    let scene = Scene::begin().await;
+    scene.grant("a lock of-a").await;
+    scene.grant("b lock of-b").await;
+    let (a, b) = (scene.session("a").await, scene.session("b").await);
+    let _guard = a.mutex("of-a").lock().await?;
+    let (lease, key) = (a.id().lease(), format!("baton.recipes/sessions/{}", a.id()));
+    let client = b.client();
+    let attempts = [
+        client
+            .get(Get::prefix("baton.recipes/sessions/"))
+            .await
+            .err(),
+        client.get(&*key).await.err(),
+        client.put(Put::new(&key, "").lease(lease)).await.err(),
+        client
+            .put(Put::new(&key, "").lease(b.id().lease()))
+            .await
+            .err(),
+        client.delete(Delete::key(&key)).await.err(),
+        client.revoke(lease).await.err(),
+    ];
+    for (number, error) in attempts.iter().enumerate() {
+        let refusal = error.as_ref().and_then(baton_client::Error::refusal);
+        assert!(
+            refusal.is_some_and(Refusal::is_permission_denied),
+            "{number}: {error:?}"
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! Session labels, for showing who holds and who waits.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use baton_client::mvccpb::KeyValue;
+use baton_client::{Client, Get, Refusal, Txn, pb};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+
+use crate::answers::reads;
+use crate::name::{session_key, session_prefix};
+use crate::{Error, SessionId};
+
+/// Maximum number of concurrent reads of single labels.
+const CONCURRENT_READS: usize = 16;
+
+/// Labels by lease ID.
+pub(crate) struct Labels(BTreeMap<i64, Bytes>);
+
+impl Labels {
+    /// Runs a read-only transaction, and returns its response with the labels of the sessions whose keys it found.
+    ///
+    /// A user who may not list all sessions gets the labels that it may read, one by one.
+    pub(crate) async fn read_with(
+        client: &Client,
+        txn: Txn,
+    ) -> Result<(pb::TxnResponse, Self), Error> {
+        match client
+            .txn(txn.clone().then(Get::prefix(session_prefix())))
+            .await
+        {
+            Ok(mut response) => {
+                let last = pb::TxnResponse {
+                    responses: response.responses.pop().into_iter().collect(),
+                    ..pb::TxnResponse::default()
+                };
+                return Ok((response, Self::of(reads(last).flatten())));
+            }
+            Err(error) if is_denied(&error) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let response = client.txn(txn).await?;
+        let found = reads(response.clone()).flatten();
+        let leases: BTreeSet<_> = found.map(|pair| pair.lease).filter(|id| *id != 0).collect();
+        let read = |lease| client.get(session_key(SessionId::from_lease(lease)));
+        let mut results = stream::iter(leases)
+            .map(read)
+            .buffer_unordered(CONCURRENT_READS);
+        let mut sessions = Vec::new();
+        while let Some(result) = results.next().await {
+            match result {
+                Ok(range) => sessions.extend(range.kvs),
+                Err(error) if is_denied(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok((response, Self::of(sessions)))
+    }
+
+    fn of(sessions: impl IntoIterator<Item = KeyValue>) -> Self {
+        let labels = sessions.into_iter().map(|own| (own.lease, own.value));
+        Self(labels.filter(|(lease, _)| *lease != 0).collect())
+    }
+
+    /// Returns the label of a session, or an empty string if it has none.
+    pub(crate) fn label(&self, lease: i64) -> String {
+        let label = self.0.get(&lease);
+        label.map_or_else(String::new, |label| {
+            String::from_utf8_lossy(label).into_owned()
+        })
+    }
+}
+
+fn is_denied(error: &baton_client::Error) -> bool {
+    error.refusal().is_some_and(Refusal::is_permission_denied)
+}
