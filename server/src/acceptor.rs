@@ -18,6 +18,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 
 use crate::chaos::{Mutant, Point, apply_twice, planted, reach};
 use crate::core::{Core, Shared};
+use crate::core_thread::patient;
 use crate::data_checks::{kv_hash, monitor};
 use crate::lessor::Lessor;
 use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
@@ -92,7 +93,8 @@ impl Acceptor {
         // Whatever is noted with a time has it from this member's clock. Simulated callers have others.
         let _context = self.runtime.enter();
         if (hello.cluster_id, hello.from, hello.to) == (0, 0, 0) {
-            self.runtime.spawn(self.clone().introduce_members(stream));
+            self.runtime
+                .spawn(patient(self.clone().introduce_members(stream)));
             return Ok(());
         }
         let refused = |why: String| Err(io::Error::other(why));
@@ -187,7 +189,8 @@ impl Acceptor {
     /// which others look for here.
     fn stop_if_succeeded(&self, successor: u64) {
         let Shared { raft, peers, .. } = &*self.core.shared;
-        let waits = self.core.state().read().members().is_empty()
+        let state = self.core.state().try_read();
+        let waits = state.is_some_and(|state| state.members().is_empty())
             && raft.voters().contains(&self.core.member_id());
         if waits && !peers.members().borrow().contains_key(&successor) {
             raft.fail(format!(
@@ -312,9 +315,11 @@ impl Acceptor {
             Some(call::Question::StateDigest(asked)) => {
                 Box::pin(self.state_hash(monitor::Kind::Digest, asked.index)).await
             }
-            Some(call::Question::TookPart(asked)) => self.took_part(asked.member_id),
+            Some(call::Question::TookPart(asked)) => {
+                patient(async { self.took_part(asked.member_id) }).await
+            }
             Some(call::Question::ChangeMembers(request)) => {
-                match Box::pin(self.change_members(request)).await {
+                match Box::pin(patient(self.change_members(request))).await {
                     Some(answer) => answer,
                     // Another member leads by now, which tells the caller that the outcome is not known.
                     None => return,
@@ -412,7 +417,7 @@ impl Acceptor {
         let core = self.core.clone();
         let hashed = self
             .background
-            .spawn(async move { kv_hash::hash(&core, revision).await });
+            .spawn(patient(async move { kv_hash::hash(&core, revision).await }));
         match hashed.await {
             Ok(Ok(hash)) => reply::Answer::DataHash(hash),
             Ok(Err(error)) => refuse(refused::Reason::Unavailable, &error.to_string()),

@@ -11,6 +11,7 @@
 //! under way on every watch of this member.
 
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -31,6 +32,7 @@ use crate::apply_thread::ApplyThread;
 use crate::chaos::{Mutant, Point, planted, planted_once, point, reach};
 use crate::core_thread;
 use crate::flusher::{AllRows, Flusher};
+use crate::lessor::LeaseView;
 use crate::state_digest::StateDigests;
 use crate::state_hash::{self, StateHashes};
 use crate::storage::{
@@ -68,6 +70,8 @@ pub struct ApplyLoop {
     pub member_id: u64,
     /// The state. Written here only.
     pub state: Arc<RwLock<State>>,
+    /// The part of the state that renewals read.
+    pub lease_view: Arc<LeaseView>,
     /// Recent events, and values that are not in memory.
     pub history: Arc<History>,
     /// Where watchers are told.
@@ -104,8 +108,6 @@ pub struct ApplyLoop {
 const SLOW: Duration = Duration::from_millis(100);
 /// A batch that visits as many keys is never applied on the core thread: some milliseconds' work.
 const KEYS_MANY: usize = 4096;
-/// Consensus waits for those who read the state for so long. What a transaction compares may take longer.
-const READ_MAX: Duration = Duration::from_millis(5);
 /// So many entries are worth another thread's wake-up.
 const ENTRIES_MANY: usize = 64;
 
@@ -189,25 +191,43 @@ impl ApplyLoop {
     /// differ from the others, and spread that.
     pub async fn apply(self: &Arc<Self>, entries: Vec<Entry>) -> io::Result<()> {
         self.check_order(&entries)?;
-        let thread = self.thread.as_ref();
-        let are_many = entries.len() >= ENTRIES_MANY && thread.is_some_and(ApplyThread::helps);
-        if !are_many
-            && self.keys_visited(&entries) < KEYS_MANY
-            && let Some(state) = self.state.try_write_for(READ_MAX)
-        {
-            return self.apply_to(state, entries);
-        }
+        let are_many = entries.len() >= ENTRIES_MANY;
+        let brief = match self.thread.as_ref().filter(|t| are_many && t.helps()) {
+            Some(thread) => {
+                let this = Arc::clone(self);
+                let locked = core_thread::lock_for_long();
+                let brief = thread.run(move || this.apply_if_brief(entries)).await;
+                drop(locked);
+                // Whoever waited for the state has it before the next batch does.
+                tokio::task::yield_now().await;
+                brief?
+            }
+            None => self.apply_if_brief(entries),
+        };
+        let entries = match brief {
+            ControlFlow::Break(applied) => return applied,
+            ControlFlow::Continue(entries) => entries,
+        };
         let this = Arc::clone(self);
-        let locked = core_thread::lock_for_long();
+        let paused = core_thread::pause_readers().await;
         let apply = move || this.apply_to(this.state.write(), entries);
         let applied = match &self.thread {
             Some(thread) => thread.run(apply).await,
             None => self.flusher.run(apply).await,
         };
-        drop(locked);
-        // Whoever waited for the state has it before the next batch does.
+        drop(paused);
         tokio::task::yield_now().await;
         applied?
+    }
+
+    /// Applies a batch, or returns it if it is heavy or a long read holds the state's lock.
+    fn apply_if_brief(&self, entries: Vec<Entry>) -> ControlFlow<io::Result<()>, Vec<Entry>> {
+        if self.keys_visited(&entries) < KEYS_MANY
+            && let Some(state) = self.state.try_write_for(core_thread::WRITE_WAIT_MAX)
+        {
+            return ControlFlow::Break(self.apply_to(state, entries));
+        }
+        ControlFlow::Continue(entries)
     }
 
     fn check_order(&self, entries: &[Entry]) -> io::Result<()> {
@@ -270,6 +290,7 @@ impl ApplyLoop {
         }
         point(Point::ApplyBeforeRows);
         self.queue_rows(rows, last, revision);
+        self.lease_view.update(&state, &effects, &events);
         drop(state);
         if begun.elapsed() > SLOW {
             counter!("etcd_server_slow_apply_total").increment(1);
@@ -426,7 +447,8 @@ impl ApplyLoop {
         let revision = state.revision();
         let compact_revision = state.compact_revision();
         let replaced = {
-            let mut current = self.state.write();
+            let mut current = core_thread::write_state(&self.state).await;
+            self.lease_view.reset(&state);
             self.hashes.resume(hash, revision);
             *self.membership.lock() = membership;
             let revisions = self.history.ring().reset(revision);
@@ -562,6 +584,7 @@ mod tests {
         let ring = Arc::new(Ring::new(revision, RingLimits::default()));
         let apply_loop = ApplyLoop {
             member_id: 1,
+            lease_view: Arc::new(LeaseView::new(&state)),
             state: Arc::new(RwLock::new(state)),
             history: Arc::new(History::new(Arc::clone(&ring), Box::new(|_| Ok(None)))),
             hub: WatchHub::new(ring, revision),

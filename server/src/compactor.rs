@@ -203,7 +203,7 @@ impl Compactor {
                 room().await;
                 let paused = Instant::now();
                 {
-                    let mut state = state.write();
+                    let mut state = crate::core_thread::write_state(state).await;
                     // A compaction further on may have passed meanwhile; reads that began before it
                     // still need what lies between.
                     let rows = state.compact_step(&mut cursor, self.pace.batch, revision);

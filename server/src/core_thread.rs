@@ -1,37 +1,65 @@
-//! Calls that are served on the core's own thread, as long as they are brief.
+//! Keeps the core thread and the RPC threads responsive: heartbeats and lease renewals wait for whatever blocks them.
 //!
-//! Consensus waits for as long as one of them is at work there. So whatever may take long [leaves](leave) first, and nobody asks
-//! for the state while it is [locked for long](lock_for_long).
+//! - A brief call may run on the core thread, and [leaves](leave) it when it finds more work.
+//! - A call [offloads](offload) synchronous work that grows with the data.
+//! - A heavy entry holds the state's lock for seconds. Every task that reads the state must therefore be [`patient`]: it is then
+//!   not polled while the state is [locked for long](pause_readers), instead of blocking its thread. Renewals are not patient,
+//!   and never read the state.
 
 use std::cell::{Cell, RefCell};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use baton_state_machine::State;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use pin_project_lite::pin_project;
 use prost::Message;
+use tokio::runtime::Handle;
+use tokio::sync::{mpsc, watch};
 
 /// Longer messages count as long work.
 pub const BRIEF_BYTES: u64 = 64 << 10;
 /// To look at more keys of a lease does, too.
 const BRIEF_KEYS: usize = 64;
+/// Larger messages are encoded off the RPC threads.
+pub const OFFLOAD_BYTES: usize = 1 << 20;
+/// Maximum time that a writer queues for the state's lock without pausing the readers, which block behind it.
+pub const WRITE_WAIT_MAX: Duration = Duration::from_millis(5);
+/// Upper bound on the event-loop turns between the arrival of a renewal on a new connection and its processing.
+const DRAIN_TURNS: usize = 32;
 
-/// What is known of the call at work on this thread.
+/// Where a call is being polled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Thread {
+    /// The core thread.
+    Core,
+    /// An RPC thread.
+    Rpc,
+}
+
+/// What a call asked for while it was polled.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Requests {
+    /// It has to continue off the core thread.
+    pub takes_long: bool,
+    /// Its next poll has to run on a thread that serves no connections.
+    pub offload: bool,
+}
+
+/// The poll in progress on this thread.
 #[derive(Clone, Copy, Default)]
 struct Visit {
-    is_on_core: bool,
-    takes_long: bool,
+    /// `None` for a task that cannot move.
+    thread: Option<Thread>,
+    requests: Requests,
 }
 
 thread_local! {
-    static VISIT: Cell<Visit> = const {
-        Cell::new(Visit {
-            is_on_core: false,
-            takes_long: false,
-        })
-    };
+    static VISIT: Cell<Visit> = Cell::default();
+    /// On the core thread, the runtimes of the RPC threads.
+    static RPC_THREADS: RefCell<Vec<Handle>> = const { RefCell::new(Vec::new()) };
     static LOCKED: RefCell<Locked> = const {
         RefCell::new(Locked {
             times: 0,
@@ -45,10 +73,17 @@ pub async fn leave() {
     poll_fn(|context| poll_leave(context)).await;
 }
 
-/// [`leave`]s if `answer` is long, for it has yet to be encoded.
+/// Runs the rest of the call, up to its next suspension, on a thread that serves no connections.
+pub async fn offload() {
+    poll_fn(|context| poll_offload(context)).await;
+}
+
+/// [`leave`]s or [`offload`]s if `answer` is long, for it has yet to be encoded.
 pub async fn leave_if_long(answer: &impl Message) {
-    if answer.encoded_len() as u64 > BRIEF_BYTES {
-        leave().await;
+    match answer.encoded_len() {
+        bytes if bytes > OFFLOAD_BYTES => offload().await,
+        bytes if bytes as u64 > BRIEF_BYTES => leave().await,
+        _ => {}
     }
 }
 
@@ -58,6 +93,11 @@ pub async fn leave_if_many_keys(state: &RwLock<State>, lease: i64) {
         .read()
         .lease(lease)
         .map_or(0, |lease| lease.keys.len());
+    leave_to_visit(keys).await;
+}
+
+/// [`leave`]s if visiting this many keys is not brief.
+pub async fn leave_to_visit(keys: usize) {
     if keys > BRIEF_KEYS {
         leave().await;
     }
@@ -65,29 +105,104 @@ pub async fn leave_if_many_keys(state: &RwLock<State>, lease: i64) {
 
 /// [`leave`] from within a `poll` function, which has to return if this is pending.
 pub fn poll_leave(context: &Context<'_>) -> Poll<()> {
-    let visit = VISIT.get();
+    let mut visit = VISIT.get();
+    visit.requests.takes_long = true;
+    VISIT.set(visit);
+    suspend_if(visit.thread == Some(Thread::Core), context)
+}
+
+/// [`offload`] from within a `poll` function, which has to return if this is pending.
+pub fn poll_offload(context: &Context<'_>) -> Poll<()> {
+    ready!(poll_leave(context));
+    let mut visit = VISIT.get();
+    visit.requests.offload = true;
+    VISIT.set(visit);
+    suspend_if(visit.thread.is_some(), context)
+}
+
+fn suspend_if(has_to_move: bool, context: &Context<'_>) -> Poll<()> {
+    if !has_to_move {
+        return Poll::Ready(());
+    }
+    // Whoever polls it may poll nothing that didn't wake it.
+    context.waker().wake_by_ref();
+    Poll::Pending
+}
+
+/// Polls a call on `thread`, and returns where the call asked to continue.
+pub fn visit<T>(thread: Thread, poll: impl FnOnce() -> T) -> (T, Requests) {
     VISIT.set(Visit {
-        takes_long: true,
-        ..visit
+        thread: Some(thread),
+        requests: Requests::default(),
     });
-    match visit.is_on_core {
-        true => {
-            // Whoever polls it may poll nothing that didn't wake it.
-            context.waker().wake_by_ref();
-            Poll::Pending
+    let polled = poll();
+    (polled, VISIT.take().requests)
+}
+
+/// Declares the RPC threads that belong to the calling thread, which is the core thread.
+pub fn set_rpc_threads(runtimes: Vec<Handle>) {
+    RPC_THREADS.set(runtimes);
+}
+
+/// Returns once the core thread, which calls this, and every RPC thread have handled the requests that reached their sockets
+/// before the call.
+pub async fn drain() {
+    let turns = || async {
+        for _ in 0..DRAIN_TURNS {
+            tokio::task::yield_now().await;
         }
-        false => Poll::Ready(()),
+    };
+    let on_each = |runtimes: &Vec<Handle>| runtimes.iter().map(|r| r.spawn(turns())).collect();
+    let drains: Vec<_> = RPC_THREADS.with_borrow(on_each);
+    for drained in drains {
+        // Fails only if the thread has stopped.
+        let _ = drained.await;
+    }
+    turns().await;
+}
+
+/// Write-locks the state without making readers block behind a long reader.
+pub async fn write_state(state: &RwLock<State>) -> RwLockWriteGuard<'_, State> {
+    loop {
+        if let Some(state) = state.try_write_for(WRITE_WAIT_MAX) {
+            return state;
+        }
+        tokio::time::sleep(WRITE_WAIT_MAX).await;
     }
 }
 
-/// Does a call's work. Says whether it takes long, and so, where that is pending on the core's thread, has to go on elsewhere.
-pub fn visit<T>(is_on_core: bool, work: impl FnOnce() -> T) -> (T, bool) {
-    VISIT.set(Visit {
-        is_on_core,
-        takes_long: false,
+/// Keeps [patient] work paused on all threads until it is dropped.
+#[derive(Debug)]
+pub struct Paused {
+    _here: LockedForLong,
+    _elsewhere: watch::Sender<()>,
+}
+
+/// Pauses [patient] work on the core thread, which calls this, and on every RPC thread. Once it returns, no such work is in the
+/// middle of a poll, so another thread can hold the state's lock for any time without blocking these threads.
+pub async fn pause_readers() -> Paused {
+    let here = lock_for_long();
+    let (elsewhere, resumed) = watch::channel(());
+    let (pausing, mut paused) = mpsc::channel::<()>(1);
+    RPC_THREADS.with_borrow(|runtimes| {
+        for runtime in runtimes {
+            let (pausing, mut resumed) = (pausing.clone(), resumed.clone());
+            runtime.spawn(async move {
+                // Work that the previous pause held up runs first, or a stream of heavy entries would starve it.
+                tokio::task::yield_now().await;
+                // The runtime has a single thread, so this is dropped where it was made.
+                let _locked = lock_for_long();
+                drop(pausing);
+                let _ = resumed.changed().await;
+            });
+        }
     });
-    let done = work();
-    (done, VISIT.take().takes_long)
+    drop(pausing);
+    paused.recv().await;
+    Paused {
+        _here: here,
+        _elsewhere: elsewhere,
+    }
 }
 
 /// The state, where this thread would have to wait for it.
@@ -109,7 +224,8 @@ pub fn lock_for_long() -> LockedForLong {
 impl Drop for LockedForLong {
     fn drop(&mut self) {
         let waiting = LOCKED.with_borrow_mut(|locked| {
-            locked.times -= 1;
+            // A runtime that shuts down may drop its tasks on another thread.
+            locked.times = locked.times.saturating_sub(1);
             match locked.times {
                 0 => std::mem::take(&mut locked.waiting),
                 _ => Vec::new(),

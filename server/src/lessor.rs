@@ -1,31 +1,38 @@
-//! When leases end. Only the leader keeps deadlines; the log only says that a lease exists.
+//! Lease deadlines. Only the leader keeps them; the log only records that a lease exists.
 //!
-//! A keepalive moves a deadline in the leader's memory and writes nothing. A deadline that passes
-//! makes the leader *propose* the end of the lease; it ends when that is applied, on every member at
-//! the same place in history. A new leader gives every lease its full time again, and an election timeout
-//! on top: whatever its predecessors promised ends before that.
+//! A renewal moves a deadline in the leader's memory and writes nothing. When a deadline passes, the leader *proposes* the expiry,
+//! and the lease ends when that entry is applied, at the same log position on every member. The entry carries the leader's term and
+//! is void in any other, so a stalled leader cannot end a lease that its successor has extended. A new leader gives every lease
+//! its full TTL plus an election timeout, which covers whatever its predecessors promised.
 //!
-//! But not to those that nobody seems to renew any more. Clients renew a lease after a third of its time. Where
-//! one is quiet for longer, the leader has the others told what it has left, by an entry of the log, and they
-//! count on. If it is renewed all the same, they are told that, too, before the client is. So a lease that is
-//! renewed in time costs no entry, and one that is not ends on time, or when a new leader has been there for an
-//! election timeout. Nothing of this is replicated state: who was not told gives the full time.
+//! *Quiet* leases are the exception. Clients renew after a third of the TTL. If a lease goes unrenewed for longer, the leader
+//! announces its remaining time in a log entry, and the next leader continues from there. If a quiet lease is renewed after all,
+//! the leader commits a retraction before it acknowledges the renewal. So a lease that is renewed in time costs no entry, and an
+//! abandoned one ends on time, or an election timeout after a failover. Announcements are not replicated state: a member that
+//! missed one gives the full TTL.
 //!
-//! The proposal carries the term of the leadership it was made in and is void in any other, so a
-//! leader that stalls cannot end what its successor has extended.
+//! Renewals do not wait for the apply loop; `Core::renew_here` explains why that is safe.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod unapplied;
+mod view;
+
+pub use unapplied::Unapplied;
+pub use view::LeaseView;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::time::Duration;
 
 use baton_proto::log::{Expire, LeaseTime};
 use baton_state_machine::Effect;
+use futures_util::FutureExt;
 use metrics::{Counter, counter, histogram};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::chaos::{Mutant, delay_expiry, now, planted};
+use crate::core_thread;
 
 /// What a lease lives on beyond its time, so that the answer that promised the time can travel and
 /// a client that counts from its arrival is not betrayed.
@@ -36,6 +43,8 @@ const EXPIRE_BATCH_MAX: usize = 500;
 const RETRY: Duration = Duration::from_millis(200);
 /// The part of its time, in percent, after which a lease that was not renewed counts as quiet.
 const QUIET_PERCENT: u32 = 40;
+/// Election timeouts by which a blocked thread, which may have unread renewals, can postpone an expiry.
+const DRAIN_TIMEOUTS: u32 = 30;
 
 /// The leader's clock for leases. On a follower it knows nothing and answers [`NotLeading`].
 #[derive(Debug)]
@@ -46,8 +55,11 @@ pub struct Lessor {
     told: Mutex<Told>,
     /// An earlier deadline than before, or a new reign.
     rearm: Notify,
-    /// A lease is gone, or the reign is over.
+    /// An announcement was queued.
+    queued: Notify,
+    /// A lease is gone, announcements are committed, or the reign is over.
     ended: Notify,
+    unapplied: Mutex<Unapplied>,
     renewed: Counter,
 }
 
@@ -62,6 +74,16 @@ pub struct NotLeading;
 struct Told {
     in_term: BTreeMap<i64, Instant>,
     in_term_before: BTreeMap<i64, Instant>,
+    /// Leases that this member renewed as the leader of a term before it had taken them in, with that term. They get their full
+    /// TTL, whatever was announced.
+    renewed: BTreeMap<i64, u64>,
+}
+
+impl Told {
+    fn forget_announcements(&mut self) {
+        self.in_term.clear();
+        self.in_term_before.clear();
+    }
 }
 
 /// One leadership.
@@ -73,8 +95,23 @@ struct Reign {
     leases: BTreeMap<i64, Lease>,
     /// When to look at which lease. A keepalive changes nothing here: a lease that comes up early is put back.
     timers: BTreeSet<(Instant, i64)>,
-    /// Were quiet, and are renewed once the others have been told.
-    woken: BTreeSet<i64>,
+    announcements: Announcements,
+}
+
+/// Announcements and retractions, in the order in which they have to reach the log.
+#[derive(Debug, Default)]
+struct Announcements {
+    uncommitted: VecDeque<LeaseTime>,
+    /// Number of earlier ones.
+    committed: usize,
+}
+
+impl Announcements {
+    /// Returns the value that `committed` has once this one is committed.
+    fn push(&mut self, id: i64, ms: Option<u64>) -> usize {
+        self.uncommitted.push_back(LeaseTime { id, ms });
+        self.committed + self.uncommitted.len()
+    }
 }
 
 #[derive(Debug)]
@@ -82,8 +119,10 @@ struct Lease {
     ttl: Duration,
     /// For how long it may go without being renewed until it is quiet.
     patience: Duration,
-    /// The others are told what it has left, or are about to be.
+    /// Its remaining time was announced, and no retraction is queued.
     is_quiet: bool,
+    /// Number of announcements that must be committed before a renewal is acknowledged.
+    retracted_at: usize,
     deadline: Instant,
     /// When to look at it, never later than its deadline.
     timer: Instant,
@@ -116,6 +155,7 @@ impl Reign {
             ttl,
             patience,
             is_quiet: false,
+            retracted_at: 0,
             deadline,
             timer: deadline,
             ending: false,
@@ -131,19 +171,38 @@ impl Reign {
         }
     }
 
-    /// Marks leases whose time is over as ending, and those that are quiet. Returns them, and the next time to look.
+    /// Extends a lease unless it is ending, and queues the retraction if it was quiet. Returns whether it queued one.
+    fn extend(&mut self, id: i64) -> bool {
+        let Some(lease) = self.leases.get_mut(&id).filter(|lease| !lease.ending) else {
+            return false;
+        };
+        let was_due = lease.deadline;
+        lease.extend();
+        let was_quiet = std::mem::take(&mut lease.is_quiet);
+        if was_quiet {
+            lease.retracted_at = self.announcements.push(id, None);
+            // Its holder renews more rarely than others.
+            let quiet_for = lease.deadline.duration_since(was_due);
+            lease.patience = lease.patience.max(quiet_for * 5 / 4);
+        }
+        was_quiet
+    }
+
+    fn has_expired(&self, now: Instant) -> bool {
+        let mut due = self.timers.range(..=(now, i64::MAX));
+        due.any(|(_, id)| self.leases.get(id).is_some_and(|l| l.deadline <= now))
+    }
+
+    /// Handles up to `most` timers: marks expired leases as ending, and queues announcements for quiet ones. Returns the
+    /// expired leases, and the time of the next timer.
     fn take_due(&mut self, now: Instant, most: usize) -> (Expire, Option<Instant>) {
         let mut due = Expire {
             term: self.term,
             ..Expire::default()
         };
-        while due.left.len() < most
-            && let Some(id) = self.woken.pop_first()
-        {
-            due.left.push(LeaseTime { id, ms: None });
-        }
+        let mut quiet = 0;
         while let Some((at, id)) = self.timers.first().copied() {
-            if at > now || due.lease_ids.len() + due.left.len() >= most {
+            if at > now || due.lease_ids.len() + quiet >= most {
                 return (due, Some(at));
             }
             self.timers.pop_first();
@@ -161,7 +220,8 @@ impl Reign {
                 let left = lease.deadline.duration_since(now).as_millis();
                 // A part of a millisecond counts as one.
                 let ms = u64::try_from(left).ok().map(|left| left.saturating_add(1));
-                due.left.push(LeaseTime { id, ms });
+                self.announcements.push(id, ms);
+                quiet += 1;
             }
             lease.timer = lease.next_look();
             self.timers.insert((lease.timer, id));
@@ -178,7 +238,9 @@ impl Lessor {
             reign: Mutex::new(None),
             told: Mutex::default(),
             rearm: Notify::new(),
+            queued: Notify::new(),
             ended: Notify::new(),
+            unapplied: Mutex::default(),
             renewed: counter!("etcd_debugging_lease_renewed_total"),
         }
     }
@@ -214,8 +276,8 @@ impl Lessor {
             let deadline = match told.in_term_before.get(&id) {
                 _ if planted(Mutant::NoLeaseExtension) => now() + ttl / 2,
                 // Whoever could not renew it while nobody led has the time to do so.
-                Some(end) => (*end).clamp(from, from + ttl),
-                None => from + ttl,
+                Some(end) if !told.renewed.contains_key(&id) => (*end).clamp(from, from + ttl),
+                _ => from + ttl,
             };
             reign.grant(id, ttl, self.patience(ttl), deadline);
             last = Some(id);
@@ -227,6 +289,8 @@ impl Lessor {
     pub fn lead(&self) {
         if let Some(reign) = self.reign.lock().as_mut() {
             reign.complete = true;
+            let mut told = self.told.lock();
+            told.renewed.retain(|_, term| *term > reign.term);
         }
         self.rearm.notify_one();
         self.ended.notify_waiters();
@@ -247,6 +311,7 @@ impl Lessor {
                     | Effect::LeaseRevoked { .. }
                     | Effect::LeaseLeft { .. }
                     | Effect::LeasesReplaced
+                    | Effect::AlarmsChanged
                     | Effect::TermBegun
             )
         }) {
@@ -278,13 +343,19 @@ impl Lessor {
                         Some(left) => told.in_term.insert(id, now + left + left / 1000),
                         None => told.in_term.remove(&id),
                     };
-                    let lease = reign.as_mut().and_then(|reign| reign.leases.get_mut(&id));
-                    if let Some(lease) = lease {
-                        lease.is_quiet = left.is_some();
+                    // The announcement was about an earlier lease with the same id.
+                    if let Some(reign) = reign.as_mut().filter(|_| left.is_some())
+                        && let Some(lease) = reign.leases.get_mut(&id)
+                        && !lease.is_quiet
+                        && lease.retracted_at == 0
+                    {
+                        lease.retracted_at = reign.announcements.push(id, None);
+                        self.queued.notify_one();
                     }
                 }
                 Effect::TermBegun => told.in_term_before = std::mem::take(&mut told.in_term),
-                Effect::LeasesReplaced => *told = Told::default(),
+                // A CORRUPT alarm voids the retractions that are committed while it is raised.
+                Effect::LeasesReplaced | Effect::AlarmsChanged => told.forget_announcements(),
                 _ => {}
             }
         }
@@ -293,14 +364,50 @@ impl Lessor {
         self.ended.notify_waiters();
     }
 
-    /// Gives a lease its full time again and returns that time in seconds, 0 if there is no such
-    /// lease. Waits where the lease is about to end, or was quiet. The caller has made sure before that what was
-    /// committed is applied, and makes sure *afterwards* that this member still leads.
+    /// Locks the index of committed entries that are not applied yet.
+    pub fn unapplied(&self) -> MutexGuard<'_, Unapplied> {
+        self.unapplied.lock()
+    }
+
+    /// Moves the deadline of a lease for a renewal that has just arrived. This promises the holder nothing yet.
+    pub fn extend(&self, id: i64) {
+        if self.reign.lock().as_mut().is_some_and(|r| r.extend(id)) {
+            self.queued.notify_one();
+        }
+    }
+
+    /// Renews a lease on the leader of `term` that has not taken in all leases yet, by making sure that the lease gets its full TTL
+    /// when it is taken in. `ttl` is `None` if the lease does not exist. Returns the same as [`renew`](Self::renew), or `None` if
+    /// all leases have been taken in.
+    pub fn renew_before_leading(&self, term: u64, id: i64, ttl: Option<Duration>) -> Option<i64> {
+        let mut reign = self.reign.lock();
+        if reign.as_ref().is_some_and(|r| r.complete && r.term >= term) {
+            return None;
+        }
+        let Some(ttl) = ttl else {
+            return Some(0);
+        };
+        self.told.lock().renewed.insert(id, term);
+        if let Some(lease) = reign.as_mut().and_then(|r| r.leases.get_mut(&id)) {
+            lease.extend();
+        }
+        Some(self.acknowledge(ttl))
+    }
+
+    /// Counts a renewal, and returns the TTL in seconds for its response.
+    pub fn acknowledge(&self, ttl: Duration) -> i64 {
+        self.renewed.increment(1);
+        // 0 would mean that the lease does not exist.
+        ttl.as_secs().max(1).cast_signed()
+    }
+
+    /// Gives a lease its full TTL again and returns the TTL in seconds, or 0 if the lease does not exist. Waits if the lease is
+    /// ending or was quiet. The caller first makes sure that every committed grant or end of the lease is applied, and
+    /// *afterwards* that this member still leads.
     ///
     /// # Errors
     /// If this member does not lead.
     pub async fn renew(&self, id: i64) -> Result<i64, NotLeading> {
-        let mut has_woken = false;
         loop {
             let ended = self.ended.notified();
             tokio::pin!(ended);
@@ -310,24 +417,14 @@ impl Lessor {
                 let mut reign = self.reign.lock();
                 let reign = reign.as_mut().filter(|reign| reign.complete);
                 let reign = reign.ok_or(NotLeading)?;
-                let Some(lease) = reign.leases.get_mut(&id) else {
+                if reign.extend(id) {
+                    self.queued.notify_one();
+                }
+                let Some(lease) = reign.leases.get(&id) else {
                     return Ok(10 * i64::from(planted(Mutant::KeepaliveAfterRevoke)));
                 };
-                let was_due = lease.deadline;
-                if !lease.ending {
-                    lease.extend();
-                }
-                if !lease.ending && !lease.is_quiet {
-                    self.renewed.increment(1);
-                    // 0 would say that there is none.
-                    return Ok(lease.ttl.as_secs().max(1).cast_signed());
-                }
-                if lease.is_quiet && !std::mem::replace(&mut has_woken, true) {
-                    reign.woken.insert(id);
-                    // It is renewed more rarely than others.
-                    let quiet_for = lease.deadline.duration_since(was_due);
-                    lease.patience = lease.patience.max(quiet_for * 5 / 4);
-                    self.rearm.notify_one();
+                if !lease.ending && reign.announcements.committed >= lease.retracted_at {
+                    return Ok(self.acknowledge(lease.ttl));
                 }
             }
             ended.await;
@@ -382,24 +479,40 @@ impl Lessor {
         Some(leases.into_iter().map(|(_, id)| id).collect())
     }
 
-    /// Proposes the end of leases when their time is over, for as long as it is polled. `propose`
-    /// returns once the entry is applied, or an error.
+    /// Proposes expiries and announcements for as long as it is polled. A proposal has either `lease_ids`, and `propose` returns
+    /// once it is applied, or `left`, and `propose` returns once it is committed.
     pub async fn run<P, F, E>(&self, propose: P)
     where
         P: Fn(Expire) -> F,
         F: Future<Output = Result<(), E>>,
     {
+        let succeeds = |expire| propose(expire).map(|result| result.is_ok());
+        futures_util::future::join(self.expire(&succeeds), self.announce(&succeeds)).await;
+    }
+
+    async fn expire<F: Future<Output = bool>>(&self, propose: impl Fn(Expire) -> F) {
         loop {
-            let (expire, next) = self.take_due();
-            if let Some(expire) = expire {
-                delay_expiry().await;
-                let proposed = expire.clone();
-                if propose(expire).await.is_err() {
-                    tokio::time::sleep(RETRY).await;
-                }
-                self.retry(&proposed);
-                continue;
+            let cutoff = now();
+            let has_expired = (self.reign.lock().as_ref()).is_some_and(|r| r.has_expired(cutoff));
+            if has_expired && !planted(Mutant::RenewalBehindApply) {
+                // A renewal that arrived in time may still be unread, because its thread was busy.
+                let limit = self.election_timeout * DRAIN_TIMEOUTS;
+                let _ = tokio::time::timeout(limit, core_thread::drain()).await;
             }
+            let next = loop {
+                let (expire, next) = self.take_due(cutoff);
+                if let Some(expire) = expire {
+                    delay_expiry().await;
+                    if !propose(expire.clone()).await {
+                        tokio::time::sleep(RETRY).await;
+                    }
+                    self.retry(&expire);
+                }
+                if next.is_none_or(|at| at > cutoff) {
+                    break next;
+                }
+                tokio::task::yield_now().await;
+            };
             match next {
                 // By the wall clock it may be time at any moment.
                 Some(_) if planted(Mutant::WallClockLeases) => tokio::time::sleep(RETRY).await,
@@ -412,13 +525,16 @@ impl Lessor {
         }
     }
 
-    fn take_due(&self) -> (Option<Expire>, Option<Instant>) {
+    fn take_due(&self, cutoff: Instant) -> (Option<Expire>, Option<Instant>) {
         let mut reign = self.reign.lock();
         let Some(reign) = reign.as_mut().filter(|reign| reign.complete) else {
             return (None, None);
         };
-        let (due, next) = reign.take_due(now(), EXPIRE_BATCH_MAX);
-        if due.lease_ids.is_empty() && due.left.is_empty() {
+        let (due, next) = reign.take_due(cutoff, EXPIRE_BATCH_MAX);
+        if !reign.announcements.uncommitted.is_empty() {
+            self.queued.notify_one();
+        }
+        if due.lease_ids.is_empty() {
             return (None, next);
         }
         let expired = due.lease_ids.len() as u64;
@@ -426,7 +542,7 @@ impl Lessor {
         (Some(due), next)
     }
 
-    /// What a proposal was to end and did not is proposed again, and so is that a lease was renewed.
+    /// Schedules the leases again that a proposal failed to end.
     fn retry(&self, proposed: &Expire) {
         let mut reign = self.reign.lock();
         let Some(reign) = reign.as_mut().filter(|reign| reign.term == proposed.term) else {
@@ -435,13 +551,45 @@ impl Lessor {
         for id in &proposed.lease_ids {
             if let Some(lease) = reign.leases.get(id).filter(|lease| lease.ending) {
                 reign.timers.insert((lease.timer, *id));
+                self.rearm.notify_one();
             }
         }
-        for LeaseTime { id, ms } in &proposed.left {
-            if ms.is_none() && reign.leases.get(id).is_some_and(|lease| lease.is_quiet) {
-                reign.woken.insert(*id);
+    }
+
+    /// Commits the queued announcements in order. Independent of expiries, which wait for the apply loop.
+    async fn announce<F: Future<Output = bool>>(&self, propose: impl Fn(Expire) -> F) {
+        loop {
+            let Some(batch) = self.next_announcements() else {
+                self.queued.notified().await;
+                continue;
+            };
+            if !propose(batch.clone()).await {
+                tokio::time::sleep(RETRY).await;
+                continue;
             }
+            let count = batch.left.len();
+            if let Some(reign) = self.reign.lock().as_mut()
+                && reign.term == batch.term
+                && let queue = &mut reign.announcements
+                && queue.uncommitted.iter().take(count).eq(&batch.left)
+            {
+                queue.uncommitted.drain(..count);
+                queue.committed += count;
+            }
+            self.ended.notify_waiters();
         }
+    }
+
+    fn next_announcements(&self) -> Option<Expire> {
+        let reign = self.reign.lock();
+        let reign = reign.as_ref()?;
+        let left = reign.announcements.uncommitted.iter();
+        let batch = Expire {
+            term: reign.term,
+            lease_ids: Vec::new(),
+            left: left.take(EXPIRE_BATCH_MAX).copied().collect(),
+        };
+        (!batch.left.is_empty()).then_some(batch)
     }
 }
 
@@ -582,6 +730,43 @@ mod tests {
         assert!(second >= seconds(100), "{second:?}");
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_before_the_new_leader_has_caught_up_overrides_an_announcement() {
+        let lessor = Lessor::new(ELECTION);
+        let left = Some(seconds(1));
+        assert_eq!(
+            lessor.renew_before_leading(2, 7, Some(seconds(100))),
+            Some(100)
+        );
+        lessor.effects(&[7, 8].map(|id| Effect::LeaseLeft { id, left }));
+        lessor.effects(&[Effect::TermBegun]);
+        lead(&lessor, 2, [(7, 100), (8, 100)]);
+        assert!(lessor.remaining(7).unwrap() >= Some(seconds(100)));
+        assert!(lessor.remaining(8).unwrap() < Some(seconds(2)));
+        assert_eq!(lessor.renew_before_leading(2, 7, Some(seconds(100))), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quiet_lease_is_not_renewed_before_the_retraction_is_committed() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, [(7, 100)]);
+        let has_quorum = Cell::new(true);
+        let run = lessor.run(|_| std::future::ready(has_quorum.get().then_some(()).ok_or(())));
+        let renew = async {
+            tokio::time::sleep(seconds(80)).await;
+            has_quorum.set(false);
+            let renewal = || tokio::time::timeout(seconds(5), lessor.renew(7));
+            assert!(renewal().await.is_err());
+            assert!(renewal().await.is_err());
+            has_quorum.set(true);
+            assert_eq!(renewal().await, Ok(Ok(100)));
+        };
+        tokio::select! {
+            () = run => {}
+            () = renew => {}
+        }
+    }
+
     /// One that was never told of anything, as those of earlier releases.
     #[tokio::test(start_paused = true)]
     async fn what_was_told_before_the_last_leader_does_not_count() {
@@ -612,6 +797,25 @@ mod tests {
             () = run => {}
             () = renew => {}
         }
+    }
+
+    #[tokio::test]
+    async fn a_renewal_that_waits_for_a_blocked_thread_saves_its_lease() {
+        let threads = crate::serve::Threads::start(1).unwrap();
+        let lessor = std::sync::Arc::new(Lessor::new(ELECTION));
+        lead(&lessor, 1, []);
+        let ttl = Duration::from_millis(1);
+        lessor.effects(&[Effect::LeaseGranted { id: 7, ttl }]);
+        let (unblock, blocked) = std::sync::mpsc::channel::<()>();
+        let its = std::sync::Arc::clone(&lessor);
+        let renewal = threads.runtimes().next().spawn(async move {
+            let _ = blocked.recv();
+            its.renew(7).await
+        });
+        assert_eq!(ends(&lessor, 3 * GRACE).await, []);
+        drop(unblock);
+        assert_eq!(renewal.await.unwrap(), Ok(1));
+        threads.stop();
     }
 
     #[tokio::test(start_paused = true)]

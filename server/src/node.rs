@@ -32,7 +32,7 @@ use crate::auth::{Auth, AuthOptions};
 use crate::chaos::{Mutant, planted};
 use crate::core::{Core, Identity, Leadership, Shared};
 use crate::flusher::{self, Flusher};
-use crate::lessor::Lessor;
+use crate::lessor::{LeaseView, Lessor};
 use crate::metrics::RequestTimes;
 use crate::peer::{PeerNet, Peers};
 use crate::proposal::ITSELF;
@@ -405,6 +405,7 @@ fn apply_loop(
         });
         hashes.resume(stored.ok().flatten(), revision);
     }
+    let lease_view = Arc::new(LeaseView::new(&state));
     let state = Arc::new(RwLock::new(state));
     let membership = Arc::new(Mutex::new(membership));
     let ring = Arc::new(Ring::new(revision, RingLimits::default()));
@@ -425,6 +426,7 @@ fn apply_loop(
         member_id: options.identity.member_id,
         effects: effects(Arc::clone(&state), Arc::clone(&membership)),
         state,
+        lease_view,
         hub: WatchHub::new(Arc::clone(&ring), revision),
         history: Arc::new(History::new(ring, Box::new(read_row))),
         wakes: Arc::default(),
@@ -470,6 +472,7 @@ fn core(
         identity,
         // What the apply loop writes, the services read.
         state: apply_loop.state.clone(),
+        lease_view: apply_loop.lease_view.clone(),
         history: apply_loop.history.clone(),
         hub: apply_loop.hub.clone(),
         wakes: apply_loop.wakes.clone(),

@@ -19,6 +19,7 @@ use tower::util::BoxCloneSyncService;
 use crate::boot;
 use crate::config::{self, Action, BATON_VERSION, Config, ETCD_VERSION, Refusal, Url};
 use crate::core::Core;
+use crate::core_thread::patient;
 use crate::data_checks::kv_hash;
 use crate::gateway::{self, Gateway};
 use crate::http::{Http, Paths, Probe};
@@ -291,9 +292,9 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     background.spawn(upkeep(metrics));
     background.spawn(give_back_memory());
     background.spawn(count_leader_changes(core.clone()));
-    background.spawn(v2::expire(core, v2_watchers));
+    background.spawn(patient(v2::expire(core, v2_watchers)));
 
-    background.spawn(async move { services.run().await });
+    background.spawn(patient(async move { services.run().await }));
 
     let handlers = Handlers {
         routes,
@@ -313,7 +314,9 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
         member.node.serve_ready(&member.options).await;
         if config.data_checks.at_start {
             let core = member.node.core().clone();
-            let _ = background.spawn(kv_hash::check_at_start(core)).await;
+            let _ = background
+                .spawn(patient(kv_hash::check_at_start(core)))
+                .await;
         }
     };
     tokio::select! {
@@ -323,7 +326,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
             member.stop().await;
             return Ok(exit.unless(&stop_asked));
         }
-        () = ready => {}
+        () = patient(ready) => {}
     }
     tracing::info!("ready to serve client requests");
     for (listener, protocols) in &clients {

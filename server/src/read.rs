@@ -5,6 +5,7 @@ use std::time::Duration;
 use baton_proto::log;
 use baton_proto::peer::{Purpose, ReadIndexRequest, call, reply};
 use futures_util::StreamExt;
+use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
 use metrics::counter;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -52,7 +53,9 @@ impl Asked {
 /// Where rounds are asked for. Cheap to clone.
 #[derive(Clone)]
 pub struct ReadRounds {
-    asked: mpsc::UnboundedSender<Asked>,
+    reads: mpsc::UnboundedSender<Asked>,
+    /// Confirmations have rounds of their own, because a round for reads lasts until the read index is applied.
+    confirmations: mpsc::UnboundedSender<Asked>,
 }
 
 /// What the rounds need to know.
@@ -74,34 +77,42 @@ pub struct Rounds {
 impl ReadRounds {
     /// The handle, and the work to be run on the core's runtime.
     pub fn new(rounds: Rounds) -> (Self, impl Future<Output = ()>) {
-        let (asked, queue) = mpsc::unbounded_channel();
-        (Self { asked }, rounds.run(queue))
+        let (reads, read_queue) = mpsc::unbounded_channel();
+        let (confirmations, confirmation_queue) = mpsc::unbounded_channel();
+        let run = async move {
+            join(rounds.run(read_queue), rounds.run(confirmation_queue)).await;
+        };
+        let handle = Self {
+            reads,
+            confirmations,
+        };
+        (handle, run)
     }
 
     async fn ask(
-        &self,
+        queue: &mpsc::UnboundedSender<Asked>,
         asked: impl FnOnce(oneshot::Sender<Result<(), ReadError>>) -> Asked,
     ) -> Result<(), ReadError> {
         let (tx, rx) = oneshot::channel();
-        let _ = self.asked.send(asked(tx));
+        let _ = queue.send(asked(tx));
         rx.await.unwrap_or(Err(ReadError::Stopped))
     }
 
     /// Returns once everything committed before the call is applied here.
     pub async fn applied(&self) -> Result<(), ReadError> {
-        self.ask(Asked::Applied).await
+        Self::ask(&self.reads, Asked::Applied).await
     }
 
     /// Returns once a majority confirmed that this member leads.
     pub async fn confirmed(&self) -> Result<(), ReadError> {
-        self.ask(Asked::Confirmed).await
+        Self::ask(&self.confirmations, Asked::Confirmed).await
     }
 }
 
 impl Rounds {
     /// One round serves all who asked since the one before began. That may be under way still, but has a part of its time to
     /// itself.
-    async fn run(self, mut queue: mpsc::UnboundedReceiver<Asked>) {
+    async fn run(&self, mut queue: mpsc::UnboundedReceiver<Asked>) {
         let mut under_way = FuturesUnordered::new();
         let (mut begun, mut took) = (Instant::now(), Duration::ZERO);
         loop {
@@ -149,6 +160,9 @@ impl Rounds {
                     });
                 }
             }
+        }
+        if waiting.is_empty() {
+            return;
         }
         let mut applied = self.applied.clone();
         let caught_up = applied.wait_for(|applied| {

@@ -17,6 +17,8 @@ const STEP_VALUES: usize = 16;
 /// Keys of a range that are visited at once when a read begins. After the next write, deleted keys have to be visited, too, and a
 /// queue may have millions of them.
 const FIRST_KEYS: usize = 2048;
+/// A read of more steps is finished, which includes sorting, off the RPC thread.
+const OFFLOAD_STEPS: usize = 16;
 /// Times the state may be replaced by a snapshot under a read before it is given up.
 const ATTEMPTS_MAX: usize = 5;
 
@@ -55,7 +57,9 @@ macro_rules! scan {
                     if !visited {
                         core_thread::leave().await;
                     }
+                    let mut steps = 0;
                     while !visited {
+                        steps += 1;
                         tokio::task::yield_now().await;
                         visited = scan.step(&core.state().read(), STEP_KEYS);
                     }
@@ -64,6 +68,9 @@ macro_rules! scan {
                     }
                     while !scan.fetch(&view, STEP_VALUES) {
                         tokio::task::yield_now().await;
+                    }
+                    if steps > OFFLOAD_STEPS {
+                        core_thread::offload().await;
                     }
                     let found = scan.finish(&view);
                     if !view.torn() && history.ring().generation() == generation {

@@ -1,6 +1,7 @@
 //! Who leads, for how long, and who can be served meanwhile: five members in one thread, on paused time.
 
 mod sim_cluster;
+mod stalled_apply;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -2,14 +2,28 @@
 
 use std::time::Duration;
 
+use baton_proto::log::command::Op;
+use baton_proto::log::{Command, Expire};
 use baton_proto::peer::{Purpose, call, reply};
+use prost::Message;
 use tokio::sync::watch;
 
 use super::{Core, Leadership};
-use crate::chaos::{Point, reach};
+use crate::chaos::{Mutant, Point, planted, reach};
 use crate::lessor::Lessor;
 use crate::peer::CallError;
 use crate::raft::{Asker, NotHandedOver};
+
+/// How long a renewal waits for the apply loop before it reads the unapplied entries itself.
+const APPLY_WAIT: Duration = Duration::from_millis(10);
+
+/// What the unapplied entries mean for a lease.
+enum Backlog {
+    /// They grant it with this TTL, which starts when the grant is applied.
+    Grants(Duration),
+    /// None of them after this index grants or ends it.
+    Until(u64),
+}
 
 /// Why the member that was asked to lead does not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -180,20 +194,101 @@ impl Core {
     pub(crate) async fn caught_up(&self) -> Option<()> {
         // What consensus publishes of itself may be older than what followers were told.
         let committed = self.shared.raft.committed().await?;
-        let caught_up = self.until_applied(committed);
+        let caught_up = self.until_applied(committed.index);
         tokio::time::timeout(self.shared.identity.election_timeout, caught_up)
             .await
             .ok()
     }
 
-    /// Renews a lease on this member and returns its time to live in seconds, 0 where there is no such
-    /// lease. `None` where this member does not lead.
+    /// Indexes the unapplied entries up to `committed`, and returns what they mean for lease `id`. Returns `None` if the log
+    /// cannot be read.
+    async fn backlog_of(&self, lessor: &Lessor, id: i64, committed: u64) -> Option<Backlog> {
+        let all = tokio::time::timeout(APPLY_WAIT, self.until_applied(committed));
+        if all.await.is_ok() {
+            return Some(Backlog::Until(committed));
+        }
+        loop {
+            {
+                let mut unapplied = lessor.unapplied();
+                let applied = self.applied_index();
+                let next = unapplied.next_index(applied);
+                if next > committed {
+                    let granted = unapplied.certain_grant(id, applied, self.lease_view());
+                    let last = unapplied.last_affecting(id);
+                    return Some(granted.map_or(Backlog::Until(last), Backlog::Grants));
+                }
+                unapplied.record(applied, self.shared.raft.commands(next..=committed)?);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Extends a lease as of the commit index, and returns the TTL for the response.
+    async fn extend_committed(&self, lessor: &Lessor, id: i64) -> Option<i64> {
+        let committed = self.shared.raft.committed().await?;
+        if self.applied_index() < committed.index {
+            match Box::pin(self.backlog_of(lessor, id, committed.index)).await? {
+                Backlog::Grants(ttl) => {
+                    let early = lessor.renew_before_leading(committed.term, id, Some(ttl));
+                    return early.or_else(|| Some(lessor.acknowledge(ttl)));
+                }
+                Backlog::Until(index) => {
+                    let limit = self.shared.identity.election_timeout;
+                    let applied = tokio::time::timeout(limit, self.until_applied(index));
+                    applied.await.ok()?;
+                }
+            }
+        }
+        let granted = self.lease_view().ttl(id);
+        match lessor.renew_before_leading(committed.term, id, granted) {
+            Some(ttl) => Some(ttl),
+            None => lessor.renew(id).await.ok(),
+        }
+    }
+
+    /// Commits the lessor's announcements, without waiting for the apply loop or reading the state. On false, the outcome is
+    /// unknown.
+    pub(crate) async fn announce(&self, announcements: Expire) -> bool {
+        let term = announcements.term;
+        let command = Command {
+            origin: self.member_id(),
+            request_id: self.unique_number(),
+            op: Some(Op::Expire(announcements)),
+            ..Command::default()
+        };
+        let committed = self
+            .shared
+            .raft
+            .commit(command.encode_to_vec().into(), term);
+        let mut leadership = self.leadership();
+        tokio::select! {
+            biased;
+            is_committed = committed => is_committed,
+            _ = leadership.wait_for(|l| l.term != term) => false,
+        }
+    }
+
+    /// Renews a lease on this member and returns its TTL in seconds, or 0 if the lease does not exist. Returns `None` if this
+    /// member does not lead, or has to be asked again.
     ///
-    /// Leadership is confirmed *after* the deadline was moved: whoever leads next was elected after the client had asked, and
-    /// grants the full time from then on, so what is promised here holds.
+    /// The apply loop may be seconds behind, so a renewal does not wait for it:
+    ///
+    /// 1. The deadline moves first, so that the lease cannot expire while its renewal waits.
+    /// 2. A grant or revocation that any member has applied, whichever release it runs, is at or below the commit index of the
+    ///    leader, once the first entry of its term is committed. The renewal waits only for the entries up to there that may
+    ///    grant or end this lease. The others cannot change the response. Nor does it wait for a grant that is certain to
+    ///    succeed, because the TTL only starts when the leader applies the grant.
+    /// 3. A new leader ends no lease before it has applied the first entry of its term, and then gives the leases that it renewed
+    ///    meanwhile their full TTL. The retraction for a quiet lease only has to be committed: the next leader applies it
+    ///    before it sets deadlines.
+    /// 4. Leadership is confirmed last. The next leader is therefore elected after the client sent the renewal, and gives the
+    ///    lease its full TTL from then on.
     pub async fn renew_here(&self, lessor: &Lessor, id: i64, asker: Option<Asker>) -> Option<i64> {
-        self.caught_up().await?;
-        let ttl = lessor.renew(id).await.ok()?;
+        if planted(Mutant::RenewalBehindApply) {
+            self.caught_up().await?;
+        }
+        lessor.extend(id);
+        let ttl = self.extend_committed(lessor, id).await?;
         reach(Point::LeaseRenew).await;
         let is_confirmed = match asker {
             Some(asker) => Box::pin(self.shared.raft.is_confirmed_by(asker)).await,

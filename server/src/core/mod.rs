@@ -21,10 +21,12 @@ use crate::auth::Auth;
 use crate::compactor::ReadPins;
 use crate::config::MemberRules;
 use crate::flusher::{BACKLOG_BYTES_MAX, Flusher};
+use crate::lessor::LeaseView;
 use crate::metrics::RequestTimes;
 use crate::peer::Peers;
 use crate::raft::Raft;
 use crate::read::ReadRounds;
+use crate::state_digest::StateDigests;
 use crate::state_hash::StateHashes;
 use crate::storage::{Needed, Snapshot, StateStore};
 use crate::waiters::Waiters;
@@ -62,11 +64,13 @@ pub struct Identity {
 pub(crate) struct Shared {
     pub identity: Identity,
     pub state: Arc<RwLock<State>>,
+    pub lease_view: Arc<LeaseView>,
     pub history: Arc<History>,
     pub hub: Arc<WatchHub>,
     pub wakes: Arc<Wakes>,
     pub waiters: Arc<Waiters>,
     pub hashes: Arc<StateHashes>,
+    pub digests: Arc<StateDigests>,
     pub auth: Arc<Auth>,
     pub pins: Arc<ReadPins>,
     /// The data of this member differ from those of the others.
@@ -122,9 +126,15 @@ impl Core {
         self.shared.waiters.next_id()
     }
 
-    /// The replicated state as applied so far. Hold the guard briefly: applying waits for it.
+    /// The replicated state as applied so far. Hold the guard briefly: applying waits for it. Lock it only in a
+    /// [patient](crate::core_thread::patient) future.
     pub fn state(&self) -> &RwLock<State> {
         &self.shared.state
+    }
+
+    /// The leases, users and roles as applied so far, readable while the state is locked.
+    pub fn lease_view(&self) -> &LeaseView {
+        &self.shared.lease_view
     }
 
     /// Whether a caller is still who it was found to be, by what this member knows by now.

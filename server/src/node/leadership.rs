@@ -102,12 +102,9 @@ async fn lead(core: &Core, lessor: &Lessor, term: u64) {
     lessor.prepare(term);
     let mut next = Some(i64::MIN);
     while let Some(from) = next {
-        {
-            let state = core.state().read();
-            let leases = state.leases_from(from).take(LEASES_AT_ONCE);
-            let last = lessor.take_in(leases.map(|(id, lease)| (id, lease.time_to_live())));
-            next = last.and_then(|last| last.checked_add(1));
-        }
+        let view = core.lease_view();
+        let last = view.read_ttls(from, LEASES_AT_ONCE, |leases| lessor.take_in(leases));
+        next = last.and_then(|last| last.checked_add(1));
         tokio::task::yield_now().await;
     }
     lessor.lead();
@@ -119,6 +116,10 @@ pub(super) async fn run_lessor(core: Core, lessor: Arc<Lessor>) {
             let (core, lessor) = (core.clone(), Arc::clone(&lessor));
             async move {
                 reach(Point::LeaseExpire).await;
+                if expire.lease_ids.is_empty() {
+                    let is_committed = core.announce(expire).await;
+                    return is_committed.then_some(()).ok_or(ProposeError::Timeout);
+                }
                 core.caught_up().await.ok_or(ProposeError::Timeout)?;
                 let mut leadership = core.leadership();
                 let Expire {

@@ -4,6 +4,7 @@
 //! entries come out at the apply loop. A proposal is answered there, not here.
 
 mod clocks;
+mod committed;
 mod elections;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
@@ -17,7 +18,6 @@ mod types;
 
 pub use membership::NotChanged;
 pub use reads::Asker;
-pub use state_machine::read_position;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -158,6 +158,8 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
         // the log is sent a snapshot.
         replication_lag_threshold: 2 * (options.snapshot_count + options.catchup_entries),
         install_snapshot_timeout: 60_000,
+        // Each commit takes a slot until it is applied, and Raft stops while the channel is full. Slots are allocated on demand.
+        state_machine_channel_size: Some(1 << 24),
         // Unsafe shortcuts.
         enable_leader_restore: Some(false),
         allow_log_reversion: None,
@@ -278,13 +280,26 @@ impl Raft {
             done(Proposed::Refused);
             return Ok(());
         }
-        let responder = FnResponder(Box::new(|result: types::ClientWriteResult| {
+        let complete = Box::new(|result: types::ClientWriteResult| {
             done(match result {
                 Ok(_) => Proposed::Applied,
                 Err(ClientWriteError::ForwardToLeader(_)) => Proposed::Refused,
                 Err(_) => Proposed::Discarded,
             });
-        }));
+        });
+        let responder = FnResponder {
+            complete,
+            committed: None,
+        };
+        self.write(command, term, responder).await
+    }
+
+    async fn write(
+        &self,
+        command: Bytes,
+        term: u64,
+        responder: FnResponder<types::ClientWriteResult>,
+    ) -> io::Result<()> {
         self.inner
             .write(EncodedCommand(command))
             .with_leader(types::LogId::new_term_index(Term(term), 0).leader_id)

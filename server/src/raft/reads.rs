@@ -45,10 +45,10 @@ impl Raft {
         self.inner.with_raft_state(term).await.ok()
     }
 
-    /// Index of the last entry that is committed. `None` where this member does not lead. What [`view`](Self::view) says may be a
+    /// The last committed entry, which is of this leader's term. `None` where this member does not lead. What [`view`](Self::view) says may be a
     /// moment old.
-    pub async fn committed(&self) -> Option<u64> {
-        Some(self.established().await?.committed.index)
+    pub async fn committed(&self) -> Option<log::LogId> {
+        Some(log_id_to_proto(self.established().await?.committed))
     }
 
     /// The entry that a linearizable read must wait for. `None` where this member does not lead, or no majority says so.

@@ -41,11 +41,21 @@ pub struct PeerNode {
 
 /// Answers a write by calling a function once. Outcomes are told by the apply loop, so only refusals
 /// travel this way.
-pub struct FnResponder<T>(pub Box<dyn FnOnce(T) + Send>);
+pub struct FnResponder<T> {
+    pub complete: Box<dyn FnOnce(T) + Send>,
+    /// Signalled when the entry is committed, which may be long before it is applied.
+    pub committed: Option<tokio::sync::oneshot::Sender<()>>,
+}
 
 impl<T: Send + 'static> Responder<TypeConfig, T> for FnResponder<T> {
+    fn on_commit(&mut self, _: LogId) {
+        if let Some(committed) = self.committed.take() {
+            let _ = committed.send(());
+        }
+    }
+
     fn on_complete(self, result: T) {
-        (self.0)(result);
+        (self.complete)(result);
     }
 }
 

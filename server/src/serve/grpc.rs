@@ -1,7 +1,7 @@
 //! One gRPC call: handed to its service, counted, and its deadline kept.
 
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use crate::service::Guarded;
@@ -13,7 +13,7 @@ use tonic::{Code, Status};
 use tower::BoxError;
 
 use super::header;
-use crate::core_thread::{self, BRIEF_BYTES};
+use crate::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
 use crate::metrics::{Call, Calls, Received};
 use crate::service::metadata::{CLIENT_API_VERSION, parse_timeout};
 use crate::service::receipt::Receipt;
@@ -23,6 +23,17 @@ const STATUS: &str = "grpc-status";
 const MESSAGE: &str = "grpc-message";
 const TIMEOUT: &str = "grpc-timeout";
 const UNIMPLEMENTED: &str = "12";
+
+/// Whether a call keeps running while the state is locked for long: lease renewals, and the traffic between members. These
+/// calls must read the state only in [patient](core_thread::patient) futures.
+fn is_urgent(path: &str) -> bool {
+    matches!(
+        path,
+        "/etcdserverpb.Lease/LeaseKeepAlive"
+            | "/baton.v1.Baton/Hold"
+            | "/baton.v1.Baton/ExtendJobs"
+    ) || path.starts_with("/baton.peer.")
+}
 
 /// Has a call answered by its service.
 ///
@@ -37,6 +48,7 @@ where
     B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
 {
     let path = request.uri().path();
+    let is_urgent = is_urgent(path);
     let call = calls.start(path, header(request.headers(), CLIENT_API_VERSION));
     let unknown = call.is_none().then(|| unknown_method(calls, path));
     let timeout = header(request.headers(), TIMEOUT).and_then(parse_timeout);
@@ -48,7 +60,10 @@ where
             received: call.as_ref().map(Call::received),
         })
     });
-    let answered = routes.answer(request);
+    let answered = match is_urgent {
+        true => Either::Left(routes.answer(request)),
+        false => Either::Right(core_thread::patient(routes.answer(request))),
+    };
     let answered = match timeout {
         None => Either::Left(answered),
         Some(timeout) => Either::Right(tokio::time::timeout(timeout, answered).map(|answered| {
@@ -65,6 +80,8 @@ where
         }
         let mut counted = Counted {
             body,
+            is_urgent,
+            is_large: false,
             rest: Bytes::new(),
             frames: Frames::default(),
             call,
@@ -208,6 +225,9 @@ const PIECE_BYTES: usize = 16 << 10;
 /// The body of an answer, counted as it is sent. Dropped before its end, the call was cancelled.
 pub(super) struct Counted {
     body: tonic::body::Body,
+    is_urgent: bool,
+    /// The chunk that is being handed over is worth [offloading](core_thread::offload).
+    is_large: bool,
     /// What is left of a large piece.
     rest: Bytes,
     frames: Frames,
@@ -259,8 +279,15 @@ impl Body for Counted {
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let this = self.get_mut();
         if !this.rest.is_empty() {
+            // The gateway converts the whole message to JSON when it gets the last piece.
+            if this.is_large && this.rest.len() <= PIECE_BYTES {
+                ready!(core_thread::poll_offload(context));
+            }
             let piece = this.rest.split_to(this.rest.len().min(PIECE_BYTES));
             return Poll::Ready(Some(Ok(Frame::data(piece))));
+        }
+        if !this.is_urgent {
+            ready!(core_thread::poll_state(context));
         }
         let mut polled = Pin::new(&mut this.body).poll_frame(context);
         match &mut polled {
@@ -275,6 +302,7 @@ impl Body for Counted {
                     call.sent(messages, bytes);
                 }
                 if let Some(chunk) = frame.data_mut().filter(|chunk| chunk.len() > PIECE_BYTES) {
+                    this.is_large = !this.is_urgent && chunk.len() > OFFLOAD_BYTES;
                     this.rest = chunk.split_off(PIECE_BYTES);
                 }
             }
@@ -318,6 +346,8 @@ mod tests {
         let body = Full::new(whole.clone()).map_err(|never| match never {});
         let mut counted = Counted {
             body: tonic::body::Body::new(body),
+            is_urgent: false,
+            is_large: false,
             rest: Bytes::new(),
             frames: Frames::default(),
             call: None,
@@ -358,6 +388,8 @@ mod tests {
             let told = Arc::clone(&delivered);
             let mut body = Counted {
                 body: frames(),
+                is_urgent: false,
+                is_large: false,
                 rest: Bytes::new(),
                 frames: Frames::default(),
                 call: None,

@@ -4,6 +4,8 @@
 //! threads as have the time: on the core's own while they make nothing but brief calls and there are few of them, else on one
 //! that only serves connections, and on twice as many whenever one of these is full. They move there with their calls.
 
+pub(super) mod offload;
+
 use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -15,7 +17,8 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::rousing::roused;
-use crate::{clock, core_thread};
+use crate::clock;
+use crate::core_thread::{self, Thread};
 
 /// Brief calls in a row that a connection makes before it is served on the core's thread.
 const BRIEF_CALLS: isize = 4;
@@ -336,6 +339,20 @@ impl Guest {
         }
         true
     }
+
+    /// Runs the next poll on the blocking pool, and then continues on this thread.
+    fn offload(&mut self) {
+        let Some(work) = self.work.take() else {
+            return;
+        };
+        let (seat, long) = (Arc::clone(&self.seat), self.long.take());
+        let (place, is_connection) = (self.place, self.is_connection);
+        tokio::spawn(async move {
+            if let Some(work) = offload::poll_once(work).await {
+                tokio::spawn(roused(Self::new(work, &seat, place, is_connection, long)));
+            }
+        });
+    }
 }
 
 impl Drop for Guest {
@@ -359,15 +376,16 @@ impl Future for Guest {
             return Poll::Ready(());
         };
         let is_on_core = this.place == CORE;
-        if is_on_core && core_thread::poll_state(context).is_pending() {
-            return Poll::Pending;
-        }
+        let thread = match is_on_core {
+            true => Thread::Core,
+            false => Thread::Rpc,
+        };
         let begun = is_on_core.then(Instant::now);
-        let (done, takes_long) = core_thread::visit(is_on_core, || work.as_mut().poll(context));
+        let (done, requests) = core_thread::visit(thread, || work.as_mut().poll(context));
         if begun.is_some_and(|begun| begun.elapsed() > BRIEF_TIME) {
             this.seat.brief_calls.store(-PENALTY, Ordering::Relaxed);
         }
-        if takes_long {
+        if requests.takes_long {
             this.seat.brief_calls.fetch_min(0, Ordering::Relaxed);
             if !this.is_connection && this.long.is_none() {
                 this.long = Some(Long::new(&this.seat));
@@ -375,6 +393,10 @@ impl Future for Guest {
             if done.is_pending() && this.has_moved() {
                 return Poll::Ready(());
             }
+        }
+        if requests.offload && done.is_pending() {
+            this.offload();
+            return Poll::Ready(());
         }
         done
     }
@@ -465,6 +487,39 @@ mod tests {
         assert_ne!(seat.place(None, true), CORE, "it has a long call");
         end.send(()).unwrap();
         assert_eq!(told.recv().await, None);
+        threads.stop();
+    }
+
+    #[tokio::test]
+    async fn an_offloaded_call_does_not_block_its_thread_and_returns_to_it() {
+        let threads = Threads::start(1).unwrap();
+        let seat = Seat::new(threads.runtimes());
+        let (tell, mut told) = mpsc::unbounded_channel();
+        let (unblock, blocked) = std::sync::mpsc::channel::<()>();
+        seat.begin(async move {
+            core_thread::offload().await;
+            tell.send(here()).unwrap();
+            let _ = blocked.recv();
+            tokio::task::yield_now().await;
+            tell.send(here()).unwrap();
+        });
+        assert_ne!(told.recv().await.unwrap(), "rpc-0");
+        core_thread::drain().await;
+        drop(unblock);
+        assert_eq!(told.recv().await.unwrap(), "rpc-0");
+        threads.stop();
+    }
+
+    #[tokio::test]
+    async fn a_pause_holds_back_only_patient_work_on_an_rpc_thread() {
+        let threads = Threads::start(1).unwrap();
+        let runtime = threads.runtimes().next();
+        let paused = core_thread::pause_readers().await;
+        let reader = runtime.spawn(core_thread::patient(async {}));
+        core_thread::drain().await;
+        assert!(!reader.is_finished());
+        drop(paused);
+        reader.await.unwrap();
         threads.stop();
     }
 

@@ -8,8 +8,9 @@ use std::thread::JoinHandle;
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use super::places::Runtimes;
+use super::places::{Runtimes, offload};
 use super::rousing::Rousing;
+use crate::core_thread;
 
 /// Threads with a runtime each.
 #[derive(Debug)]
@@ -27,7 +28,7 @@ struct Thread {
 }
 
 impl Threads {
-    /// Starts `count` of them, at least one.
+    /// Starts `count` of them, at least one, as the RPC threads of the calling thread, which is the core thread.
     ///
     /// # Errors
     /// The system refuses a thread or a runtime.
@@ -38,8 +39,10 @@ impl Threads {
             .map(|number| Thread::start(number, Arc::clone(&end)))
             .collect::<io::Result<Vec<_>>>()?;
         let handles = threads.iter().map(|thread| thread.runtime.clone());
+        let handles: Vec<_> = handles.collect();
+        core_thread::set_rpc_threads(handles.clone());
         Ok(Self {
-            runtimes: Runtimes::new(handles.collect()),
+            runtimes: Runtimes::new(handles),
             threads,
         })
     }
@@ -72,6 +75,7 @@ impl Thread {
             .spawn(move || {
                 runtime.spawn(Rousing::here());
                 let _ = runtime.block_on(stopped);
+                runtime.block_on(offload::finish());
                 // Connections have moved between the threads. If one still ran, it might ask a timer of another's runtime that
                 // has been shut down, and tokio panics.
                 end.wait();

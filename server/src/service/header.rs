@@ -20,6 +20,12 @@ pub fn now(core: &Core) -> ResponseHeader {
     at(core, revision)
 }
 
+/// Like [`now`], but names the last published revision if the state is locked.
+pub fn without_waiting(core: &Core) -> ResponseHeader {
+    let revision = core.state().try_read().map(|state| state.revision());
+    at(core, revision.unwrap_or_else(|| core.hub().published()))
+}
+
 /// A header without a revision, as the cluster service has it.
 pub fn without_revision(core: &Core) -> ResponseHeader {
     at(core, 0)

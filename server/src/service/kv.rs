@@ -3,7 +3,8 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::compare::CompareTarget;
 use baton_proto::etcdserverpb::request_op::Request as Operation;
-use baton_proto::log::Caller;
+use baton_proto::log::command::Op;
+use baton_proto::log::{Caller, Command};
 use baton_state_machine::State;
 use metrics::{Counter, Histogram, counter, histogram};
 use prost::Message;
@@ -13,6 +14,7 @@ use tonic::{Request, Response, Status};
 use super::status::RpcError;
 use super::{Services, header, metadata, scan, validate};
 use crate::chaos::{Mutant, planted};
+use crate::core::Core;
 use crate::core_thread;
 
 /// Pairs in the first message of a streamed range.
@@ -86,13 +88,24 @@ impl Kv {
         if !is_serializable && !planted(Mutant::LocalReads) {
             core.read_barrier().await?;
         }
+        if !is_brief && is_heavy(core, request) {
+            core_thread::offload().await;
+        }
         let (mut response, revision) = scan::txn(core, caller, request).await?;
         response.header = Some(header::at(core, revision));
-        if is_brief {
-            core_thread::leave_if_long(&response).await;
-        }
+        core_thread::leave_if_long(&response).await;
         Ok(response)
     }
+}
+
+/// Whether a read-only transaction may take long to start: its comparisons are evaluated in one step.
+fn is_heavy(core: &Core, request: &pb::TxnRequest) -> bool {
+    const KEYS_MANY: usize = 4096;
+    let command = Command {
+        op: Some(Op::Txn(request.clone())),
+        ..Command::default()
+    };
+    core.state().read().keys_visited(&command, KEYS_MANY) >= KEYS_MANY
 }
 
 #[tonic::async_trait]
@@ -110,8 +123,7 @@ impl pb::kv_server::Kv for Kv {
         let caller = metadata::admit(core, &request, call)?;
         let request = request.into_inner();
         validate::range(&request)?;
-        let is_brief = is_brief(&request);
-        if !is_brief {
+        if !is_brief(&request) {
             core_thread::leave().await;
         }
         let started = Instant::now();
@@ -119,9 +131,7 @@ impl pb::kv_server::Kv for Kv {
         core.request_times()
             .record("Range", result.is_ok(), started);
         let response = result?;
-        if is_brief {
-            core_thread::leave_if_long(&response).await;
-        }
+        core_thread::leave_if_long(&response).await;
         Ok(Response::new(response))
     }
 

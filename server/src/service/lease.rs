@@ -49,7 +49,11 @@ impl Ids {
     pub(super) fn draw(&self) -> i64 {
         loop {
             let drawn = self.drawn.fetch_add(1, Ordering::Relaxed);
-            let id = scramble(self.seed.wrapping_add(drawn)) & i64::MAX.cast_unsigned();
+            // A one-way function, so that a client cannot derive other clients' lease ids from its own.
+            let input = [self.seed.to_be_bytes(), drawn.to_be_bytes()];
+            let digest = ring::digest::digest(&ring::digest::SHA256, input.as_flattened());
+            let id = digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+            let id = u64::from_be_bytes(*id) & i64::MAX.cast_unsigned();
             if id != 0 {
                 return id.cast_signed();
             }
@@ -63,14 +67,6 @@ impl Lease {
             services: services.clone(),
         }
     }
-}
-
-/// Spreads consecutive numbers over all of `u64` without two of them meeting.
-fn scramble(number: u64) -> u64 {
-    let mut z = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
 }
 
 impl Services {
@@ -188,23 +184,24 @@ impl Services {
         id: i64,
     ) -> Result<(), RpcError> {
         if self.auth.is_enabled() {
-            let state = self.core.state().read();
-            state.may_touch_lease(Some(caller), access, id)?;
+            self.core.lease_view().authorize(caller, access, id)?;
         }
         Ok(())
     }
 
+    /// Must not wait for the state's lock: see [`core_thread`].
     async fn keep_alive(
         self: Arc<Self>,
         caller: Arc<Caller>,
         request: pb::LeaseKeepAliveRequest,
     ) -> Result<pb::LeaseKeepAliveResponse, Status> {
         if self.auth.is_enabled() {
-            core_thread::leave_if_many_keys(self.core.state(), request.id).await;
+            let keys = self.core.lease_view().keys_to_authorize(request.id);
+            core_thread::leave_to_visit(keys).await;
         }
         self.check_lease(&caller, Access::Write, request.id)?;
         // Before the renewal: what the lease is renewed against may be newer, never older.
-        let header = header::now(&self.core);
+        let header = header::without_waiting(&self.core);
         let ttl = self.renew(request.id).await?;
         Ok(pb::LeaseKeepAliveResponse {
             header: Some(header),
@@ -278,7 +275,7 @@ impl pb::lease_server::Lease for Lease {
                 ttl,
                 granted_ttl: lease.ttl,
                 keys: if keys {
-                    lease.keys.iter().cloned().collect()
+                    state.readable_lease_keys(Some(&caller), id)
                 } else {
                     Vec::new()
                 },

@@ -59,6 +59,7 @@ pub struct Disks {
 struct Trouble {
     slower_by: Duration,
     hangs: bool,
+    flusher_hangs: bool,
 }
 
 impl Disks {
@@ -81,6 +82,11 @@ impl Disks {
     /// Nothing is synced or stored any more, or all of it again.
     pub fn hang(&self, hangs: bool) {
         self.trouble.send_modify(|trouble| trouble.hangs = hangs);
+    }
+
+    /// Stops or resumes the flusher, which also applies heavy entries. The log keeps working.
+    pub fn hang_flusher(&self, hangs: bool) {
+        self.trouble.send_modify(|t| t.flusher_hangs = hangs);
     }
 
     /// How many syncs of the log took longer for either.
@@ -123,16 +129,16 @@ impl Disks {
         if !slower_by.is_zero() || self.trouble.borrow().hangs {
             self.held_up.fetch_add(1, Ordering::Relaxed);
         }
-        self.drive(std::future::ready(())).await;
+        self.drive(std::future::ready(()), |t| t.hangs).await;
     }
 
-    /// Does `work`, except while they hang.
-    async fn drive(self, work: impl Future<Output = ()>) {
+    /// Does `work`, except while it `hangs`.
+    async fn drive(self, work: impl Future<Output = ()>, hangs: fn(&Trouble) -> bool) {
         let mut work = std::pin::pin!(work);
         let mut trouble = self.trouble.subscribe();
         loop {
             // The sender is `self`.
-            let _ = trouble.wait_for(|trouble| !trouble.hangs).await;
+            let _ = trouble.wait_for(|trouble| !hangs(trouble)).await;
             tokio::select! {
                 biased;
                 _ = trouble.changed() => {}
@@ -198,7 +204,7 @@ pub async fn start(
         loaded: None,
         net: Arc::new(net.clone()),
         drive: Box::new(|work| {
-            tokio::spawn(storing.drive(work.run()));
+            tokio::spawn(storing.drive(work.run(), |t| t.hangs || t.flusher_hangs));
         }),
         background: Handle::current(),
         apply_thread: None,

@@ -1,0 +1,266 @@
+//! The part of the state that a renewal needs, readable while the state is locked.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use baton_proto::log::Caller;
+use baton_state_machine::{Access, ApplyError, Auth, Effect, RevisionEvents, State};
+use bytes::Bytes;
+use parking_lot::RwLock;
+
+/// Keys authorized under one hold of the lock.
+const STEP_KEYS: usize = 256;
+
+/// A copy of the leases, users and roles, maintained by the apply loop on every member.
+///
+/// A heavy entry holds the state's lock for seconds. The locks in here are only ever held briefly.
+#[derive(Debug)]
+pub struct LeaseView {
+    auth: RwLock<Arc<Auth>>,
+    leases: RwLock<BTreeMap<i64, Lease>>,
+    has_alarms: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Lease {
+    ttl: Duration,
+    /// Only needed for permission checks, so empty unless authentication is enabled.
+    keys: BTreeSet<Bytes>,
+}
+
+fn copy_leases(state: &State) -> BTreeMap<i64, Lease> {
+    let leases = state.leases_from(i64::MIN).map(|(id, lease)| {
+        let keys = match state.auth().is_enabled() {
+            true => lease.keys.clone(),
+            false => BTreeSet::new(),
+        };
+        let ttl = lease.time_to_live();
+        (id, Lease { ttl, keys })
+    });
+    leases.collect()
+}
+
+impl LeaseView {
+    /// Creates a view of `state`.
+    pub fn new(state: &State) -> Self {
+        Self {
+            auth: RwLock::new(Arc::new(state.auth().clone())),
+            leases: RwLock::new(copy_leases(state)),
+            has_alarms: AtomicBool::new(!state.alarms().is_empty()),
+        }
+    }
+
+    /// Replaces the whole view, after a snapshot was installed.
+    pub fn reset(&self, state: &State) {
+        self.copy_alarms(state);
+        let leases = copy_leases(state);
+        let _replaced = std::mem::replace(&mut *self.leases.write(), leases);
+        *self.auth.write() = Arc::new(state.auth().clone());
+    }
+
+    /// Catches up with a batch of entries. `state` is the state after the batch.
+    pub fn update(&self, state: &State, effects: &[Effect], revisions: &[Arc<RevisionEvents>]) {
+        self.copy_alarms(state);
+        let is_auth_enabled = state.auth().is_enabled();
+        if effects.contains(&Effect::AuthChanged) {
+            if is_auth_enabled != self.auth().is_enabled() {
+                return self.reset(state);
+            }
+            let auth = Arc::new(state.auth().clone());
+            *self.auth.write() = auth;
+        }
+        for effect in effects {
+            // Dropped outside the lock: a lease may have many keys.
+            let _removed = match *effect {
+                Effect::LeaseGranted { id, ttl } => {
+                    let keys = BTreeSet::new();
+                    self.leases.write().insert(id, Lease { ttl, keys })
+                }
+                Effect::LeaseRevoked { id } => self.leases.write().remove(&id),
+                _ => None,
+            };
+        }
+        if !is_auth_enabled {
+            return;
+        }
+        for event in revisions.iter().flat_map(|revision| &revision.events) {
+            let before = event.previous.as_ref().map_or(0, |p| p.known().lease);
+            for id in [before, event.kv.lease].into_iter().filter(|id| *id != 0) {
+                self.copy_key(state, id, &event.kv.key);
+            }
+        }
+    }
+
+    fn copy_alarms(&self, state: &State) {
+        let has_alarms = !state.alarms().is_empty();
+        self.has_alarms.store(has_alarms, Ordering::Release);
+    }
+
+    /// Returns true only if the state machine is certain to accept this grant now. Errs on the side of false.
+    pub(super) fn admits_grant(&self, id: i64, caller: Option<&Caller>) -> bool {
+        let auth = self.auth();
+        let is_current = |caller: &Caller| {
+            caller.retry_id.is_empty() && [0, auth.revision()].contains(&caller.auth_revision)
+        };
+        id != 0
+            && self.ttl(id).is_none()
+            && !self.has_alarms.load(Ordering::Acquire)
+            && caller.is_none_or(is_current)
+            && auth.rights(caller).is_ok()
+    }
+
+    fn copy_key(&self, state: &State, id: i64, key: &Bytes) {
+        // The state's own key, which keeps no request buffer alive.
+        let attached = state.lease(id).and_then(|lease| lease.keys.get(key));
+        if let Some(lease) = self.leases.write().get_mut(&id) {
+            match attached {
+                Some(key) => lease.keys.insert(key.clone()),
+                None => lease.keys.remove(key),
+            };
+        }
+    }
+
+    /// Returns the users and roles.
+    pub fn auth(&self) -> Arc<Auth> {
+        Arc::clone(&self.auth.read())
+    }
+
+    /// Returns the TTL that a lease was granted, or `None` if the lease does not exist.
+    pub fn ttl(&self, id: i64) -> Option<Duration> {
+        self.leases.read().get(&id).map(|lease| lease.ttl)
+    }
+
+    /// Passes `read` the ids and TTLs of up to `limit` leases, in order, starting at the id `from`. No lease is removed from the view
+    /// while `read` runs.
+    pub fn read_ttls<T>(
+        &self,
+        from: i64,
+        limit: usize,
+        read: impl FnOnce(&mut dyn Iterator<Item = (i64, Duration)>) -> T,
+    ) -> T {
+        let leases = self.leases.read();
+        let leases = leases.range(from..).take(limit);
+        read(&mut leases.map(|(id, lease)| (*id, lease.ttl)))
+    }
+
+    /// Returns the number of keys that [`authorize`](Self::authorize) has to check.
+    pub fn keys_to_authorize(&self, id: i64) -> usize {
+        let leases = self.leases.read();
+        leases.get(&id).map_or(0, |lease| lease.keys.len())
+    }
+
+    /// Checks that `caller` has `access` to every key of a lease. A lease that does not exist has no keys.
+    ///
+    /// # Errors
+    /// The caller is not a user, or lacks the permission for a key.
+    pub fn authorize(&self, caller: &Caller, access: Access, id: i64) -> Result<(), ApplyError> {
+        let auth = self.auth();
+        if auth.rights(Some(caller))?.is_everything() {
+            return Ok(());
+        }
+        let mut from = Bound::<Bytes>::Unbounded;
+        loop {
+            let leases = self.leases.read();
+            let Some(lease) = leases.get(&id) else {
+                return Ok(());
+            };
+            let mut keys = lease.keys.range((from, Bound::Unbounded));
+            auth.may_touch_keys(Some(caller), access, keys.by_ref().take(STEP_KEYS))?;
+            match keys.next() {
+                Some(next) => from = Bound::Included(next.clone()),
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use baton_proto::authpb::{Permission, permission};
+    use baton_proto::etcdserverpb as pb;
+    use baton_proto::log::Command;
+    use baton_proto::log::command::Op;
+
+    use super::*;
+
+    /// Applies `ops` as one batch.
+    fn apply(state: &mut State, view: &LeaseView, ops: impl IntoIterator<Item = Op>) {
+        let (mut effects, mut events) = (Vec::new(), Vec::new());
+        for op in ops {
+            let command = Command {
+                op: Some(op),
+                ..Command::default()
+            };
+            let mut applied = state.apply(1, &command, None);
+            assert!(applied.outcome.is_ok(), "{command:?}");
+            effects.append(&mut applied.effects);
+            events.append(&mut applied.events);
+        }
+        view.update(state, &effects, &events);
+    }
+
+    fn user(name: &str) -> [Op; 3] {
+        let name = name.to_owned();
+        [
+            Op::RoleAdd(pb::AuthRoleAddRequest { name: name.clone() }),
+            Op::UserAdd(pb::AuthUserAddRequest {
+                name: name.clone(),
+                ..Default::default()
+            }),
+            Op::UserGrantRole(pb::AuthUserGrantRoleRequest {
+                user: name.clone(),
+                role: name,
+            }),
+        ]
+    }
+
+    fn grant(id: i64) -> Op {
+        Op::LeaseGrant(pb::LeaseGrantRequest { id, ttl: 60 })
+    }
+
+    fn put(key: &str, lease: i64) -> Op {
+        Op::Put(pb::PutRequest {
+            key: key.to_owned().into(),
+            lease,
+            ..Default::default()
+        })
+    }
+
+    #[test]
+    fn authorization_follows_changes_of_keys_leases_and_roles() {
+        let mut state = State::new();
+        let view = LeaseView::new(&state);
+        let allow = Op::RoleGrantPermission(pb::AuthRoleGrantPermissionRequest {
+            name: "app".to_owned(),
+            perm: Some(Permission {
+                perm_type: permission::Type::Readwrite.into(),
+                key: "a".into(),
+                range_end: "b".into(),
+            }),
+        });
+        let many = (0..2 * STEP_KEYS).map(|n| put(&format!("a{n}"), 1));
+        let revoke = |id| Op::LeaseRevoke(pb::LeaseRevokeRequest { id });
+        let batches: [(Vec<Op>, [bool; 2]); 8] = [
+            (vec![grant(1), grant(2), put("z", 1)], [true, true]),
+            ([user("root"), user("app")].concat(), [true, true]),
+            (vec![Op::AuthEnable(Default::default())], [false, true]),
+            (many.chain([put("z", 2)]).collect(), [false, false]),
+            (vec![allow], [true, false]),
+            (vec![put("z", 1)], [false, true]),
+            (vec![put("y", 1), revoke(1), grant(1)], [true, true]),
+            (vec![put("y", 2), put("y", 0), put("x", 1)], [false, true]),
+        ];
+        let caller = Caller {
+            user: "app".to_owned(),
+            ..Caller::default()
+        };
+        for (number, (ops, expected)) in batches.into_iter().enumerate() {
+            apply(&mut state, &view, ops);
+            let allowed = [1, 2].map(|id| view.authorize(&caller, Access::Write, id).is_ok());
+            assert_eq!(allowed, expected, "after batch {number}");
+        }
+    }
+}

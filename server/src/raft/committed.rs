@@ -1,0 +1,41 @@
+//! Writes and reads of the log that do not wait for the apply loop.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::Raft;
+use super::types::FnResponder;
+use crate::storage::log::Payload;
+
+/// Bytes of entries read at a time.
+const READ_BYTES: usize = 256 << 10;
+
+impl Raft {
+    /// Appends a command if this member leads `term`, and returns true once the entry is committed. On false, the outcome is
+    /// unknown.
+    pub async fn commit(&self, command: Bytes, term: u64) -> bool {
+        let (committed, is_committed) = oneshot::channel();
+        let responder = FnResponder {
+            complete: Box::new(drop),
+            committed: Some(committed),
+        };
+        !self.clocks.refuses_proposals()
+            && self.write(command, term, responder).await.is_ok()
+            && is_committed.await.is_ok()
+    }
+
+    /// Reads the first few of these committed entries: the index of each, and its command if it has one. Returns `None` if the
+    /// first one cannot be read.
+    pub fn commands(&self, indexes: RangeInclusive<u64>) -> Option<Vec<(u64, Option<Bytes>)>> {
+        let log = self.log.upgrade()?;
+        let entries = log.entries(*indexes.start(), indexes.end() + 1, READ_BYTES);
+        let entries = entries.ok().filter(|entries| !entries.is_empty())?;
+        let commands = entries.into_iter().map(|entry| match entry.payload {
+            Payload::Command(command) => (entry.id.index, Some(command)),
+            Payload::Blank | Payload::Membership(_) => (entry.id.index, None),
+        });
+        Some(commands.collect())
+    }
+}
