@@ -18,6 +18,12 @@ mod terminal;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    // Abort even in builds that unwind: a command must not keep running under a lock whose renewal task has panicked.
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::abort();
+    }));
     if let Some(code) = guard::run_if_asked() {
         return ExitCode::from(code);
     }
