@@ -1,63 +1,121 @@
-//! Members that are replaced one by one by those of another release, while clients work.
+//! A rolling upgrade under load: clients fail over, and no acknowledged write or held lock is lost.
 //!
-//! `BATON_BEFORE` names the batond of another release, as `.ci/run` does. Without it this one takes its own place.
+//! `BATON_BEFORE` names the batond of the previous release; `.ci/run` sets it. Without it, the test is a rolling restart of the
+//! current build.
 
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_client::{Client, Credentials, Error, Get, Options, Put};
-use baton_test_cluster::process::{Cluster, Program};
+use baton_proto::etcdserverpb::alarm_request::AlarmAction;
+use baton_proto::etcdserverpb::{AlarmType, RangeResponse};
+use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
+use batond::level::LEVEL;
 
 use crate::authority::guard;
 use crate::baton;
 
-/// Restarts of each member before the test is over, for more than one leader has to go.
-const ROUNDS: usize = 2;
+const WORKERS: usize = 8;
 
-/// Puts, reads and locks until it is told to stop. Returns how many requests were answered.
-async fn work(client: &Client, number: usize, is_over: &AtomicBool) -> Result<u64, Error> {
-    let key = format!("work/{number}");
-    let lease = client.grant(Duration::from_secs(60), 0).await?.id;
-    let mut answered = 1;
-    for value in 0_u64.. {
-        if is_over.load(Ordering::Relaxed) {
-            break;
+/// Turns a hang into a failure.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// TTL of every lease: longer than the test.
+const TTL: Duration = Duration::from_secs(600);
+
+/// Returns `None` for a write that outlasted the grace period of a stopping member, which happens on a busy machine. The outcome
+/// of such a write is unknown. Any other error fails the test.
+fn unless_interrupted<T>(outcome: Result<T, Error>) -> Result<Option<T>, Error> {
+    match outcome {
+        Err(error) if error.to_string().ends_with("etcdserver: server stopped") => Ok(None),
+        outcome => outcome.map(Some),
+    }
+}
+
+/// State shared by the workers.
+#[derive(Default)]
+struct Load {
+    /// The revision at which each put was acknowledged. Each key is written once, with its own name as the value.
+    acknowledged: RefCell<BTreeMap<String, i64>>,
+    is_locked: Cell<bool>,
+    is_over: Cell<bool>,
+}
+
+impl Load {
+    /// Writes and reads new keys, and contends for a lock, until the test is over.
+    async fn work(&self, client: &Client, worker: usize) -> Result<(), Error> {
+        let mut lease = client.grant(TTL, 0).await?.id;
+        for sequence in 0_u64.. {
+            if self.is_over.get() {
+                break;
+            }
+            let key = format!("written/{worker}/{sequence}");
+            let Some(put) = unless_interrupted(client.put(Put::new(&key, &key)).await)? else {
+                continue;
+            };
+            let revision = put.header.expect("a header").revision;
+            self.acknowledged.borrow_mut().insert(key.clone(), revision);
+
+            let held = client.lock("contended", lease, Some(TIMEOUT)).await?;
+            assert!(!self.is_locked.replace(true), "the lock has two holders");
+            assert_eq!(client.get(Get::key(&key)).await?.kvs[0].value, key);
+            self.is_locked.set(false);
+            while unless_interrupted(client.unlock(&held.key).await)?.is_none() {
+                // The interrupted unlock may still be applied, so the next hold needs another key.
+                lease = client.grant(TTL, 0).await?.id;
+            }
+            client.renew(lease).await?.expect("the lease is alive");
         }
-        let value = value.to_string();
-        client.put(Put::new(&key, &value)).await?;
-        let found = client.get(Get::key(&key)).await?;
-        assert_eq!(found.kvs[0].value, value);
-        let limit = Some(Duration::from_secs(20));
-        let held = client.lock("work/lock", lease, limit).await?;
-        client.unlock(&held.key).await?;
-        client.renew(lease).await?.expect("it is kept alive");
-        answered += 5;
+        Ok(())
     }
-    Ok(answered)
-}
 
-/// Has every member run the program at `link` as it is after `change`, one after the other.
-async fn replace_all(cluster: &mut Cluster, link: &Path, program: &Path) {
-    std::fs::remove_file(link).expect("removed");
-    symlink(program, link).expect("a link");
-    for index in 0..cluster.members.len() {
-        let member = &mut cluster.members[index];
-        member.terminate().await.expect("it leaves");
-        // So that it tells of this start alone.
-        std::fs::remove_file(member.log_file()).expect("removed");
-        member.start().expect("it starts");
-        member.serves().await.expect("it serves");
+    /// Waits for further acknowledged writes, so that every mix of releases serves some of the load.
+    async fn advance(&self) {
+        let count = || self.acknowledged.borrow().len();
+        let target = count() + WORKERS;
+        while count() < target {
+            poll_again().await;
+        }
+    }
+
+    /// Asserts that `stored` has every acknowledged write, applied once and at the acknowledged revision.
+    fn assert_is_in(&self, stored: &RangeResponse) {
+        let stored: BTreeMap<&[u8], _> = stored.kvs.iter().map(|kv| (&*kv.key, kv)).collect();
+        for (key, revision) in self.acknowledged.borrow().iter() {
+            let found = stored.get(key.as_bytes());
+            let found = found.map(|kv| (&*kv.value, kv.version, kv.mod_revision));
+            assert_eq!(found, Some((key.as_bytes(), 1, *revision)), "{key}");
+        }
     }
 }
 
-async fn no_request_fails(has_users: bool) {
+async fn restart(member: &mut Member) {
+    member.terminate().await.expect("the member stops");
+    // `serves` must not find the previous start in the server log.
+    std::fs::remove_file(member.log_file()).expect("the log is removed");
+    member.start().expect("the member starts");
+    member.serves().await.expect("the member serves");
+}
+
+/// Waits until the cluster has activated the feature level of the current build.
+async fn level_activates(client: &Client) {
+    let activated = async {
+        while client.status().await.expect("a status").level < LEVEL {
+            poll_again().await;
+        }
+    };
+    let activated = tokio::time::timeout(TIMEOUT, activated).await;
+    activated.expect("the new feature level activates");
+}
+
+async fn upgrade_under_load(has_users: bool) {
     let directory = tempfile::tempdir().expect("a directory");
     let link = directory.path().join("batond");
-    let now = baton().path().to_owned();
-    let before = std::env::var_os("BATON_BEFORE").map_or(now.clone(), Into::into);
-    symlink(&before, &link).expect("a link");
+    let current = baton().path().to_owned();
+    let previous = std::env::var_os("BATON_BEFORE").map_or(current.clone(), Into::into);
+    symlink(&previous, &link).expect("a link");
     let program = Program::new(&link).flag("--bcrypt-cost=4");
     let mut cluster = Cluster::start(&program, 3).await.expect("a cluster");
     if has_users {
@@ -69,29 +127,55 @@ async fn no_request_fails(has_users: bool) {
     });
     let options = Options {
         credentials,
+        request_timeout: TIMEOUT,
         ..Options::default()
     };
     let client = Client::with_options(cluster.urls(), options).expect("a client");
-    let is_over = AtomicBool::new(false);
-    let working = (0..8).map(|number| work(&client, number, &is_over));
-    let working = futures_util::future::try_join_all(working);
-    let replacing = async {
-        for _ in 0..ROUNDS {
-            replace_all(&mut cluster, &link, &now).await;
-        }
-        is_over.store(true, Ordering::Relaxed);
+    let lease = client.grant(TTL, 0).await.expect("a lease").id;
+    let held = client.lock("held", lease, None).await.expect("the lock");
+
+    let load = Load::default();
+    let workers = (0..WORKERS).map(|worker| load.work(&client, worker));
+    let workers = async {
+        let outcome = futures_util::future::try_join_all(workers).await;
+        outcome.unwrap_or_else(|error| panic!("a request failed: {error}"));
     };
-    let (answered, ()) = tokio::join!(working, replacing);
-    let answered = answered.unwrap_or_else(|error| panic!("a request failed: {error}"));
-    eprintln!("{} requests", answered.iter().sum::<u64>());
+    let upgrade = async {
+        load.advance().await;
+        std::fs::remove_file(&link).expect("the link is removed");
+        symlink(&current, &link).expect("a link");
+        // The first round upgrades. The second restarts each member from data written at the new feature level.
+        for _ in 0..2 {
+            for member in &mut cluster.members {
+                restart(member).await;
+                load.advance().await;
+            }
+            level_activates(&client).await;
+        }
+        load.is_over.set(true);
+    };
+    tokio::join!(workers, upgrade);
+
+    let mut replicas = Vec::new();
+    for url in cluster.urls() {
+        let member = client.at(url).expect("a client of one member");
+        let stored = member.get(Get::prefix("")).await.expect("all keys");
+        load.assert_is_in(&stored);
+        replicas.push(stored.kvs);
+    }
+    assert!(replicas.iter().all(|kvs| *kvs == replicas[0]));
+    let is_held = |kv: &baton_proto::mvccpb::KeyValue| kv.key == held.key && kv.lease == lease;
+    assert!(replicas[0].iter().any(is_held), "the holder lost its lock");
+    let alarms = client.alarm(AlarmAction::Get, 0, AlarmType::None).await;
+    assert_eq!(alarms.expect("the alarms").alarms, []);
 }
 
 #[tokio::test]
-async fn no_request_fails_while_members_are_upgraded() {
-    no_request_fails(false).await;
+async fn a_rolling_upgrade_under_load_loses_nothing() {
+    upgrade_under_load(false).await;
 }
 
 #[tokio::test]
-async fn no_request_of_a_user_fails_while_members_are_upgraded() {
-    no_request_fails(true).await;
+async fn a_rolling_upgrade_with_authentication_loses_nothing() {
+    upgrade_under_load(true).await;
 }
