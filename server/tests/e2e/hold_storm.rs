@@ -101,6 +101,8 @@ async fn holds_dropped_at_any_moment_leave_nothing() {
 
     let all_permits = HoldRequest {
         permits: PERMITS,
+        // On a loaded machine, every call of the storm may have been dropped before it set the limit.
+        limit: PERMITS,
         ..request(What::Semaphore("permits".to_owned()))
     };
     let locks = ["a", "b", "c", "d"].map(|name| request(What::Lock(name.to_owned())));
