@@ -10,7 +10,7 @@ use baton_proto::log::{Caller, LogId, Publish, Vote};
 use baton_proto::peer::member_change::Kind;
 use baton_proto::peer::{Call, Frame, Hello, Purpose, VoteRequest, call, frame, reply};
 use baton_state_machine::KeyRange;
-use batond::chaos::{Mutant, Point, simulate};
+use batond::chaos::{Mutant, Point, plant, simulate};
 use batond::compactor::ReadPins;
 use batond::core::Core;
 use batond::line::{Line, NoPlace, Place, Spot};
@@ -25,8 +25,8 @@ use futures_util::StreamExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, with_cluster};
-use crate::{ONE_AT_A_TIME, is_broken_by};
+use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, Member, all_keys, serve, with_cluster};
+use crate::{Cured, ONE_AT_A_TIME, is_broken_by};
 
 /// What `story` tells of a cluster from `seed` that serves.
 fn told<F: Future<Output = bool>>(seed: u64, story: impl FnOnce(Arc<Cluster>) -> F) -> bool {
@@ -281,6 +281,69 @@ fn a_snapshot_brings_the_leases() {
     });
 }
 
+#[test]
+fn a_member_that_catches_up_by_snapshot_under_load_equals_the_leader() {
+    is_broken_by(Mutant::TornSnapshot, || {
+        told(14, |cluster| async move {
+            let behind = follower(&cluster);
+            let core = leader(&cluster);
+            cluster.net.cut(|a, b| a == behind || b == behind);
+            for number in 0..700 {
+                put(&core, &format!("{number}")).await;
+            }
+            // A new leader takes a new snapshot, and this one has rows that are not flushed yet.
+            let heir = behind % MEMBERS + 1;
+            cluster.disks(heir).hang_flusher(true);
+            put(&core, "unflushed").await;
+            core.transfer_leader(heir).await.expect("a new leader");
+            cluster.net.cut(|_, _| false);
+            tokio::time::sleep(3 * ELECTION).await;
+            cluster.disks(heir).hang_flusher(false);
+            tokio::time::sleep(3 * ELECTION).await;
+            assert!(cluster.net.snapshots() > 0, "it had to get a snapshot");
+            all_keys(&cluster.core(behind).expect("it runs")) == all_keys(&core)
+        })
+    });
+}
+
+#[test]
+fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
+    is_broken_by(Mutant::RenewalBehindApply, || {
+        told(15, |cluster| async move {
+            let (id, core) = (cluster.leader(), leader(&cluster));
+            // More values than the cache holds, so that the flusher applies their deletion.
+            for number in 0..32 {
+                let value = vec![0; 1024].into();
+                let put = pb::PutRequest {
+                    value,
+                    ..put_request(&format!("big/{number}"), 0)
+                };
+                core.propose(ITSELF, put).await.expect("a put");
+            }
+            grant_for(&core, 7, 3).await;
+            tokio::time::sleep(ELECTION / 10).await;
+            let node = |member: &Member| member.node.as_ref().map(|node| node.lessor().clone());
+            let lessor = node(&cluster.members.lock()[&id]).expect("it runs");
+            let delete = pb::DeleteRangeRequest {
+                key: "big/".into(),
+                range_end: "big0".into(),
+                prev_kv: true,
+            };
+            cluster.disks(id).hang_flusher(true);
+            let renew = async {
+                for _ in 0..4 {
+                    tokio::time::sleep(ELECTION).await;
+                    core.renew_here(&lessor, 7, None).await;
+                }
+                cluster.disks(id).hang_flusher(false);
+            };
+            let _ = tokio::join!(core.propose(ITSELF, delete), renew);
+            tokio::time::sleep(ELECTION).await;
+            core.state().read().lease(7).is_some()
+        })
+    });
+}
+
 /// Whether a watch from a revision in the past reads all events from there, and no others.
 async fn watch_is_exact(cluster: Arc<Cluster>) -> bool {
     let core = leader(&cluster);
@@ -473,4 +536,57 @@ fn an_end_that_comes_late_spares_a_lease_that_was_granted_since_under_the_same_i
         simulate(None);
         assert!(core.state().read().lease(7).is_some());
     });
+}
+
+/// Checks that, with default flags, the one member on which `mutant` takes effect is taken out of service within 10 s.
+fn is_detected(mutant: Mutant, on_leader: bool) {
+    let _one = ONE_AT_A_TIME.lock();
+    let _cured = Cured;
+    with_cluster(16, |cluster| async move {
+        let _serving: Vec<_> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
+        settled(&cluster).await;
+        let core = leader(&cluster);
+        let evicted = || -> Vec<u64> {
+            let cores = cluster.cores().into_iter();
+            let evicted = cores.filter(|(_, core)| *core.differs().borrow());
+            evicted.map(|(id, _)| id).collect()
+        };
+        assert!(evicted().is_empty(), "a false alarm");
+        // The first member to apply a put after `plant` is the victim.
+        let victim = if on_leader {
+            plant(Some(mutant));
+            let _ = core.propose(ITSELF, put_request("k", 0)).await;
+            core.member_id()
+        } else {
+            let victim = follower(&cluster);
+            cluster.net.cut(|a, b| a == victim || b == victim);
+            put(&core, "k").await;
+            tokio::time::sleep(ELECTION / 2).await;
+            plant(Some(mutant));
+            cluster.net.cut(|_, _| false);
+            victim
+        };
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        assert_eq!(evicted(), [victim]);
+    });
+}
+
+#[test]
+fn a_follower_that_applies_an_entry_twice_is_evicted() {
+    is_detected(Mutant::ApplyTwice, false);
+}
+
+#[test]
+fn a_leader_that_applies_an_entry_twice_is_evicted() {
+    is_detected(Mutant::ApplyTwice, true);
+}
+
+#[test]
+fn a_follower_that_skips_an_entry_is_evicted() {
+    is_detected(Mutant::SkipEntry, false);
+}
+
+#[test]
+fn a_leader_that_skips_an_entry_is_evicted() {
+    is_detected(Mutant::SkipEntry, true);
 }
