@@ -167,7 +167,10 @@ async fn a_lease_takes_its_keys_along_in_one_revision() -> Result {
 
 #[tokio::test]
 async fn keepalives_write_nothing_to_the_log() -> Result {
-    let (cluster, leader, [follower, _]) = three().await?;
+    // A full comparison of the members writes an entry.
+    let mut cluster = Cluster::start(&batond().flag("--divergence-check=false"), 3).await?;
+    let leader = cluster.leader().await?;
+    let follower = (leader + 1) % 3;
     let client = cluster.members[leader].client();
     let lease = grant(&client, 60).await?;
     let before = client.status().await?.raft_index;
