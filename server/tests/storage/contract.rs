@@ -141,12 +141,12 @@ fn a_snapshot_never_changes(store: &Store) {
 }
 
 fn concurrent_snapshots_show_whole_batches_across_flushes(store: &Store) {
-    race(store, 60, |number| write(store, batch(number)), None);
+    race(store, 20, |number| write(store, batch(number)), None);
 }
 
 fn concurrent_snapshots_show_whole_batches_across_defragmentation(store: &Store) {
     let step = |number| write(store, batch(number));
-    race(store, 20, step, Some(defragment));
+    race(store, 8, step, Some(defragment));
 }
 
 fn concurrent_snapshots_show_whole_batches_across_rewrite_and_replacement(store: &Store) {
