@@ -17,6 +17,9 @@ pub const FINAL: &str = "final";
 /// How long each of these is tried at each member, and how long all may take to name one leader.
 const PATIENCE: Duration = Duration::from_secs(20);
 
+/// Timeout for reading or hashing all keys, which takes seconds after large writes.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The pause between two tries.
 const AGAIN: Duration = Duration::from_millis(100);
 
@@ -39,7 +42,7 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
             }
             .into()
         };
-        last = last.max(until_answered(client, put).await);
+        last = last.max(until_answered(client, put, context.patience).await);
     }
     if last == 0 {
         // Who answers nothing is not asked for more.
@@ -54,11 +57,11 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
             }
             .into()
         };
-        last = last.max(until_answered(client, everything).await);
+        last = last.max(until_answered(client, everything, SCAN_TIMEOUT).await);
     }
     for client in &mut clients {
         let hash = |_| pb::HashKvRequest { revision: last }.into();
-        until_answered(client, hash).await;
+        until_answered(client, hash, SCAN_TIMEOUT).await;
     }
     let began = Instant::now();
     while !agree(&mut clients).await && began.elapsed() < PATIENCE {
@@ -83,12 +86,16 @@ async fn agree(clients: &mut [Client]) -> bool {
 }
 
 /// Asks until there is an answer, and returns its revision; 0, if there is none for too long.
-async fn until_answered(client: &mut Client, request: impl Fn(u64) -> Request) -> i64 {
+async fn until_answered(
+    client: &mut Client,
+    request: impl Fn(u64) -> Request,
+    timeout: Duration,
+) -> i64 {
     let began = Instant::now();
     let mut attempt = 0;
     while began.elapsed() < PATIENCE {
         attempt += 1;
-        if let Outcome::Ok(answer) = client.call(request(attempt)).await {
+        if let Outcome::Ok(answer) = client.call_within(request(attempt), timeout).await {
             return match answer {
                 Answer::Put(_) | Answer::Range(_) => answer.header().revision,
                 _ => 0,

@@ -52,15 +52,16 @@ pub fn start(loads: impl IntoIterator<Item = Load>, context: &Context) -> JoinSe
     tasks.collect()
 }
 
-/// Makes the loads of a plan: first those that change the members, which are to end when `is_over` turns true, before all
-/// members have to serve again; then all others.
+/// Starts the loads of a plan in two sets. The first ends when `is_over` turns true, before all members must serve again: it has
+/// membership changes, and large writes, which could keep a member from catching up. The second has all other loads.
 pub fn start_apart(
     plan: &Plan,
     context: &Context,
     is_over: tokio::sync::watch::Receiver<bool>,
 ) -> (JoinSet<()>, JoinSet<()>) {
     let loads = plan.workloads.iter().cloned();
-    let (changes, others): (Vec<_>, _) = loads.partition(|l| l.workload == Workload::Members);
+    let (changes, others): (Vec<_>, _) =
+        loads.partition(|l| matches!(l.workload, Workload::Members | Workload::Bulk));
     let until_over = Context {
         stop: is_over,
         ..context.clone()

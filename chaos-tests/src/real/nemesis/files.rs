@@ -52,6 +52,7 @@ pub(super) async fn slow(act: &mut Act, target: Target, ms: u64) -> Result<(), T
 /// Delays the writes of the flusher thread alone. Claims no member, so other faults may kill and replace the targets meanwhile.
 pub(super) async fn stall_flusher(act: &mut Act, target: Target, ms: u64) -> Result<(), Trouble> {
     need("strace")?;
+    let _one = Arc::clone(&act.scene.flushers).lock_owned().await;
     let targets = act.aim(target).await?;
     act.installing();
     let mut tracers = Vec::new();

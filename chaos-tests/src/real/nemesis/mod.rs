@@ -57,6 +57,8 @@ pub struct Scene {
     on_the_network: AtomicUsize,
     /// Members whose link a fault has made slow.
     slow: Mutex<BTreeSet<Member>>,
+    /// Held while flushers are stalled: a thread can have only one tracer.
+    flushers: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Scene {
@@ -78,6 +80,7 @@ impl Scene {
             over,
             on_the_network: AtomicUsize::new(0),
             slow: Mutex::default(),
+            flushers: Arc::default(),
         }
     }
 
