@@ -63,6 +63,17 @@ impl Call {
         }
     }
 
+    /// Like `held`, for a waiter whose position may change first.
+    async fn eventually_held(&mut self) -> Held {
+        loop {
+            match self.event().await {
+                Event::Held(held) => return held,
+                Event::Waiting(_) => {}
+                other => panic!("it does not hold: {other:?}"),
+            }
+        }
+    }
+
     /// The session and the hold of a call that does not have to wait.
     pub async fn held_with_session(&mut self) -> (i64, Held) {
         loop {
@@ -528,7 +539,7 @@ async fn a_leader_hands_over_to_the_candidate_that_is_named() {
     let handed = baton.hand_over(hand_over.clone()).await;
     let fencing_token = handed.expect("a successor").into_inner().fencing_token;
     leader.lost().await;
-    assert_eq!(named.held().await.fencing_token, fencing_token);
+    assert_eq!(named.eventually_held().await.fencing_token, fencing_token);
     // Who leads no more has nothing to hand over.
     let late = HandOverRequest {
         to: Some(hand_over_request::To::Value("two".to_owned())),
@@ -538,7 +549,7 @@ async fn a_leader_hands_over_to_the_candidate_that_is_named() {
     let expected = (Code::FailedPrecondition, "election: not leader");
     assert_eq!((refusal.code(), refusal.message()), expected);
     drop(named);
-    best.held().await;
+    best.eventually_held().await;
 }
 
 /// It gives up while it is being named, or right after, before it has taken up the lead.

@@ -133,15 +133,29 @@ async fn an_explicit_release_after_a_disconnect_frees_all_locks_of_the_hold() {
 
 #[tokio::test]
 async fn a_hold_resumed_at_another_member_outlives_the_retention_of_the_first() {
+    outlives_the_first_call(lock("job")).await;
+}
+
+#[tokio::test]
+async fn a_leader_with_a_priority_resumed_at_another_member_stays_the_leader() {
+    outlives_the_first_call(HoldRequest {
+        what: Some(What::Election("main".into())),
+        priority: Some(1),
+        ..HoldRequest::default()
+    })
+    .await;
+}
+
+async fn outlives_the_first_call(request: HoldRequest) {
     let site = Site::of(3).await;
     let (here, there) = (&site.clients[0], &site.clients[1]);
-    let mut first = Call::of(here, kept(lock("job"), 5000)).await;
+    let mut first = Call::of(here, kept(request.clone(), 5000)).await;
     let (session, held) = first.held_with_session().await;
     drop(first);
     let resume = HoldRequest {
         session,
         fencing_token: held.fencing_token,
-        ..kept(lock("job"), 0)
+        ..kept(request, 0)
     };
     let mut second = Call::of(there, resume).await;
     assert_eq!(second.held().await, held);

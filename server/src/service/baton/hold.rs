@@ -240,15 +240,21 @@ impl Wanted {
     fn keys(&self, lease: i64) -> Vec<Bytes> {
         let other = match self {
             Self::Presence(presence) => Some(presence.key.clone()),
-            // A candidate waits under `baton.recipes/`, but leads by a key of the election.
+            _ => self.leader_key(lease),
+        };
+        let spots = self.spots(lease, 0).into_iter();
+        spots.map(|spot| spot.key).chain(other).collect()
+    }
+
+    /// A candidate with a priority waits under `baton.recipes/`, but leads by this key of the election.
+    fn leader_key(&self, lease: i64) -> Option<Bytes> {
+        match self {
             Self::Leadership {
                 name,
                 priority: Some(_),
             } => Some(line::key(name.as_bytes(), lease)),
             _ => None,
-        };
-        let spots = self.spots(lease, 0).into_iter();
-        spots.map(|spot| spot.key).chain(other).collect()
+        }
     }
 
     /// Where its holder is asked to release it.
@@ -677,6 +683,7 @@ impl Hold {
         let entering = async {
             if self.is_joined {
                 let keys = spots.iter().map(|spot| spot.key.clone());
+                let keys = keys.chain(self.wanted.leader_key(lease));
                 line.take_over(keys, lease).await?;
             }
             if self.is_tried() {
