@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::grants::{Access, Rights};
 use super::{Auth, session_keys};
+use crate::index::Index;
 use crate::lease::LeaseTable;
 use crate::planted::{Mutant, planted};
 use crate::{ApplyError, KeyRange, State, reserved};
@@ -19,7 +20,12 @@ type LeaseCheck<'a> = &'a mut dyn FnMut(i64) -> Result<(), ApplyError>;
 impl State {
     /// Whether whoever asked for a command may have it applied.
     pub(crate) fn admit(&mut self, command: &Command) -> Result<(), ApplyError> {
-        let Self { auth, leases, .. } = self;
+        let Self {
+            auth,
+            leases,
+            index,
+            ..
+        } = self;
         leases.writer = None;
         let identified_at = command.caller.as_ref().map_or(0, |c| c.auth_revision);
         if auth.is_enabled() && identified_at != 0 && identified_at < auth.revision() {
@@ -35,8 +41,8 @@ impl State {
         let leases = &mut |lease| may_write_all(&rights, leases, lease);
         match &command.op {
             Some(Op::Put(put)) => may_put(&rights, leases, put),
-            Some(Op::DeleteRange(delete)) => may_delete(&rights, leases, delete),
-            Some(Op::Txn(txn)) => may_run(&rights, leases, txn),
+            Some(Op::DeleteRange(delete)) => may_delete(&rights, leases, index, delete),
+            Some(Op::Txn(txn)) => may_run(&rights, leases, index, txn),
             Some(Op::LeaseGrant(_) | Op::GrantLease(_)) => Ok(()),
             Some(Op::LeaseRevoke(revoke)) => leases(revoke.id),
             Some(Op::Alarm(alarm)) if alarm.action == AlarmAction::Get as i32 => Ok(()),
@@ -137,12 +143,7 @@ fn may_put(
     if put.prev_kv {
         may_access(rights, leases, Access::Read, &key)?;
     }
-    // Otherwise permission for `baton.recipes/` would suffice to stand in any election, or to make any holder yield.
-    if rights.has_recipe_rules()
-        && let Some(hold) = reserved::hold_of(&put.key)
-    {
-        rights.check(Access::Write, &one(&hold))?;
-    }
+    may_affect_hold(rights, &put.key)?;
     leases(put.lease)
 }
 
@@ -151,6 +152,7 @@ fn may_put(
 fn may_run(
     rights: &Rights<'_>,
     leases: LeaseCheck<'_>,
+    index: &Index,
     txn: &TxnRequest,
 ) -> Result<(), ApplyError> {
     may_compare(rights, leases, txn)?;
@@ -158,9 +160,9 @@ fn may_run(
     ops.try_for_each(|op| match &op.request {
         Some(Request::RequestRange(range)) => may_read(rights, leases, range),
         Some(Request::RequestPut(put)) => may_put(rights, leases, put),
-        Some(Request::RequestDeleteRange(delete)) => may_delete(rights, leases, delete),
+        Some(Request::RequestDeleteRange(delete)) => may_delete(rights, leases, index, delete),
         Some(Request::RequestTxn(_)) if planted(Mutant::NestedUnchecked) => Ok(()),
-        Some(Request::RequestTxn(nested)) => may_run(rights, leases, nested),
+        Some(Request::RequestTxn(nested)) => may_run(rights, leases, index, nested),
         None => Ok(()),
     })
 }
@@ -188,6 +190,7 @@ fn may_read(
 fn may_delete(
     rights: &Rights<'_>,
     leases: LeaseCheck<'_>,
+    index: &Index,
     delete: &DeleteRangeRequest,
 ) -> Result<(), ApplyError> {
     let range = KeyRange::new(delete.key.clone(), delete.range_end.clone());
@@ -195,7 +198,21 @@ fn may_delete(
     if delete.prev_kv {
         may_access(rights, leases, Access::Read, &range)?;
     }
-    Ok(())
+    let prefix = reserved::RESERVED.as_bytes();
+    if !range.start().starts_with(prefix) && !range.contains(prefix) {
+        return Ok(());
+    }
+    let mut deleted = index.live(&range);
+    deleted.try_for_each(|entry| may_affect_hold(rights, entry.key()))
+}
+
+/// Checks that the caller may write the hold, if any, that a reserved key refers to. Otherwise permission for `baton.recipes/`
+/// would suffice to stand in any election, or to depose any holder.
+fn may_affect_hold(rights: &Rights<'_>, key: &[u8]) -> Result<(), ApplyError> {
+    match reserved::hold_of(key).filter(|_| rights.has_recipe_rules()) {
+        Some(hold) => rights.check(Access::Write, &one(&hold)),
+        None => Ok(()),
+    }
 }
 
 /// Checks access to a range, which may be a single [session key](session_keys).

@@ -416,7 +416,17 @@ fn candidacies_and_markers_need_permission_for_their_hold() {
         allowed(&mut world, own);
         denied(&mut world, foreign.clone());
         world.level = RECIPE_RULES_LEVEL - 1;
-        allowed(&mut world, foreign);
+        allowed(&mut world, foreign.clone());
+
+        let key = str::from_utf8(&foreign.key).unwrap();
+        let everything = delete_range("baton.recipes/", "baton.recipes0");
+        world.level = RECIPE_RULES_LEVEL;
+        denied(&mut world, delete(key));
+        denied(&mut world, everything.clone());
+        world.level = RECIPE_RULES_LEVEL - 1;
+        allowed(&mut world, delete(key));
+        world.level = RECIPE_RULES_LEVEL;
+        allowed(&mut world, everything);
     }
 }
 
