@@ -84,6 +84,26 @@ fn intended(name: &str) -> Option<&'static Flag> {
     flags::find(flag).filter(|_| !is_ambiguous)
 }
 
+/// Returns the protection that a top-level key of the config file describes in other words, such as `require-client-cert`.
+/// Not for variables, which may be meant for other programs.
+fn by_keywords(key: &str) -> Option<&'static Flag> {
+    let key = key.to_ascii_lowercase();
+    let has_any = |words: &[&str]| key.split(['-', '_']).any(|word| words.contains(&word));
+    let name = if key.contains('.') {
+        return None;
+    } else if has_any(&["ca", "cacert", "cacerts"]) {
+        "trusted-ca-file"
+    } else if has_any(&["auth", "authentication", "require", "verify"])
+        && has_any(&["client", "cert", "certs", "certificate"])
+    {
+        "client-cert-auth"
+    } else {
+        return None;
+    };
+    let side = if has_any(&["peer"]) { "peer-" } else { "" };
+    flags::find(&format!("{side}{name}"))
+}
+
 impl Settings {
     fn has_value(&self, flag: &Flag, text: &str) -> bool {
         same_value(flag, self.text(flag.name), text.trim())
@@ -138,7 +158,8 @@ fn check_unknown_key(settings: &Settings, entry: &Entry) -> Result<(), String> {
     // Splitting the path also covers `section.key` written as one key.
     let mut names = key.rsplit('.');
     let name = names.next().unwrap_or_default();
-    let (of_clients, of_peers) = (intended(name), intended(&format!("peer-{name}")));
+    let of_clients = intended(name).or_else(|| by_keywords(&key));
+    let of_peers = intended(&format!("peer-{name}"));
     let section = names.find_map(section_of);
     let weakened = |flag: &&Flag| settings.is_weakened_without(flag, text);
     let (meant, lost) = match section {

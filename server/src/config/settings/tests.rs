@@ -39,6 +39,8 @@ fn a_misspelled_or_misplaced_security_key_is_refused() {
         ("CLIENT: {trusted_ca_file: a}", "trusted_ca_file"),
         ("CLIENT: {clientCertAuth: true}", "clientCertAuth"),
         ("CLIENT: {ca-file: a}", "ca-file"),
+        ("cacert: a", "trusted-ca-file"),
+        ("require-client-cert: true", "client-cert-auth"),
         ("CLIENT: {require-certs: true}", "in a security section"),
         ("CLIENT: {tls: {trusted-ca-file: a}}", "tls.trusted-ca-file"),
         (
