@@ -1,6 +1,7 @@
 //! The manual's lock examples, run against a competing client.
 
 use std::fs;
+use std::path::Path;
 use std::process::Stdio;
 
 use baton_proto::v1::HoldRequest;
@@ -44,6 +45,26 @@ const JAVASCRIPT: Language = Language {
     pause: r#"console.log("inside"); await new Promise(done => process.stdin.readableEnded ? done() : process.stdin.on("end", done).resume())"#,
 };
 
+const GO: Language = Language {
+    tag: "go",
+    extension: "go",
+    tools: &["go"],
+    pause: r#"_ = step; fmt.Println("inside"); fmt.Scanln()"#,
+};
+
+/// Returns the command that runs the example in `directory`. Go is compiled first, which may take longer than a test waits.
+async fn command_for(language: &Language, directory: &Path) -> Command {
+    let mut command = Command::new(language.tools[0]);
+    if language.tag != GO.tag {
+        command.arg(format!("example.{}", language.extension));
+        return command;
+    }
+    command.args(["build", "-o", "example", "example.go", "hold.go"]);
+    let built = command.env("CGO_ENABLED", "0").current_dir(directory);
+    assert!(built.status().await.expect("go starts").success());
+    Command::new(directory.join("example"))
+}
+
 /// Returns the first code block of a page that is in this language and contains `text`.
 fn block(page: &str, language: &Language, text: &str) -> String {
     let path = format!("{}/../docs/{page}", env!("CARGO_MANIFEST_DIR"));
@@ -80,8 +101,8 @@ async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, 
         let file = directory.join(stem).with_extension(language.extension);
         fs::write(file, text.replace("127.0.0.1:2379", &address)).expect("it is written");
     }
-    let mut program = Command::new(language.tools[0])
-        .arg(format!("example.{}", language.extension))
+    let mut program = command_for(language, directory)
+        .await
         .current_dir(directory)
         .env("no_proxy", "127.0.0.1")
         .stdin(Stdio::piped())
@@ -143,4 +164,9 @@ async fn the_javascript_example_of_the_lock_recipe_excludes_a_competitor() {
         "locks/orders/42",
     )
     .await;
+}
+
+#[tokio::test]
+async fn the_go_example_of_the_lock_recipe_excludes_a_competitor() {
+    excludes_a_competitor("recipes/lock.md", &GO, "with token", "locks/orders/42").await;
 }
