@@ -12,6 +12,7 @@
 
 use std::io;
 use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +34,7 @@ use crate::chaos::{Mutant, Point, planted, planted_once, point, reach};
 use crate::core_thread;
 use crate::flusher::{AllRows, Flusher};
 use crate::lessor::LeaseView;
+use crate::salvage;
 use crate::state_digest::StateDigests;
 use crate::state_hash::{self, StateHashes};
 use crate::storage::{
@@ -90,6 +92,8 @@ pub struct ApplyLoop {
     pub hashes: Arc<StateHashes>,
     /// Digests of the whole store, for full comparisons.
     pub digests: Arc<StateDigests>,
+    /// Where a state that a snapshot contradicts is saved. `None` in simulation.
+    pub salvage_dir: Option<PathBuf>,
     /// Becomes true when an entry declares that this member has diverged.
     pub diverged: watch::Sender<bool>,
     /// The last applied entry, told after each batch.
@@ -404,6 +408,7 @@ impl ApplyLoop {
     /// # Errors
     /// If its rows make no state, or cannot be stored.
     pub async fn prepare(&self, last: log::LogId, rows: AllRows) -> io::Result<Prepared> {
+        self.save_if_contradicted(last, &rows).await?;
         let (store, values) = (Arc::clone(&self.store), self.values);
         let prepare = move || -> io::Result<_> {
             let (state, membership, hash) = load(&rows, last, values)?;
@@ -420,6 +425,23 @@ impl ApplyLoop {
             flusher: self.flusher.clone(),
             parts: Some(self.flusher.run(prepare).await??),
         })
+    }
+
+    /// A state that was never compared with the other members may have diverged under an earlier release, and hold the only copy
+    /// of an acknowledged write. A member that falls behind during its upgrade must not lose that to a snapshot.
+    async fn save_if_contradicted(&self, last: log::LogId, rows: &AllRows) -> io::Result<()> {
+        let is_uncompared = self.applied.borrow().is_some() && !self.hashes.is_comparable();
+        let Some(dir) = self.salvage_dir.clone().filter(|_| is_uncompared) else {
+            return Ok(());
+        };
+        let (size, view) = core_thread::patient(async {
+            let state = self.state.read();
+            (state.changes_size(), self.flusher.view())
+        })
+        .await;
+        let (member, own, rows) = (self.member_id, (view.await?.0, size), Arc::clone(rows));
+        let save = move || salvage::save_if_contradicted(&dir, member, own, (last.index, &rows));
+        self.flusher.run(save).await?
     }
 
     /// Takes over a snapshot: the state, the store and every position become the snapshot's.
@@ -595,6 +617,7 @@ mod tests {
             store,
             hashes: Arc::default(),
             digests: Arc::default(),
+            salvage_dir: None,
             diverged: watch::Sender::new(false),
             applied: watch::Sender::new(None),
             membership: Arc::default(),

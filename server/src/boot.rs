@@ -257,7 +257,10 @@ pub async fn start(
         has_joined,
     };
     let forced = force::apply_once(config, &data_dir, &log, starting).await;
-    forced.map_err(BootError::Start)?;
+    if forced.map_err(BootError::Start)? {
+        // Otherwise a member that has diverged would wait for the lost members' state.
+        members.retain(|id, _| *id == identity.member_id);
+    }
     if found.is_none() && !config.force_new_cluster {
         refuse_data_of_another(&*store, identity.member_id).map_err(BootError::Start)?;
     }

@@ -33,6 +33,7 @@ pub mod read;
 pub mod reclaimer;
 pub mod restore;
 pub mod rewrite;
+mod salvage;
 pub mod scan;
 pub mod serve;
 pub mod service;

@@ -6,7 +6,6 @@
 
 mod leadership;
 pub(crate) mod recovery;
-mod salvage;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -435,6 +434,7 @@ fn apply_loop(
         store: Arc::clone(store),
         hashes: Arc::new(hashes),
         digests: Arc::default(),
+        salvage_dir: options.salvage_dir.clone(),
         diverged: watch::Sender::new(false),
         applied: watch::Sender::new(applied),
         membership,

@@ -519,3 +519,27 @@ async fn count_leader_changes(core: Core) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    #[test]
+    fn a_panic_aborts_the_process_even_if_it_is_caught() {
+        const IS_CHILD: &str = "PANIC_TEST_CHILD";
+        if std::env::var_os(IS_CHILD).is_some() {
+            abort_on_panic();
+            drop(std::panic::catch_unwind(|| panic!("in a task")));
+            return;
+        }
+        let child = Command::new("sh")
+            .args(["-c", r#"ulimit -c 0; exec "$0" a_panic_aborts_the_process"#])
+            .arg(std::env::current_exe().unwrap())
+            .env(IS_CHILD, "1")
+            .output();
+        let abort = rustix::process::Signal::ABORT.as_raw();
+        assert_eq!(child.unwrap().status.signal(), Some(abort));
+    }
+}

@@ -25,13 +25,14 @@ pub(super) struct Starting<'a> {
 
 /// Applies `--force-new-cluster` and its safeguards, unless the previous start already did.
 ///
-/// Repeating them would remove the members that were added since, bump the counters again and revoke valid holds.
+/// Repeating them would remove the members that were added since, bump the counters again and revoke valid holds. Returns
+/// whether this start removed the other members.
 pub(super) async fn apply_once(
     config: &Config,
     data_dir: &DataDir,
     log: &Log,
     member: Starting<'_>,
-) -> io::Result<()> {
+) -> io::Result<bool> {
     let safeguards = Safeguards {
         bump_revision: i64::try_from(config.force_new_cluster_bump).unwrap_or(i64::MAX),
         bump_counters: config.force_new_cluster_bump_counters,
@@ -42,7 +43,8 @@ pub(super) async fn apply_once(
         if has_safeguards {
             tracing::warn!("ignoring the --force-new-cluster-* flags without --force-new-cluster");
         }
-        return data_dir.forget_forced_start();
+        data_dir.forget_forced_start()?;
+        return Ok(false);
     }
     // A member that lost `meta.json` may have a new ID, and has to be forced again.
     let applied = data_dir
@@ -54,17 +56,19 @@ pub(super) async fn apply_once(
              again, delete {} and restart",
             data_dir.forced_start_file().display()
         );
-        return Ok(());
+        return Ok(false);
     }
     // An empty log normally bootstraps or joins as usual. A lone member may use it to continue a lost cluster's tokens.
     let starts_alone = !member.has_joined && member.members.len() == 1;
-    if log.state().last.is_some() || (has_safeguards && starts_alone) {
+    let is_forced = log.state().last.is_some() || (has_safeguards && starts_alone);
+    if is_forced {
         let peer_urls = member.members.get(&member.id).cloned();
         let peer_urls = peer_urls.unwrap_or_else(|| config.advertised_peer_urls());
         append(log, entries(member.id, peer_urls, safeguards)).await?;
         report(safeguards);
     }
-    data_dir.remember_forced_start(safeguards)
+    data_dir.remember_forced_start(safeguards)?;
+    Ok(is_forced)
 }
 
 /// Returns entries that no quorum agreed to. As the only voter, the member commits them, along with its whole log.

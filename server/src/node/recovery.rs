@@ -11,9 +11,9 @@ use baton_state_machine::{Loading, State, Table, ValuesKept};
 use tokio::sync::oneshot;
 
 use super::NodeOptions;
-use super::salvage::Salvage;
 use crate::peer::Peers;
 use crate::raft;
+use crate::salvage::Salvage;
 use crate::storage::log::{Log, LogId};
 use crate::storage::{self, LOST_STATE_HELP, StateStore};
 

@@ -247,6 +247,42 @@ async fn a_state_that_cannot_be_saved_is_not_replaced() {
 }
 
 #[tokio::test]
+async fn a_diverged_member_can_be_forced_to_continue_alone() {
+    let mut cluster = start(baton(), 3).await;
+    let member = &mut cluster.members[2];
+    tamper(member, altered_value).await;
+    std::fs::write(member.data_directory().join("diverged"), "").unwrap();
+    member.start().expect("a start");
+    member.ended(TIMEOUT).await.expect("an exit");
+    cluster.members[..2].iter_mut().for_each(Member::kill);
+    let member = &mut cluster.members[2];
+    let forced = member.start_with(&["--force-new-cluster".to_owned()]);
+    forced.expect("a start");
+    until_alarms(&member.client(), &[]).await;
+    assert_eq!(value(member).await.unwrap(), "wrong");
+}
+
+#[tokio::test]
+async fn an_uncompared_state_is_saved_before_a_snapshot_that_contradicts_it() {
+    // Without the check, no state is ever compared: the situation during an upgrade.
+    let program = baton()
+        .flag("--divergence-check=false")
+        .flag("--snapshot-count=5")
+        .flag("--snapshot-catchup-entries=1");
+    let mut cluster = start(program, 3).await;
+    tamper(&mut cluster.members[2], altered_value).await;
+    let client = cluster.members[0].client();
+    for _ in 0..50 {
+        client.put("later", "").await.expect("a write");
+    }
+    let member = &mut cluster.members[2];
+    member.start().expect("a start");
+    until_logged(member, "saved the diverged state").await;
+    let report = std::fs::read_to_string(saved(member, "txt")).unwrap();
+    assert_eq!(report, "value\tk\n");
+}
+
+#[tokio::test]
 async fn the_initial_check_repairs_a_member_before_it_serves() {
     let program = baton()
         .flag("--feature-gates=InitialCorruptCheck=true")

@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::backup::Backup;
 use crate::state_digest::compact_revision;
-use crate::storage::{EachRow, Snapshot, meta_value};
+use crate::storage::{EachRow, Snapshot, meta_value, read_position};
 
 /// Maximum number of saved states. None is ever deleted automatically, so a member that keeps diverging stops at this limit
 /// instead of filling its disk.
@@ -24,7 +24,7 @@ const SAVED_MAX: usize = 5;
 const LOGGED_KEYS: usize = 10;
 
 /// A diverged state that was saved as `<index>.db`.
-pub(super) struct Salvage {
+pub struct Salvage {
     backup: PathBuf,
     view: Arc<dyn Snapshot>,
 }
@@ -71,6 +71,40 @@ impl Salvage {
         );
         Ok(())
     }
+}
+
+/// Saves and reports the state in `view` if the `incoming` snapshot, which ends at the entry `last`, lacks some of its history.
+/// Either this member or the sender has then diverged, and installing the snapshot would destroy the evidence.
+pub fn save_if_contradicted(
+    dir: &Path,
+    member: u64,
+    (view, size): (Arc<dyn Snapshot>, Size),
+    (last, incoming): (u64, &[(Table, Bytes, Bytes)]),
+) -> io::Result<()> {
+    let (applied, _) = read_position(|key| view.get(Table::Meta, key))?;
+    let index = applied.map_or(0, |applied| applied.index);
+    if index > last || !is_contradicted(&*view, incoming)? {
+        return Ok(());
+    }
+    tracing::error!(
+        "found data inconsistency with peers: the leader's snapshot contradicts this member's history"
+    );
+    Salvage::save(dir, index, view, size)?.report(member, incoming)
+}
+
+/// Whether a change in `own` is missing from a `later` state that has not compacted it.
+fn is_contradicted(own: &dyn Snapshot, later: &[(Table, Bytes, Bytes)]) -> io::Result<bool> {
+    let compacted = compact_revision(meta_value(later, COMPACT_KEY).as_deref());
+    let mut is_contradicted = false;
+    own.each(Table::Rev, &mut |key, value| {
+        if Rev::from_row_key(key).is_some_and(|(rev, _)| rev.main > compacted) {
+            let row = (Table::Rev, key, value);
+            let found = later.binary_search_by(|(t, k, v)| (*t, &k[..], &v[..]).cmp(&row));
+            is_contradicted |= found.is_err();
+        }
+        Ok(())
+    })?;
+    Ok(is_contradicted)
 }
 
 fn check_room(dir: &Path, backup: &Path) -> io::Result<()> {
@@ -124,20 +158,23 @@ fn differences(
         let mut rows = majority.iter().filter(|(table, ..)| *table == Table::Rev);
         rows.try_for_each(|(_, key, value)| row(key, value))
     };
-    // The majority has moved on since the alarm. The marker of its revision bump is the same log entry on both sides.
-    let markers = [
-        (ours, own.get(Table::Meta, COMPACT_KEY)?),
-        (theirs, meta_value(majority, COMPACT_KEY)),
-    ]
-    .map(|(scan, compacted)| find_marker(scan, member, compact_revision(compacted.as_deref())));
-    let [ours_end, theirs_end] = match markers {
-        [Ok(Some(ours)), Ok(Some(theirs))] => [ours, theirs],
-        _ => [i64::MAX; 2],
-    };
-    let (ours, theirs) = (
-        keys_before(ours, ours_end)?,
-        keys_before(theirs, theirs_end)?,
+    let our_compacted = compact_revision(own.get(Table::Meta, COMPACT_KEY)?.as_deref());
+    let their_compacted = compact_revision(meta_value(majority, COMPACT_KEY).as_deref());
+    // The majority has moved on. The marker of the alarm's revision bump is the same log entry on both sides. Without it, the
+    // same revision is the best approximation.
+    let markers = (
+        find_marker(ours, member, our_compacted)?,
+        find_marker(theirs, member, their_compacted)?,
     );
+    let (our_end, their_end) = match markers {
+        (Some(ours), Some(theirs)) => (ours, theirs),
+        _ => {
+            let mut end = our_compacted + 1;
+            each_change(ours, |revision, _, _| end = end.max(revision + 1))?;
+            (end, end.max(their_compacted + 1))
+        }
+    };
+    let (ours, theirs) = (keys_before(ours, our_end)?, keys_before(theirs, their_end)?);
     let keys: BTreeSet<_> = ours.keys().chain(theirs.keys()).collect();
     let difference = |key: &Bytes| {
         let kind = match (ours.get(key), theirs.get(key)) {
@@ -256,6 +293,17 @@ mod tests {
         let own = store(&[("k", "1"), ("bump", "")]);
         let majority = store(&[("k", "1"), ("bump", ""), ("k", "2"), ("later", "")]);
         assert_eq!(compare(&*own, &*majority), []);
+    }
+
+    #[test]
+    fn only_a_snapshot_with_another_history_is_a_contradiction() {
+        let own = store(&[("k", "1")]);
+        let contradicts = |later: Arc<dyn Snapshot>| {
+            let rows: io::Result<Vec<_>> = AllRows::of(&*later).collect();
+            is_contradicted(&*own, &rows.unwrap()).unwrap()
+        };
+        assert!(!contradicts(store(&[("k", "1"), ("k", "2")])));
+        assert!(contradicts(store(&[("k", "2"), ("k", "1")])));
     }
 
     #[test]
