@@ -17,16 +17,16 @@ fn a_match_on_leader_event_needs_no_wildcard() {
 /// The upgrade step in `docs/recipes.md`: one wildcard arm after the variants of release 0e87526.
 #[test]
 fn a_wildcard_is_all_that_an_old_match_on_loss_reason_needs() {
-    let is_known = |reason: LossReason| match reason {
+    let age = |reason: LossReason| match reason {
         LossReason::DeadlinePassed
         | LossReason::Revoked
         | LossReason::Closed
         | LossReason::Detached
         | LossReason::Removed
-        | LossReason::Released => true,
-        _ => false,
+        | LossReason::Released => "old",
+        _ => "new",
     };
-    assert!(!is_known(LossReason::TimeLimit));
+    assert_eq!(age(LossReason::TimeLimit), "new");
 }
 
 /// `Queue::push` took `impl AsRef<[u8]>` in release 0e87526.
