@@ -128,7 +128,7 @@ fn server_log(member: &Member) -> String {
     std::fs::read_to_string(member.log_file()).expect("a server log")
 }
 
-/// What clients of the lost cluster were given.
+/// Values that the lost cluster issued to its clients.
 struct Issued {
     /// Token of a hold that is in the recovered data, but was released in the lost writes.
     released_token: i64,

@@ -39,7 +39,7 @@ pub enum Thread {
     Rpc,
 }
 
-/// What a call asked for while it was polled.
+/// Requests that a call made while it was polled.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Requests {
     /// It has to continue off the core thread.

@@ -154,7 +154,7 @@ fn serve(config: &Config) -> ExitCode {
     }
 }
 
-/// What the process does once the member has stopped.
+/// Next step of the process once the member has stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Exit {
     Stop,

@@ -138,7 +138,7 @@ fn write_atomically(
 /// Passes every row of [`Table::Rev`] to a callback, in revision order.
 type Scan<'a> = &'a dyn Fn(&mut EachRow<'_>) -> io::Result<()>;
 
-/// What is compared of a key.
+/// The compared properties of a key.
 #[derive(PartialEq)]
 struct Summary {
     /// The hash of the value, and the lease.

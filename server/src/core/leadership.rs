@@ -17,7 +17,7 @@ use crate::raft::{Asker, NotHandedOver};
 /// How long a renewal waits for the apply loop before it reads the unapplied entries itself.
 const APPLY_WAIT: Duration = Duration::from_millis(10);
 
-/// What the unapplied entries mean for a lease.
+/// Effect of the unapplied entries on a lease.
 enum Backlog {
     /// They grant it with this TTL, which starts when the grant is applied.
     Grants(Duration),

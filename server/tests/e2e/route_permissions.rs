@@ -30,7 +30,7 @@ use tower::{ServiceExt, service_fn};
 use crate::authority::{add_user, ask, log_in};
 use crate::baton;
 
-/// Who may use a route.
+/// The callers that may use a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Access {
     Anyone,
