@@ -77,7 +77,12 @@ pub(super) async fn run(checks: DataChecks, core: &Core) {
         let (polled, latest) = watch::channel(Responses::new());
         tokio::select! {
             biased;
-            _ = leadership.wait_for(|it| it.leader != me || it.term != term) => {}
+            deposed = leadership.wait_for(|it| it.leader != me || it.term != term) => {
+                // Raft has stopped, and its last status names this member as the leader for good.
+                if deposed.is_err() {
+                    return;
+                }
+            }
             () = poll_running_hashes(core, polled) => {}
             () = compare_when_due(core, checks.interval, latest) => {}
         }
