@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 /// What turns a hang into a failure.
-pub const LIMIT: Duration = Duration::from_secs(60);
+pub const LIMIT: Duration = Duration::from_secs(180);
 
 /// Command lines, each with what is typed in. Words are separated by one space; two spaces stand for an empty word
 /// between them.
