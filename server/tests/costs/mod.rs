@@ -33,7 +33,7 @@ const KEPT: [(&str, f64); 9] = [
     ("bytes for a put", 60_424.0),
     ("allocations for a get", 42.7),
     ("bytes for a get", 16_822.2),
-    ("allocations for an event", 0.8),
+    ("allocations for an event", 1.0),
     ("bytes for an event", 1_433.5),
     ("allocations for a renewal", 23.9),
     ("bytes for a renewal", 11_644.6),
