@@ -113,7 +113,7 @@ impl Address {
     }
 }
 
-/// What holds whatever is given as an endpoint. Tests call it with some inputs, and a target in `fuzz/` with many.
+/// What holds whatever is given as an endpoint. Tests call it with some inputs, and a target in `tools/fuzz/` with many.
 #[cfg(any(test, fuzzing))]
 pub fn fuzz(text: &str) {
     match Address::parse(text) {

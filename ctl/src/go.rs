@@ -310,7 +310,7 @@ fn text_before(text: &str, count: usize) -> Option<&str> {
         .then_some(digits)
 }
 
-/// What holds of any text and bytes. Tests call it with some inputs, and a target in `fuzz/` with many.
+/// What holds of any text and bytes. Tests call it with some inputs, and a target in `tools/fuzz/` with many.
 #[cfg(any(test, fuzzing))]
 pub fn fuzz(input: &[u8]) {
     assert_eq!(unquote(&quote(input)), Some((input.to_vec(), "")));

@@ -159,7 +159,7 @@ fn every_link_leads_somewhere() {
         "ARCHITECTURE.md",
         "CONTRIBUTING.md",
         "chaos-tests/README.md",
-        "interop/README.md",
+        "tools/interop/README.md",
     ] {
         pages.push(Path::new(ROOT).join(other));
     }

@@ -1,4 +1,4 @@
-//! What holds whatever is in a database. A test calls it with some inputs, and a target in `fuzz/` with many.
+//! What holds whatever is in a database. A test calls it with some inputs, and a target in `tools/fuzz/` with many.
 
 use std::path::Path;
 

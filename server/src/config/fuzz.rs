@@ -1,4 +1,4 @@
-//! What holds whatever a member is told at its start. Tests call it with some inputs, and the targets in `fuzz/` with many.
+//! What holds whatever a member is told at its start. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
 
 use std::time::Duration;
 

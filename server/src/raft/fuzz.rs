@@ -1,4 +1,4 @@
-//! What holds whatever another member sends. Tests call it with some inputs, and the targets in `fuzz/` with many.
+//! What holds whatever another member sends. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
 
 use baton_proto::peer::{Frame, call, frame, reply};
 use prost::Message;

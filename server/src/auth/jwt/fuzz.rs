@@ -1,4 +1,4 @@
-//! What holds whatever is in tokens and keys. Tests call it with some inputs, and the targets in `fuzz/` with many.
+//! What holds whatever is in tokens and keys. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
 
 use std::time::Duration;
 

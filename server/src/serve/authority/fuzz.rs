@@ -1,4 +1,4 @@
-//! What holds whatever a client sends. Tests call it with some inputs, and the targets in `fuzz/` with many.
+//! What holds whatever a client sends. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
 
 use bytes::BytesMut;
 use http::uri::Authority;

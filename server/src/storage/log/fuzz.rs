@@ -1,4 +1,4 @@
-//! What holds whatever the files of the log hold. Tests call it with some inputs, and the targets in `fuzz/` with many.
+//! What holds whatever the files of the log hold. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
 
 use super::frame::{BODY, Found, SECTOR, framed_len, put_batch, read_batch, seal, u32_at};
 use super::record::{Record, decode_state};
