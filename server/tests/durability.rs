@@ -11,7 +11,7 @@ use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use baton_test_cluster::skip;
 use baton_test_cluster::watcher::Stream;
-use batond::storage::log::{Driver, Log, LogOptions};
+use batond::storage::wal::{Driver, Log, LogOptions};
 use batond::storage::{DataDir, Identity, inspect};
 use bytes::Bytes;
 use rand::rngs::StdRng;

@@ -19,14 +19,14 @@ use baton_proto::log::{self, Caller};
 use baton_proto::v3electionpb::election_client::ElectionClient;
 use baton_proto::v3electionpb::{LeaderRequest, LeaderResponse};
 use baton_state_machine::{RowChange, Table};
+use batond::api::grpc::Guarded;
+use batond::coordination::wait_queue::{self, Line, Place, Spot};
 use batond::core::Core;
-use batond::flusher::QUEUE_BYTES_MAX;
-use batond::line::{self, Line, Place, Spot};
-use batond::proposal::ITSELF;
+use batond::core::proposal::ITSELF;
+use batond::node::sim::{self, Disks, SimNet};
 use batond::raft::seeded;
-use batond::service::Guarded;
-use batond::sim::{self, Disks, SimNet};
-use batond::storage::log::{Driver, Log, LogEntry, LogId, LogOptions, Payload, survey};
+use batond::storage::flusher::QUEUE_BYTES_MAX;
+use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload, survey};
 use batond::storage::{APPLIED_KEY, AllRows, MemStore, StateStore};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
@@ -477,12 +477,12 @@ async fn hold_and_release(cluster: &Cluster, ledger: &Mutex<Ledger>, lease: i64,
     loop {
         let member = cluster.net.draw(1..MEMBERS + 1);
         if let Some(core) = cluster.core(member) {
-            let release = line::delete_if_created(&key, token);
+            let release = wait_queue::delete_if_created(&key, token);
             match core.propose(ITSELF, release).await {
                 Ok(committed) => {
                     let response = committed.response;
                     assert!(
-                        response.succeeded || line::found(&response).is_none(),
+                        response.succeeded || wait_queue::found(&response).is_none(),
                         "{me} alone has a key of that name"
                     );
                     return;
@@ -644,7 +644,7 @@ fn an_entrance_that_comes_when_its_key_was_removed_elsewhere_leaves_none() {
     let found = with_delayed_entrance(|line, core| async move {
         let place = line.enter(&NOBODY, alone("job", 1), 1, None).await.unwrap();
         place.keep();
-        let release = line::delete_if_created(place.key(), place.create_revision);
+        let release = wait_queue::delete_if_created(place.key(), place.create_revision);
         core.propose(ITSELF, release).await.expect("released");
     });
     assert_eq!(found, None);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use baton_proto::etcdserverpb as pb;
 use batond::config::{self, Action, Config};
-use batond::sim::{SimNet, runtime};
+use batond::node::sim::{SimNet, runtime};
 use chaos_tests::history::{Member, MemberEvent, MemberStep, Record, Recorder};
 use chaos_tests::plan::Plan;
 use chaos_tests::seed;
@@ -244,7 +244,7 @@ impl Cluster {
             points: Points::default(),
             now: Arc::new(AtomicU64::new(0)),
         };
-        batond::clock::simulate(Arc::clone(&world.now));
+        batond::base::clock::simulate(Arc::clone(&world.now));
         world.points.take_over();
         let mutant = plan.server.mutant.as_deref();
         let lies = mutant == Some(LYING_DISK);

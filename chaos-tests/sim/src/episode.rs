@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use baton_proto::etcdserverpb as pb;
-use batond::sim::Counts;
+use batond::node::sim::Counts;
 use chaos_tests::check;
 use chaos_tests::client::{Client, Users};
 use chaos_tests::history::{Member, Outcome, Phase, Record, Recorder};

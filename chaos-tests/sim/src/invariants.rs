@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use batond::state_hash::StateHash;
-use batond::storage::log::{LogEntry, Payload};
+use batond::storage::state_hash::StateHash;
+use batond::storage::wal::{LogEntry, Payload};
 use chaos_tests::history::Member;
 
 use crate::machine::Vitals;

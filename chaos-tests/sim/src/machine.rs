@@ -10,12 +10,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
+use batond::api::grpc::Services;
 use batond::config::Config;
 use batond::core::Core;
 use batond::node::NodeOptions;
-use batond::service::{Limits, Services};
-use batond::sim::{self, Disks, SimNet, runtime};
-use batond::storage::log::Log;
+use batond::node::sim::{self, Disks, SimNet, runtime};
+use batond::rpc::Limits;
+use batond::storage::wal::Log;
 use chaos_tests::history::Member;
 use chaos_tests::seed;
 use parking_lot::Mutex;

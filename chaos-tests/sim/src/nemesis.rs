@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use batond::sim::{Counts, Disks, Mishaps, SimNet};
+use batond::node::sim::{Counts, Disks, Mishaps, SimNet};
 use batond::storage::SimDisk;
 use chaos_tests::client::{Client, Dial};
 use chaos_tests::history::{FaultStep, Member, Outcome, Phase, Record, Recorder};

@@ -96,8 +96,8 @@ impl Points {
         #[cfg(feature = "chaos")]
         {
             let points = self.clone();
-            batond::chaos::simulate(Some(std::rc::Rc::new(
-                move |point: batond::chaos::Point| points.reached(point.name()),
+            batond::base::chaos::simulate(Some(std::rc::Rc::new(
+                move |point: batond::base::chaos::Point| points.reached(point.name()),
             )));
         }
     }
@@ -110,12 +110,12 @@ impl Points {
 pub fn plant(mutant: Option<&str>) -> anyhow::Result<()> {
     #[cfg(feature = "chaos")]
     {
-        use batond::chaos::Mutant;
+        use batond::base::chaos::Mutant;
         let named = |name: &str| {
             let found = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
             found.ok_or_else(|| anyhow::anyhow!("there is no planted bug {name}"))
         };
-        batond::chaos::plant(mutant.map(named).transpose()?.copied());
+        batond::base::chaos::plant(mutant.map(named).transpose()?.copied());
         Ok(())
     }
     #[cfg(not(feature = "chaos"))]

@@ -7,10 +7,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batond::api::grpc::Guarded;
+use batond::api::transport::answer_grpc;
 use batond::auth::ClientCertificate;
-use batond::metrics::Calls;
-use batond::serve::answer_grpc;
-use batond::service::Guarded;
+use batond::telemetry::metrics::Calls;
 use chaos_tests::client::{Dial, Stream};
 use chaos_tests::history::Member;
 use hyper::Request;

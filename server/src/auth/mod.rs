@@ -20,7 +20,7 @@ pub use needs::{Need, needed_by};
 pub use passwords::{PasswordError, Passwords};
 pub use simple::{Draft, SimpleTokens, Unknown};
 
-use crate::chaos::{Mutant, planted};
+use crate::base::chaos::{Mutant, planted};
 
 /// How users are known.
 #[derive(Clone, Debug)]

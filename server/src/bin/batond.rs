@@ -12,5 +12,5 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
-    batond::process::main(&built::lines())
+    batond::node::process::main(&built::lines())
 }

@@ -9,8 +9,8 @@ use prost::Message;
 use tokio::sync::watch;
 
 use super::{Core, Leadership};
-use crate::chaos::{Mutant, Point, planted, reach};
-use crate::lessor::Lessor;
+use crate::apply::lessor::Lessor;
+use crate::base::chaos::{Mutant, Point, planted, reach};
 use crate::peer::CallError;
 use crate::raft::{Asker, NotHandedOver};
 

@@ -12,8 +12,8 @@ use baton_proto::peer::{
 };
 
 use super::{Core, Leadership, ProposeError};
+use crate::base::feature_level;
 use crate::config::MemberRules;
-use crate::level;
 use crate::peer::CallError;
 use crate::raft::NotChanged;
 
@@ -205,7 +205,7 @@ impl Core {
                     connected: &|id| self.shared.peers.connected_for(id),
                     progress: &|id| self.shared.raft.progress(id),
                 };
-                let refusal = if level::of_cluster(&state) < level::WITH_MEMBERS {
+                let refusal = if feature_level::of_cluster(&state) < feature_level::WITH_MEMBERS {
                     Some(MemberRefusal::MembersTooOld)
                 } else {
                     sight.refusal(self.shared.identity.member_rules, change)

@@ -1,10 +1,14 @@
 //! The handle every service holds, and the state it looks at. Each thing that is asked of the cluster through it has a
 //! file of its own.
 
+pub mod admission;
 mod leadership;
 mod members;
+pub mod proposal;
 mod proposing;
+pub mod read_index;
 mod reading;
+pub mod scan;
 mod status;
 
 use std::collections::BTreeMap;
@@ -17,25 +21,25 @@ use baton_state_machine::{ApplyError, RowChange, Size, State};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
+use crate::apply::delete_notify::Wakes;
+use crate::apply::lessor::LeaseView;
+use crate::apply::pending_proposals::Waiters;
 use crate::auth::Auth;
-use crate::compactor::ReadPins;
 use crate::config::MemberRules;
-use crate::flusher::{BACKLOG_BYTES_MAX, Flusher};
-use crate::lessor::LeaseView;
-use crate::metrics::RequestTimes;
+use crate::core::read_index::ReadRounds;
 use crate::peer::Peers;
 use crate::raft::Raft;
-use crate::read::ReadRounds;
-use crate::state_digest::StateDigests;
-use crate::state_hash::StateHashes;
+use crate::storage::compactor::ReadPins;
+use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
+use crate::storage::state_digest::StateDigests;
+use crate::storage::state_hash::StateHashes;
 use crate::storage::{Needed, Snapshot, StateStore};
-use crate::waiters::Waiters;
-use crate::wakes::Wakes;
+use crate::telemetry::metrics::RequestTimes;
 use crate::watch::{History, WatchHub};
 
+pub use crate::apply::pending_proposals::Committed;
+pub use crate::core::read_index::ReadError;
 pub use crate::raft::Leadership;
-pub use crate::read::ReadError;
-pub use crate::waiters::Committed;
 pub use leadership::{AskError, TransferError};
 pub use members::MembersError;
 pub use proposing::ProposeError;
@@ -127,7 +131,7 @@ impl Core {
     }
 
     /// The replicated state as applied so far. Hold the guard briefly: applying waits for it. Lock it only in a
-    /// [patient](crate::core_thread::patient) future.
+    /// [patient](crate::base::core_thread::patient) future.
     pub fn state(&self) -> &RwLock<State> {
         &self.shared.state
     }

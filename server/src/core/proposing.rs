@@ -15,16 +15,16 @@ use prost::Message;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::proposal::Proposal;
 use super::{Committed, Core, Leadership};
-use crate::chaos::{Point, guess_outcome, reach};
-use crate::core_thread;
-use crate::flusher::QUEUE_BYTES_MAX;
-use crate::level;
-use crate::logging::since_epoch;
+use crate::apply::pending_proposals::Outcome;
+use crate::base::chaos::{Point, guess_revision, reach};
+use crate::base::core_thread;
+use crate::base::feature_level;
 use crate::peer::CallError;
-use crate::proposal::Proposal;
 use crate::raft::Proposed;
-use crate::waiters::Outcome;
+use crate::storage::flusher::QUEUE_BYTES_MAX;
+use crate::telemetry::logging::since_epoch;
 
 /// Pause before a leader that could not be asked is asked again.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -213,7 +213,7 @@ impl Core {
         let mut command = Command {
             origin: identity.member_id,
             request_id: id,
-            level: level::needed_by(&op),
+            level: feature_level::needed_by(&op),
             caller: caller.cloned(),
             time: self.time_for(&op),
             op: Some(op),
@@ -254,20 +254,20 @@ impl Core {
         if command.level == 0 && caller.is_none() {
             return Ok(());
         }
-        let level = level::of_cluster(&self.state().read());
+        let level = feature_level::of_cluster(&self.state().read());
         if command.level > level {
             return Err(ProposeError::MembersTooOld);
         }
         if let Some(caller) = &mut caller {
             let needs_guards = !caller.fencing_tokens.is_empty() || !caller.retry_id.is_empty();
-            match level >= level::WITH_GUARDS {
+            match level >= feature_level::WITH_GUARDS {
                 _ if caller.call.is_some() => {
-                    if level < level::WITH_CALLS {
+                    if level < feature_level::WITH_CALLS {
                         return Err(ProposeError::MembersTooOld);
                     }
-                    command.level = level::WITH_CALLS;
+                    command.level = feature_level::WITH_CALLS;
                 }
-                true if needs_guards => command.level = level::WITH_GUARDS,
+                true if needs_guards => command.level = feature_level::WITH_GUARDS,
                 // It might take effect twice.
                 false if !caller.retry_id.is_empty() => return Err(ProposeError::MembersTooOld),
                 // There are no guards that would ask for them.
@@ -277,13 +277,13 @@ impl Core {
         }
         if let Some(caller) = caller.filter(|c| !c.user.is_empty()) {
             // A release without users would do it for anyone.
-            let mut needed = level::WITH_USERS;
-            match level >= level::WITH_DATA_CHECKS {
-                true => needed = level::WITH_DATA_CHECKS,
+            let mut needed = feature_level::WITH_USERS;
+            match level >= feature_level::WITH_DATA_CHECKS {
+                true => needed = feature_level::WITH_DATA_CHECKS,
                 false => caller.auth_revision = 0,
             }
-            if level >= level::WITH_SERVER_KEYS {
-                needed = level::WITH_SERVER_KEYS;
+            if level >= feature_level::WITH_SERVER_KEYS {
+                needed = feature_level::WITH_SERVER_KEYS;
             }
             command.level = command.level.max(needed);
         }
@@ -330,8 +330,10 @@ impl Core {
             {
                 return Outcome::NotProposed;
             }
-            if let Some(guess) = guess_outcome(command, &shared.waiters, self.state()) {
-                return guess;
+            if let Some(revision) = guess_revision(command, || shared.waiters.count(), self.state())
+            {
+                let response = baton_state_machine::Response::Put(Default::default());
+                return Outcome::Applied(Ok(Committed { response, revision }));
             }
             return outcome.await.unwrap_or(Outcome::Unknown);
         }

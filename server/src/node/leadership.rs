@@ -6,10 +6,10 @@ use baton_proto::log::Expire;
 use tokio::sync::watch::Sender;
 use tokio::time::Instant;
 
-use crate::chaos::{Mutant, Point, planted, reach};
+use crate::apply::lessor::Lessor;
+use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::core::proposal::ITSELF;
 use crate::core::{Core, Leadership, ProposeError};
-use crate::lessor::Lessor;
-use crate::proposal::ITSELF;
 use crate::storage::FAILED_DISK_HELP;
 
 /// Leases a new leader takes in at a time: no heartbeat is sent meanwhile.

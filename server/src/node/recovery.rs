@@ -13,8 +13,8 @@ use tokio::sync::oneshot;
 use super::NodeOptions;
 use crate::peer::Peers;
 use crate::raft;
-use crate::salvage::Salvage;
-use crate::storage::log::{Log, LogId};
+use crate::storage::salvage::Salvage;
+use crate::storage::wal::{Log, LogId};
 use crate::storage::{self, LOST_STATE_HELP, StateStore};
 
 /// Rows that are read ahead: about a megabyte.

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use super::routes::Ways;
 use super::traffic::{Answers, Link};
-use super::ways::Ways;
 use super::{Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 
 /// Why a question has no answer.

@@ -5,14 +5,14 @@
 
 mod calls;
 mod grpc;
+mod routes;
 mod tls;
 mod traffic;
-mod ways;
 
 pub use calls::{CallError, Peers};
 pub use grpc::{Accept, GrpcNet, NOT_FOR_CLIENTS, serve};
+pub use routes::called_within;
 pub use traffic::{Answers, Direction, Transfer};
-pub use ways::called_within;
 
 use std::io;
 use std::time::Duration;

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::Raft;
 use super::types::FnResponder;
-use crate::storage::log::Payload;
+use crate::storage::wal::Payload;
 
 /// Bytes of entries read at a time.
 const READ_BYTES: usize = 256 << 10;

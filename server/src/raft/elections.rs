@@ -1,4 +1,4 @@
-//! Lets a leader speak and other members campaign when the [clocks](super::clocks) say so.
+//! Lets a leader speak and other members campaign when the [clocks](super::timers) say so.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -12,8 +12,8 @@ use super::types::{
     Entry, LogId, TypeConfig, Vote, entry_from_wal, entry_to_wal, log_id_from_wal, log_id_to_wal,
     vote_from_wal, vote_to_wal,
 };
-use crate::chaos::{Mutant, Point, ack_before_sync, planted, reach};
-use crate::storage::log::{self as wal, Log};
+use crate::base::chaos::{Mutant, Point, ack_before_sync, planted, reach};
+use crate::storage::wal::{self as wal, Log};
 
 /// Entries read at a time, and handed to one replication message: enough to fill a link, small enough to interleave.
 const PIECE_BYTES: usize = 1 << 20;
@@ -191,7 +191,7 @@ mod tests {
     use super::super::types::{EncodedCommand, log_id};
     use super::*;
     use crate::storage::SimDisk;
-    use crate::storage::log::{Driver, LogOptions};
+    use crate::storage::wal::{Driver, LogOptions};
 
     #[tokio::test]
     async fn entries_to_apply_come_in_pieces_that_leave_none_out() {

@@ -14,7 +14,7 @@ use openraft::{ChangeMembers, EntryPayload};
 
 use super::types::{Membership, PeerNode, TypeConfig, log_id};
 use super::{Raft, seeded};
-use crate::chaos::{Mutant, look_away, planted};
+use crate::base::chaos::{Mutant, look_away, planted};
 
 /// Why there is no entry that changes the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

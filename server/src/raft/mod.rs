@@ -3,7 +3,6 @@
 //! [`Raft`] is what the rest of the server sees. Commands go in as bytes bound to a term; committed
 //! entries come out at the apply loop. A proposal is answered there, not here.
 
-mod clocks;
 mod committed;
 mod elections;
 #[cfg(any(test, fuzzing))]
@@ -14,6 +13,7 @@ mod network;
 mod reads;
 mod snapshot;
 mod state_machine;
+mod timers;
 mod types;
 
 pub use membership::NotChanged;
@@ -39,16 +39,16 @@ use openraft::{Config, Instant, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::apply_loop::ApplyLoop;
-use crate::flusher::Flusher;
+use crate::apply::apply_loop::ApplyLoop;
 use crate::peer::{CallError, PeerStream, Peers};
 use crate::storage::LOST_MEMBER_HELP;
-use crate::storage::log::{Log, WeakLog};
-use clocks::{ANSWER_TIMEOUTS, Clocks, HandingOver};
+use crate::storage::flusher::Flusher;
+use crate::storage::wal::{Log, WeakLog};
 use log_store::LogStore;
 use network::Network;
 use snapshot::{Received, Row, Snapshot, SnapshotData};
 use state_machine::StateMachine;
+use timers::{ANSWER_TIMEOUTS, Clocks, HandingOver};
 use types::{
     AppendResult, EncodedCommand, FnResponder, PeerNode, Term, TypeConfig, VoteRequest,
     VoteResponse, append, append_result_to_proto, log_id, vote, vote_request,

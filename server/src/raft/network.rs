@@ -31,7 +31,7 @@ use super::types::{
     append_result, append_to_proto, log_id, vote, vote_request_to_proto, vote_response,
 };
 use crate::peer::{CallError, Direction, PeerStream, Peers, Transfer};
-use crate::storage::log::WeakLog;
+use crate::storage::wal::WeakLog;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
 

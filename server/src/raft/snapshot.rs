@@ -16,9 +16,9 @@ use super::types::{
     LogId, SnapshotMeta, TypeConfig, Vote, log_id, log_id_to_proto, stored_membership,
     stored_membership_to_proto, vote, vote_to_proto,
 };
-use crate::apply_loop::Prepared;
-use crate::chaos::{Mutant, Point, planted, reach};
-use crate::state_hash;
+use crate::apply::apply_loop::Prepared;
+use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::storage::state_hash;
 use crate::storage::{STATE_HASH_KEY, Snapshot as View, meta_value, read_position};
 
 /// Rows read from the store, and sent, at a time; fewer where they are large, as the store sees to.

@@ -14,10 +14,10 @@ use super::types::{
     EncodedCommand, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id, log_id_to_proto,
     membership_to_proto, stored_membership,
 };
-use crate::apply_loop::{ApplyLoop, Entry, Payload};
-use crate::chaos::{Mutant, Point, planted, reach};
-use crate::flusher::{BACKLOG_BYTES_MAX, Flusher};
-use crate::level;
+use crate::apply::apply_loop::{ApplyLoop, Entry, Payload};
+use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::feature_level;
+use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::storage::{self, AllRows, read_position};
 
 /// Entries applied under one hold of the state's lock.
@@ -91,7 +91,7 @@ impl StateMachine {
                 let payload = match entry.payload {
                     EntryPayload::Blank => Payload::Blank,
                     EntryPayload::Normal(EncodedCommand(bytes)) => {
-                        Payload::Command(level::decode(id.index, bytes)?)
+                        Payload::Command(feature_level::decode(id.index, bytes)?)
                     }
                     EntryPayload::Membership(m) => Payload::Membership(membership_to_proto(&m)),
                 };

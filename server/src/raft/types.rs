@@ -12,7 +12,7 @@ use openraft::raft::responder::Responder;
 use openraft::vote::RaftTerm;
 use prost::Message;
 
-use crate::storage::log as wal;
+use crate::storage::wal;
 
 /// An encoded `log::Command`: the same bytes go to the log, to the followers and to the state machine.
 #[derive(Clone, PartialEq, Eq)]

@@ -304,7 +304,7 @@ impl DataDir {
     /// Makes it the directory of `configured`, durably.
     ///
     /// A directory that is claimed has a log: [check](Self::check) first, open the log with
-    /// [`LogOptions::create`](super::log::LogOptions::create) only if [`identity`](Self::identity) is
+    /// [`LogOptions::create`](super::wal::LogOptions::create) only if [`identity`](Self::identity) is
     /// `None`, claim, and only then save a vote or an entry.
     ///
     /// # Errors

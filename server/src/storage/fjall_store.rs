@@ -24,7 +24,7 @@ use super::{
     AllRows, Beside, EachRow, Needed, Replacement, Rows, SCAN_BYTES, Snapshot, StateStore,
     out_of_space,
 };
-use crate::chaos::{Point, point};
+use crate::base::chaos::{Point, point};
 
 /// Names the directory in use.
 const CURRENT: &str = "CURRENT";

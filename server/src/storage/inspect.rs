@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use super::data_dir::read_identity;
 use super::fjall_store::{self, FjallStore, StateError};
-use super::log::{LogEntry, LogId, Payload, survey};
 use super::tree;
+use super::wal::{LogEntry, LogId, Payload, survey};
 use super::{APPLIED_KEY, MEMBERSHIP_KEY, RealDisk, STATE_HASH_KEY, Snapshot, StateStore};
 
 /// Rows read at a time.

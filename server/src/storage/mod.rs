@@ -4,17 +4,24 @@
 //! acknowledged and can never be rebuilt; the state store ([`StateStore`]) holds applied state,
 //! is written behind the answers, and can always be rebuilt from the log or from a peer.
 
+pub mod backup;
+pub mod compactor;
 mod data_dir;
 mod disk;
 mod fjall_store;
+pub mod flusher;
 mod inspect;
-pub mod log;
 mod mem_store;
 mod meta;
 mod real_disk;
+pub mod restore;
+pub mod salvage;
 mod sim_disk;
+pub mod state_digest;
+pub mod state_hash;
 mod state_store;
 mod tree;
+pub mod wal;
 
 use std::io;
 

@@ -14,8 +14,8 @@ use x509_parser::prelude::X509Version;
 
 use super::conditions::Conditions;
 use super::files::{self, Revoked, Validity};
-use super::first_version::AnyVersion;
 use super::keys;
+use super::x509_v1::AnyVersion;
 use crate::config::{self, Dialing, KeyPair};
 
 /// What is made of the files at one time.

@@ -8,13 +8,13 @@ mod conditions;
 #[cfg(test)]
 mod expiry_tests;
 mod files;
-mod first_version;
 mod handshake;
 mod keys;
 mod materials;
 mod self_signed;
 #[cfg(test)]
 pub(crate) mod tests;
+mod x509_v1;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

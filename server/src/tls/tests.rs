@@ -10,7 +10,7 @@ use tokio_rustls::rustls::{ClientConfig, HandshakeKind, SupportedProtocolVersion
 
 use super::*;
 use crate::config::{Action, Config};
-use crate::metrics::{Facts, Metrics};
+use crate::telemetry::metrics::{Facts, Metrics};
 
 /// A member's configuration by its flags.
 pub(super) fn configured(flags: &[String]) -> Config {

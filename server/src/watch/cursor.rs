@@ -12,8 +12,8 @@ use parking_lot::RwLock;
 use super::history::History;
 use super::hub::{Due, Registered, Watcher};
 use super::ring::{FindPair, Recorded, encode_event};
-use crate::chaos::{Mutant, Point, planted, reach};
-use crate::compactor::{Pin, ReadPins};
+use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::storage::compactor::{Pin, ReadPins};
 
 /// Revisions looked at, and distinct revisions sent, in one [`Cursor::read`].
 const REVISIONS_MAX: usize = 1000;

@@ -20,7 +20,7 @@ use rand::{Rng, SeedableRng};
 
 use super::ring::RingLimits;
 use super::*;
-use crate::compactor::ReadPins;
+use crate::storage::compactor::ReadPins;
 
 type Rows = Arc<Mutex<BTreeMap<(Table, Bytes), Bytes>>>;
 

@@ -14,9 +14,9 @@ use baton_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, RangeRequest,
     WatchCreateRequest, WatchRequest, WatchResponse,
 };
+use batond::api::grpc::Guarded;
+use batond::node::sim::runtime;
 use batond::raft::seeded;
-use batond::service::Guarded;
-use batond::sim::runtime;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use tokio::runtime::Runtime;

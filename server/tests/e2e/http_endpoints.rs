@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Member, poll_again};
-use batond::level::LEVEL;
+use batond::base::feature_level::LEVEL;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

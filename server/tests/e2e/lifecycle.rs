@@ -8,7 +8,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Program, poll_again};
 use baton_test_cluster::skip;
 use batond::storage::RealDisk;
-use batond::storage::log::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
+use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 
 use crate::baton;

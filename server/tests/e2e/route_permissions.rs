@@ -16,8 +16,8 @@ use baton_proto::etcdserverpb::{
 use baton_proto::{DESCRIPTORS, HTTP_PATHS, RPCS};
 use baton_test_cluster::certificates::Authority;
 use baton_test_cluster::process::{Cluster, free_port};
+use batond::api::http::{MOUNTS, Paths, page_paths};
 use batond::config::{self, Action};
-use batond::http::{MOUNTS, Paths, page_paths};
 use batond::tls::Tls;
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
@@ -438,7 +438,7 @@ fn every_rpc_and_http_route_has_a_row() {
 
     let mut tested: Vec<_> = RPCS.iter().flat_map(|rpc| gateway_paths(rpc)).collect();
     tested.extend(HTTP_ROWS.iter().map(|(_, path, _)| (*path).to_owned()));
-    let routes = page_paths(Paths::Client).chain(batond::v2::route_paths());
+    let routes = page_paths(Paths::Client).chain(batond::api::v2::route_paths());
     for route in routes.chain(MOUNTS) {
         let below = format!("{}/", route.trim_end_matches('/'));
         let has_row = tested

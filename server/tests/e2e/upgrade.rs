@@ -12,7 +12,7 @@ use baton_client::{Client, Credentials, Error, Get, Options, Put};
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmType, RangeResponse};
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
-use batond::level::LEVEL;
+use batond::base::feature_level::LEVEL;
 
 use crate::authority::guard;
 use crate::baton;

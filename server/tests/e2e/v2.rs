@@ -14,7 +14,7 @@ use crate::http_endpoints::{Page, http1, send};
 use crate::ui::base64;
 use rows::{Sent, rows};
 
-#[path = "../../src/v2/rows.rs"]
+#[path = "../../src/api/v2/rows.rs"]
 mod rows;
 
 /// What is asked about users, in this order: by whom, and what.

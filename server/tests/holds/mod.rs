@@ -13,8 +13,8 @@ use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::{
     HoldRequest, HoldResponse, NewJob, PushJobsRequest, ReleaseRequest, release_request,
 };
-use batond::clock;
-use batond::service::Guarded;
+use batond::api::grpc::Guarded;
+use batond::base::clock;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status, Streaming};

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use batond::chaos::{Mutant, Point, arm, planted_once, point, reach, simulate};
+use batond::base::chaos::{Mutant, Point, arm, planted_once, point, reach, simulate};
 use tokio::time::Instant;
 
 use crate::ONE_AT_A_TIME;

@@ -10,7 +10,7 @@ mod parts;
 mod points;
 mod services;
 
-use batond::chaos::{Mutant, plant};
+use batond::base::chaos::{Mutant, plant};
 use parking_lot::Mutex;
 
 /// A bug is in effect in the whole process, so one test at a time.

@@ -13,11 +13,11 @@ use baton_proto::log::{AddGuard, Caller, Command, Expire};
 use baton_state_machine::{
     Applied, CompactCursor, Effect, KeyRange, Response, RowChange, State, Table,
 };
+use batond::apply::lessor::Lessor;
 use batond::auth::{Auth, AuthOptions, Draft, Tokens};
-use batond::chaos::Mutant;
-use batond::lessor::Lessor;
+use batond::base::chaos::Mutant;
 use batond::storage::SimDisk;
-use batond::storage::log::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
+use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 use parking_lot::RwLock;
 

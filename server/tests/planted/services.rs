@@ -12,8 +12,8 @@ use baton_proto::etcdserverpb::watch_client::WatchClient;
 use baton_proto::etcdserverpb::watch_request::RequestUnion;
 use baton_proto::v3electionpb::LeaderRequest;
 use baton_proto::v3electionpb::election_client::ElectionClient;
-use batond::chaos::Mutant;
-use batond::service::Guarded;
+use batond::api::grpc::Guarded;
+use batond::base::chaos::Mutant;
 use tonic::Streaming;
 
 use crate::is_broken_by;

@@ -7,15 +7,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::RangeRequest;
+use batond::api::grpc::Guarded;
+use batond::api::grpc::Services;
 use batond::config::{self, Action, Config};
+use batond::coordination::wait_queue::Line;
 use batond::core::Core;
-use batond::line::Line;
+use batond::node::sim::{Disks, SimNet, options, runtime, start};
 use batond::node::{Node, NodeOptions};
 use batond::raft::seeded;
-use batond::service::Guarded;
-use batond::service::{Limits, Services};
-use batond::sim::{Disks, SimNet, options, runtime, start};
-use batond::state_hash::StateHash;
+use batond::rpc::Limits;
+use batond::storage::state_hash::StateHash;
 use parking_lot::Mutex;
 
 pub const MEMBERS: u64 = 5;

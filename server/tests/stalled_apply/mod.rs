@@ -7,7 +7,7 @@ use baton_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
 };
 use batond::core::Core;
-use batond::proposal::{ITSELF, Proposal};
+use batond::core::proposal::{ITSELF, Proposal};
 use futures_util::{FutureExt, stream};
 use tokio::time::{sleep, timeout};
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use batond::storage::SimDisk;
-use batond::storage::log::{Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Vote};
+use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Vote};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};

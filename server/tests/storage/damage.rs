@@ -1,7 +1,7 @@
 //! Damage to the log: either all that was acknowledged is there, or the log is refused.
 
-use batond::storage::log::survey;
-use batond::storage::log::{
+use batond::storage::wal::survey;
+use batond::storage::wal::{
     Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Survey, Vote,
 };
 use batond::storage::{Disk, SimDisk};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use baton_state_machine::{RowChange, Table};
-use batond::storage::log::{Driver, Log, LogOptions, Vote};
+use batond::storage::wal::{Driver, Log, LogOptions, Vote};
 use batond::storage::{DataDir, DataDirError, Identity, StateStore, inspect};
 use bytes::Bytes;
 

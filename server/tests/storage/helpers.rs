@@ -4,7 +4,7 @@ use std::io;
 use std::sync::mpsc;
 
 use batond::storage::Disk;
-use batond::storage::log::{Done, Driver, Log, LogEntry, LogId, LogOptions, Payload};
+use batond::storage::wal::{Done, Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 
 pub const SMALL: u64 = 64 << 10;

@@ -4,7 +4,7 @@ use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use batond::storage::log::{Done, Driver, Log, LogOptions, OpenError, Vote};
+use batond::storage::wal::{Done, Driver, Log, LogOptions, OpenError, Vote};
 use batond::storage::{Disk, RealDisk, SimDisk};
 
 use crate::helpers::{SMALL, all, append, done, entry, id, open, options, wait};

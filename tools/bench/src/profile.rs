@@ -55,17 +55,22 @@ const PARTS: &[(&str, &[&str])] = &[
     ("Streams between members", &["batond::peer"]),
     (
         "Log and state store",
-        &["batond::storage", "batond::flusher", "fjall", "lsm_tree"],
+        &[
+            "batond::storage",
+            "batond::storage::flusher",
+            "fjall",
+            "lsm_tree",
+        ],
     ),
     (
         "Keys, watches, leases and lines",
         &[
             "baton_state_machine",
-            "batond::apply_loop",
+            "batond::apply::apply_loop",
             "batond::watch",
-            "batond::lessor",
-            "batond::line",
-            "batond::waiters",
+            "batond::apply::lessor",
+            "batond::coordination::wait_queue",
+            "batond::apply::pending_proposals",
         ],
     ),
     ("Services and connections", &["batond"]),

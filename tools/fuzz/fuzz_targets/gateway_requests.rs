@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::gateway::fuzz::requests(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::api::gateway::fuzz::requests(input));

@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::serve::fuzz::authority(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::api::transport::fuzz::authority(input));

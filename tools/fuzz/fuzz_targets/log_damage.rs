@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::storage::log::fuzz::damage(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::storage::wal::fuzz::damage(input));

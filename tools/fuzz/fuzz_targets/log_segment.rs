@@ -1,3 +1,3 @@
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::storage::log::fuzz::segment(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::storage::wal::fuzz::segment(input));

@@ -1,0 +1,290 @@
+//! The gRPC services over plain HTTP, in JSON: etcd's gateway.
+//!
+//! Its paths are those that the `.proto` files give to their RPCs. A request becomes a gRPC call in the same process, which
+//! is admitted, counted and answered like one that came over the network. Only its messages are written in another way.
+
+mod error;
+#[cfg(any(test, fuzzing))]
+pub mod fuzz;
+mod json;
+mod requests;
+mod socket;
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tonic::Status;
+use tonic::body::Body;
+use tonic::codec::{EncodeBody, Streaming};
+use tower::ServiceExt;
+use tower::util::BoxCloneSyncService;
+
+use super::http::{Answer, Pages, RequestBody};
+use crate::base::ack_timeout::SilenceMax;
+use crate::rpc::metadata::parse_timeout;
+use error::Refusal;
+
+/// What the paths of RPCs begin with.
+pub const PREFIXES: [&str; 4] = ["/v3/", "/v3beta/", "/v3alpha/", "/v1/"];
+/// By which names old clients know `/v3/`.
+const OLD_PREFIXES: [&str; 2] = ["/v3beta/", "/v3alpha/"];
+
+/// Stands before the names of a call's metadata, in the headers of requests and of answers.
+const METADATA: &str = "grpc-metadata-";
+const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
+
+/// Answers gRPC calls as if they had come over the network.
+pub type Calls = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
+
+/// The gateway.
+pub struct Gateway {
+    /// By their paths.
+    methods: BTreeMap<String, MethodDescriptor>,
+    calls: Calls,
+    /// The longest message in JSON.
+    json_bytes_max: usize,
+    /// Where calls are in progress.
+    places: Arc<Semaphore>,
+}
+
+/// What a call is answered with.
+struct Answers {
+    metadata: HeaderMap,
+    silence_max: Option<SilenceMax>,
+    first: Option<Bytes>,
+    rest: Streaming<Bytes>,
+    place: Option<OwnedSemaphorePermit>,
+}
+
+impl Gateway {
+    /// One to `calls`, which take messages of up to `message_bytes_max`. Beyond `calls_max` at a time they wait: in etcd all
+    /// have one connection, and its limit.
+    pub fn new(calls: Calls, message_bytes_max: usize, calls_max: u32) -> Self {
+        Self {
+            methods: methods(),
+            calls,
+            // Base64 makes four bytes of three, and fields have names.
+            json_bytes_max: 2 * message_bytes_max,
+            places: Arc::new(Semaphore::new(calls_max as usize)),
+        }
+    }
+
+    /// For listeners.
+    pub fn into_pages(self) -> Pages {
+        let gateway = Arc::new(self);
+        Arc::new(move |request| {
+            let gateway = Arc::clone(&gateway);
+            Box::pin(async move {
+                if !socket::is_wanted(request.headers()) {
+                    return gateway.answer(request).await;
+                }
+                let opened = socket::open(gateway, request);
+                opened.unwrap_or_else(|refusal| Refusal::from(refusal).into_answer(false))
+            })
+        })
+    }
+
+    async fn answer(&self, request: Request<RequestBody>) -> Answer {
+        let (request, body) = request.into_parts();
+        let method = match self.method(request.uri.path()) {
+            Ok(_) if request.method != Method::POST => {
+                Err(Status::unimplemented("Method Not Allowed"))
+            }
+            found => found,
+        };
+        let method = match method {
+            Ok(method) => method,
+            Err(refusal) => return Refusal::from(refusal).into_answer(false),
+        };
+        let is_stream = method.is_server_streaming();
+        match self.answers(method, &request.headers, body).await {
+            Ok(answers) if is_stream => answers.into_lines(),
+            Ok(answers) => answers.into_one(),
+            Err(refusal) => refusal.into_answer(is_stream),
+        }
+    }
+
+    fn method(&self, path: &str) -> Result<&MethodDescriptor, Status> {
+        let rest = OLD_PREFIXES.iter().find_map(|old| path.strip_prefix(old));
+        let method = match rest {
+            Some(rest) => self.methods.get(&format!("/v3/{rest}")),
+            None => self.methods.get(path),
+        };
+        method.ok_or_else(|| Status::not_found("Not Found"))
+    }
+
+    async fn answers(
+        &self,
+        method: &MethodDescriptor,
+        headers: &HeaderMap,
+        body: RequestBody,
+    ) -> Result<Answers, Refusal> {
+        let metadata = metadata(headers)?;
+        if method.is_client_streaming() {
+            let chunks = body.into_chunks();
+            let chunks = chunks.map_err(|unread| Status::invalid_argument(unread.reason));
+            let messages = requests::in_chunks(chunks, method.input(), self.json_bytes_max);
+            return Ok(self.call(method, metadata, messages).await?);
+        }
+        let text = body.read(self.json_bytes_max).await?;
+        let message = json::parse(&text, method.input())?;
+        Ok(self
+            .call(method, metadata, stream::iter([Ok(message)]))
+            .await?)
+    }
+
+    /// Makes a call, and waits for its first answer.
+    async fn call(
+        &self,
+        method: &MethodDescriptor,
+        metadata: HeaderMap,
+        messages: impl Stream<Item = Result<DynamicMessage, Status>> + Send + 'static,
+    ) -> Result<Answers, Status> {
+        let place = Arc::clone(&self.places).acquire_owned().await.ok();
+        let body = EncodeBody::new_client(json::Encoder, messages, None, None);
+        let mut call = Request::new(Body::new(body));
+        *call.method_mut() = Method::POST;
+        *call.version_mut() = Version::HTTP_2;
+        *call.uri_mut() = path_of(method);
+        *call.headers_mut() = metadata;
+        let Ok(response) = self.calls.clone().oneshot(call).await;
+        if let Some(status) = Status::from_header_map(response.headers()) {
+            return Err(status);
+        }
+        let (mut head, body) = response.into_parts();
+        let decoder = json::Decoder(method.output());
+        let mut rest =
+            Streaming::new_response(decoder, body, StatusCode::OK, None, Some(usize::MAX));
+        Ok(Answers {
+            metadata: head.headers,
+            silence_max: head.extensions.remove(),
+            first: rest.message().await?,
+            rest,
+            place,
+        })
+    }
+}
+
+impl Answers {
+    /// The only one.
+    fn into_one(self) -> Answer {
+        let Self {
+            metadata,
+            first,
+            mut rest,
+            place,
+            ..
+        } = self;
+        let text = first.unwrap_or_default();
+        let length = text.len();
+        let body = stream::once(async move {
+            // The connection takes the answer. Only now the call ends, because its service may want to know that it went out.
+            let _ = rest.message().await;
+            drop(place);
+            text
+        });
+        let mut answer = answer(metadata, body);
+        answer.headers_mut().insert(CONTENT_LENGTH, length.into());
+        answer
+    }
+
+    /// Each in a line, as it comes.
+    fn into_lines(mut self) -> Answer {
+        let metadata = std::mem::take(&mut self.metadata);
+        let silence_max = self.silence_max;
+        let lines = self.into_results().map(|answer| {
+            let text = text(answer, true);
+            [&text, &b"\n"[..]].concat().into()
+        });
+        let mut answer = answer(metadata, lines);
+        if let Some(max) = silence_max {
+            answer.extensions_mut().insert(max);
+        }
+        answer
+    }
+
+    fn into_results(self) -> impl Stream<Item = Result<Bytes, Status>> {
+        let place = self.place;
+        let answers = stream::iter(self.first.map(Ok)).chain(self.rest);
+        answers.inspect(move |_| {
+            let _taken = &place;
+        })
+    }
+}
+
+/// What the client reads. In a stream, it has to tell answers from the error that ends it.
+fn text(answer: Result<Bytes, Status>, is_in_stream: bool) -> Bytes {
+    match answer {
+        Ok(text) if is_in_stream => [&b"{\"result\":"[..], &text, b"}"].concat().into(),
+        Ok(text) => text,
+        Err(status) => Refusal::from(status).text(is_in_stream).into(),
+    }
+}
+
+fn answer(metadata: HeaderMap, body: impl Stream<Item = Bytes> + Send + 'static) -> Answer {
+    let body = body.map(|text| Ok(Frame::data(text)));
+    let mut answer = Response::new(StreamBody::new(body).boxed_unsync());
+    let headers = answer.headers_mut();
+    for (name, value) in &metadata {
+        if let Ok(name) = HeaderName::try_from(format!("{METADATA}{name}")) {
+            headers.append(name, value.clone());
+        }
+    }
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    answer
+}
+
+/// The metadata of a call: who calls, how long it waits, and what is called metadata.
+fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
+    let mut metadata = HeaderMap::new();
+    for (name, value) in headers {
+        let name = match name.as_str().strip_prefix(METADATA) {
+            Some(name) => HeaderName::try_from(name).ok(),
+            None => [AUTHORIZATION, TIMEOUT]
+                .into_iter()
+                .find(|passed| passed == name),
+        };
+        if let Some(name) = name {
+            metadata.append(name, value.clone());
+        }
+    }
+    if let Some(timeout) = metadata.get(TIMEOUT) {
+        let timeout = timeout.to_str().unwrap_or_default();
+        if parse_timeout(timeout).is_none() {
+            return Err(Status::invalid_argument(format!(
+                "invalid grpc-timeout: {timeout:?} is not a number of up to eight digits with a unit, such as 5S or 100m"
+            )));
+        }
+    }
+    metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+    Ok(metadata)
+}
+
+/// Every RPC, by its paths over plain HTTP.
+fn methods() -> BTreeMap<String, MethodDescriptor> {
+    let pool = DescriptorPool::decode(baton_proto::DESCRIPTORS).expect("descriptors");
+    let methods = baton_proto::HTTP_PATHS.iter().map(|(path, rpc)| {
+        let (service, name) = rpc[1..].split_once('/').expect("an RPC's path");
+        let service = pool.get_service_by_name(service).expect("its service");
+        let method = service.methods().find(|method| method.name() == name);
+        ((*path).to_owned(), method.expect("its descriptor"))
+    });
+    methods.collect()
+}
+
+fn path_of(method: &MethodDescriptor) -> Uri {
+    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+    Uri::try_from(path).expect("names make a path")
+}
+
+#[cfg(test)]
+mod tests;

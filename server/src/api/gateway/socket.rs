@@ -1,0 +1,148 @@
+//! Calls over a WebSocket: what the client sends are the messages of the call, and each answer comes in a message.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{SinkExt, StreamExt, stream};
+use http::header::{
+    AUTHORIZATION, CONNECTION, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
+    SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
+};
+use http::{HeaderMap, Request, StatusCode};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use prost_reflect::MethodDescriptor;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Utf8Bytes;
+use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
+use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
+use tonic::Status;
+
+use super::{Gateway, requests};
+use crate::api::http::{Answer, Held, RequestBody};
+use crate::base::ack_timeout::SilenceMax;
+
+/// What a connection has in memory while nothing is said.
+const BUFFER_BYTES: usize = 4 << 10;
+/// How long a client may take to close its side after the last answer.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// A browser's machine that reads nothing for so long has vanished.
+const SILENCE_MAX: SilenceMax = SilenceMax(Duration::from_secs(120));
+/// Stands before a token among the protocols that a client offers: browsers can send no other header.
+const BEARER: &str = "Bearer";
+
+/// Whether a client asks for a WebSocket.
+pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+    let protocol = headers.get(UPGRADE).map(HeaderValue::as_bytes);
+    protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket"))
+}
+
+/// Gives the client one, for a single call.
+pub(super) fn open(
+    gateway: Arc<Gateway>,
+    mut request: Request<RequestBody>,
+) -> Result<Answer, Status> {
+    let upgraded = hyper::upgrade::on(&mut request);
+    let held = request.extensions_mut().remove::<Held>();
+    let method = gateway.method(request.uri().path())?.clone();
+    let headers = request.headers();
+    let key = match headers.get(SEC_WEBSOCKET_VERSION) {
+        Some(version) if version == "13" => headers.get(SEC_WEBSOCKET_KEY),
+        _ => None,
+    };
+    let key = key.ok_or_else(|| {
+        Status::invalid_argument(
+            "a WebSocket takes Sec-WebSocket-Version: 13 and a Sec-WebSocket-Key",
+        )
+    })?;
+    let mut metadata = super::metadata(headers)?;
+    let mut answer = Answer::default();
+    *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+    answer.extensions_mut().insert(SILENCE_MAX);
+    let accepted = answer.headers_mut();
+    accepted.insert(CONNECTION, HeaderValue::from_static("upgrade"));
+    accepted.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    if let Ok(accept) = derive_accept_key(key.as_bytes()).try_into() {
+        accepted.insert(SEC_WEBSOCKET_ACCEPT, accept);
+    }
+    if let Some(token) = token(headers) {
+        metadata.insert(AUTHORIZATION, token);
+        accepted.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(BEARER));
+    }
+    tokio::spawn(async move {
+        if let Ok(connection) = upgraded.await {
+            converse(&gateway, &method, metadata, connection).await;
+        }
+        drop(held);
+    });
+    Ok(answer)
+}
+
+/// That of `Sec-WebSocket-Protocol: Bearer, TOKEN`.
+fn token(headers: &HeaderMap) -> Option<HeaderValue> {
+    let protocols = headers.get(SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
+    let token = protocols
+        .strip_prefix(BEARER)?
+        .trim_start()
+        .strip_prefix(',')?;
+    HeaderValue::from_str(token.trim()).ok()
+}
+
+/// Makes a call, until it ends or the client closes the connection.
+async fn converse(
+    gateway: &Gateway,
+    method: &MethodDescriptor,
+    metadata: HeaderMap,
+    connection: Upgraded,
+) {
+    let config = WebSocketConfig::default()
+        .read_buffer_size(BUFFER_BYTES)
+        .write_buffer_size(BUFFER_BYTES)
+        .max_message_size(Some(gateway.json_bytes_max))
+        .max_frame_size(Some(gateway.json_bytes_max));
+    let socket =
+        WebSocketStream::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config));
+    let (mut answered, mut heard) = socket.await.split();
+    let (sender, texts) = mpsc::channel(1);
+    let listening = async {
+        while let Some(Ok(message)) = heard.next().await {
+            if message.is_text() || message.is_binary() {
+                // A call that wants nothing more goes on nevertheless.
+                let _ = sender.send(message.into_data()).await;
+            }
+        }
+    };
+    let texts = ReceiverStream::new(texts).map(Ok);
+    let messages = requests::in_chunks(texts, method.input(), gateway.json_bytes_max);
+    let messages = messages.take(if method.is_client_streaming() {
+        usize::MAX
+    } else {
+        1
+    });
+    let answering = async {
+        let is_stream = method.is_server_streaming();
+        let mut answers = match gateway.call(method, metadata, messages).await {
+            Ok(answers) => answers.into_results().boxed(),
+            Err(status) => stream::iter([Err(status)]).boxed(),
+        };
+        while let Some(answer) = answers.next().await {
+            let text = super::text(answer, is_stream);
+            let Ok(text) = Utf8Bytes::try_from(text) else {
+                return;
+            };
+            if answered.send(Message::Text(text)).await.is_err() {
+                return;
+            }
+        }
+        let _ = answered.close().await;
+    };
+    let mut listening = pin!(listening);
+    tokio::select! {
+        () = &mut listening => return,
+        () = answering => {}
+    }
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, listening).await;
+}

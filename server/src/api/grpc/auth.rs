@@ -1,0 +1,295 @@
+//! `etcdserverpb.Auth`: users, roles, and the tokens by which users are known.
+
+use baton_proto::etcdserverpb as pb;
+use baton_proto::log::AssignToken;
+use baton_state_machine::has_no_password;
+use tonic::{Request, Response, Status};
+
+use super::auth_interceptor::time_of_day;
+use crate::auth::{Draft, Passwords, Tokens};
+use crate::core::ProposeError;
+use crate::core::proposal::ITSELF;
+use crate::rpc::Context;
+use crate::rpc::error::RpcError;
+use crate::rpc::header;
+use crate::rpc::write::Write;
+
+/// Letters that the log shows of a name that is no user's.
+const NAME_SHOWN_MAX: usize = 100;
+
+/// The service.
+pub(super) struct Auth {
+    rpc: Context,
+}
+
+impl Auth {
+    pub(super) fn new(rpc: &Context) -> Self {
+        Self { rpc: rpc.clone() }
+    }
+
+    async fn change<W: Write>(&self, request: Request<W>) -> Result<Response<W::Response>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let response = self.rpc.write(&caller, request.into_inner()).await?;
+        Ok(Response::new(response))
+    }
+
+    /// What is stored for a password: nothing if the user has none.
+    async fn hash(&self, password: String, has_none: bool) -> Result<String, RpcError> {
+        if has_none {
+            return Ok(String::new());
+        }
+        let passwords = &self.rpc.auth.passwords;
+        Ok(passwords.hash(password).await?)
+    }
+
+    /// Looks at users and roles as they are now.
+    async fn read<T>(
+        &self,
+        look: impl FnOnce(&baton_state_machine::Auth) -> Result<T, RpcError>,
+    ) -> Result<(pb::ResponseHeader, T), RpcError> {
+        let core = &self.rpc.core;
+        core.read_barrier().await?;
+        let (found, revision) = {
+            let state = core.state().read();
+            (look(state.auth())?, state.revision())
+        };
+        Ok((header::at(core, revision), found))
+    }
+
+    /// A token for whoever knows the password.
+    async fn log_in(&self, request: pb::AuthenticateRequest) -> Result<String, RpcError> {
+        let core = &self.rpc.core;
+        let auth = &self.rpc.auth;
+        core.read_barrier().await?;
+        let pb::AuthenticateRequest { mut name, password } = request;
+        let password = Passwords::significant(password);
+        loop {
+            let (auth_revision, hash) = {
+                let state = core.state().read();
+                let known = state.auth();
+                if !known.is_enabled() {
+                    return Err(RpcError::AuthNotEnabled);
+                }
+                let user = known.users().get(&name);
+                if user.is_some_and(has_no_password) {
+                    return Err(RpcError::NoPasswordUser);
+                }
+                let hash = user.map(|user| String::from_utf8_lossy(&user.password).into_owned());
+                (known.revision(), hash)
+            };
+            if hash.is_none() {
+                // Only the log needs it, and a thousand calls may wait with theirs.
+                name = name.chars().take(NAME_SHOWN_MAX).collect();
+            }
+            if !auth.passwords.verify(password.clone(), hash).await? {
+                tracing::info!(user = name, "wrong password, or no such user");
+                return Err(RpcError::AuthFailed);
+            }
+            if let Tokens::Jwt(jwt) = &auth.tokens {
+                // If users or roles changed meanwhile it is old, and refused.
+                let token = jwt.sign(&name, auth_revision, time_of_day());
+                return token.ok_or(RpcError::VerifyOnly);
+            }
+            let token = Draft::draw();
+            let assign = AssignToken {
+                user: name.clone(),
+                token_hash: token.hash().into(),
+                auth_revision,
+            };
+            match core.propose(ITSELF, assign).await {
+                Ok(_) => {
+                    // An answer may come a moment before the index it belongs to: with an earlier one, other members would
+                    // not wait until they know the token.
+                    core.read_barrier().await?;
+                    return Ok(token.assigned_by(core.applied_index()));
+                }
+                // Users or roles changed meanwhile, and maybe the password with them.
+                Err(ProposeError::Refused(baton_state_machine::ApplyError::AuthRevisionOld)) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl pb::auth_server::Auth for Auth {
+    async fn auth_enable(
+        &self,
+        request: Request<pb::AuthEnableRequest>,
+    ) -> Result<Response<pb::AuthEnableResponse>, Status> {
+        self.change(request).await
+    }
+
+    async fn auth_disable(
+        &self,
+        request: Request<pb::AuthDisableRequest>,
+    ) -> Result<Response<pb::AuthDisableResponse>, Status> {
+        self.change(request).await
+    }
+
+    async fn auth_status(
+        &self,
+        request: Request<pb::AuthStatusRequest>,
+    ) -> Result<Response<pb::AuthStatusResponse>, Status> {
+        self.rpc.admit(&request)?;
+        let status = self.read(|auth| Ok((auth.is_enabled(), auth.revision())));
+        let (header, (enabled, auth_revision)) = status.await?;
+        Ok(Response::new(pb::AuthStatusResponse {
+            header: Some(header),
+            enabled,
+            auth_revision,
+        }))
+    }
+
+    async fn authenticate(
+        &self,
+        request: Request<pb::AuthenticateRequest>,
+    ) -> Result<Response<pb::AuthenticateResponse>, Status> {
+        self.rpc.admit(&request)?;
+        let token = self.log_in(request.into_inner()).await?;
+        Ok(Response::new(pb::AuthenticateResponse {
+            header: Some(header::now(&self.rpc.core)),
+            token,
+        }))
+    }
+
+    async fn user_add(
+        &self,
+        request: Request<pb::AuthUserAddRequest>,
+    ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let mut request = request.into_inner();
+        if request.name.is_empty() {
+            return Err(RpcError::UserEmpty.into());
+        }
+        let password = std::mem::take(&mut request.password);
+        let has_none = request.options.is_some_and(|options| options.no_password);
+        request.hashed_password = self.hash(password, has_none).await?;
+        Ok(Response::new(self.rpc.write(&caller, request).await?))
+    }
+
+    async fn user_get(
+        &self,
+        request: Request<pb::AuthUserGetRequest>,
+    ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let name = request.into_inner().name;
+        let found = self.read(|auth| {
+            if name != caller.user {
+                auth.rights(Some(&caller))?.everything()?;
+            }
+            let user = auth.users().get(&name);
+            Ok(user.ok_or(RpcError::UserNotFound)?.roles.clone())
+        });
+        let (header, roles) = found.await?;
+        Ok(Response::new(pb::AuthUserGetResponse {
+            header: Some(header),
+            roles,
+        }))
+    }
+
+    async fn user_list(
+        &self,
+        request: Request<pb::AuthUserListRequest>,
+    ) -> Result<Response<pb::AuthUserListResponse>, Status> {
+        self.rpc.admit(&request)?;
+        let found = self.read(|auth| Ok(auth.users().keys().cloned().collect()));
+        let (header, users) = found.await?;
+        Ok(Response::new(pb::AuthUserListResponse {
+            header: Some(header),
+            users,
+        }))
+    }
+
+    async fn user_delete(
+        &self,
+        request: Request<pb::AuthUserDeleteRequest>,
+    ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
+        self.change(request).await
+    }
+
+    async fn user_change_password(
+        &self,
+        request: Request<pb::AuthUserChangePasswordRequest>,
+    ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let mut request = request.into_inner();
+        let password = std::mem::take(&mut request.password);
+        request.hashed_password = self.hash(password, false).await?;
+        Ok(Response::new(self.rpc.write(&caller, request).await?))
+    }
+
+    async fn user_grant_role(
+        &self,
+        request: Request<pb::AuthUserGrantRoleRequest>,
+    ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
+        self.change(request).await
+    }
+
+    async fn user_revoke_role(
+        &self,
+        request: Request<pb::AuthUserRevokeRoleRequest>,
+    ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
+        self.change(request).await
+    }
+
+    async fn role_add(
+        &self,
+        request: Request<pb::AuthRoleAddRequest>,
+    ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
+        self.change(request).await
+    }
+
+    async fn role_get(
+        &self,
+        request: Request<pb::AuthRoleGetRequest>,
+    ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let role = request.into_inner().role;
+        let found = self.read(|auth| {
+            if !auth.has_role(&caller.user, &role) {
+                auth.rights(Some(&caller))?.everything()?;
+            }
+            auth.permissions(&role).ok_or(RpcError::RoleNotFound)
+        });
+        let (header, perm) = found.await?;
+        Ok(Response::new(pb::AuthRoleGetResponse {
+            header: Some(header),
+            perm,
+        }))
+    }
+
+    async fn role_list(
+        &self,
+        request: Request<pb::AuthRoleListRequest>,
+    ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
+        self.rpc.admit(&request)?;
+        let found = self.read(|auth| Ok(auth.roles().cloned().collect()));
+        let (header, roles) = found.await?;
+        Ok(Response::new(pb::AuthRoleListResponse {
+            header: Some(header),
+            roles,
+        }))
+    }
+
+    async fn role_delete(
+        &self,
+        request: Request<pb::AuthRoleDeleteRequest>,
+    ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
+        self.change(request).await
+    }
+
+    async fn role_grant_permission(
+        &self,
+        request: Request<pb::AuthRoleGrantPermissionRequest>,
+    ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
+        self.change(request).await
+    }
+
+    async fn role_revoke_permission(
+        &self,
+        request: Request<pb::AuthRoleRevokePermissionRequest>,
+    ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
+        self.change(request).await
+    }
+}

@@ -1,0 +1,603 @@
+//! `baton.v1.Baton`: what etcd has no calls for. It shares its locks, elections, queues and barriers with the lock and election
+//! services and with all clients that keep them in keys.
+
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_proto::v1::{new_job, push_job_request, why_request};
+use baton_state_machine::{Remembered, State};
+use bytes::Bytes;
+use futures_util::TryFutureExt;
+use prost::Message;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use crate::base::ack_timeout::SilenceMax;
+use crate::base::core_thread::patient;
+use crate::coordination::counting::{self, Latch};
+use crate::coordination::hold::Hold;
+use crate::coordination::job_queue::{New, Queue};
+use crate::coordination::presence::Directory;
+use crate::coordination::{Coordinator, barrier, dedup, follow, history, jobs, write_guards};
+use crate::rpc::error::RpcError;
+use crate::rpc::metadata;
+
+/// Answers that wait for a client to read.
+const ANSWERS_MAX: usize = 4;
+
+/// The service.
+pub(super) struct Baton {
+    coordinator: Coordinator,
+}
+
+impl Baton {
+    pub(super) fn new(coordinator: &Coordinator) -> Self {
+        Self {
+            coordinator: coordinator.clone(),
+        }
+    }
+
+    /// Admits a call that is answered for as long as the client wants, until the last of these says why it ends.
+    fn streaming<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<
+        (
+            Coordinator,
+            Caller,
+            impl Future<Output = RpcError> + Send + use<T>,
+        ),
+        Status,
+    > {
+        let core = &self.coordinator.core;
+        let caller = metadata::admit(core, request, metadata::Call::Stream)?;
+        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        let (coordinator, user) = (self.coordinator.clone(), caller.clone());
+        let end = async move {
+            // Each read checks permissions, but would not notice a user that was deleted and added again.
+            let exists = |state: &State| state.auth().rights(Some(&user)).map(drop);
+            tokio::select! {
+                biased;
+                error = end => error,
+                error = coordinator.until_denied(exists) => error,
+            }
+        };
+        Ok((self.coordinator.clone(), caller, end))
+    }
+
+    /// Answers a call that may be sent again.
+    async fn once<A: Message + Default>(
+        &self,
+        caller: &Caller,
+        work: impl Future<Output = Result<A, RpcError>>,
+    ) -> Result<Response<A>, Status> {
+        Ok(Response::new(self.coordinator.once(caller, work).await?))
+    }
+}
+
+/// Has a task answer a call, for as long as the client wants to know.
+macro_rules! answering {
+    ($end:expr, |$answers:ident| $call:expr) => {{
+        let ($answers, receiver) = mpsc::channel(ANSWERS_MAX);
+        let end = $end;
+        tokio::spawn(patient(async move {
+            let ended = tokio::select! {
+                biased;
+                () = $answers.closed() => return,
+                error = end => Err(error),
+                ended = $call => ended,
+            };
+            if let Err(error) = ended {
+                let _ = $answers.send(Err(error.into())).await;
+            }
+        }));
+        Response::new(ReceiverStream::new(receiver))
+    }};
+}
+
+#[tonic::async_trait]
+impl pb::baton_server::Baton for Baton {
+    type HoldStream = ReceiverStream<Result<pb::HoldResponse, Status>>;
+
+    async fn hold(
+        &self,
+        request: Request<pb::HoldRequest>,
+    ) -> Result<Response<Self::HoldStream>, Status> {
+        let core = &self.coordinator.core;
+        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        // Its own task: where nobody waits for it any more, the lease ends as soon as it is there.
+        let opening = tokio::spawn(patient(Hold::open(
+            self.coordinator.clone(),
+            caller,
+            request.into_inner(),
+        )));
+        let hold = opening.await.unwrap_or(Err(RpcError::Stopped))?;
+        let silence_max = SilenceMax(hold.session.ttl);
+        let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
+        tokio::spawn(hold.serve(answers, end));
+        let mut response = Response::new(ReceiverStream::new(receiver));
+        response.extensions_mut().insert(silence_max);
+        Ok(response)
+    }
+
+    async fn line(
+        &self,
+        request: Request<pb::LineRequest>,
+    ) -> Result<Response<pb::LineResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let of = request.into_inner().of.into();
+        let line = self.coordinator.standing(&caller, of).await?;
+        Ok(Response::new(line))
+    }
+
+    async fn why(
+        &self,
+        request: Request<pb::WhyRequest>,
+    ) -> Result<Response<pb::WhyResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let coordinator = &self.coordinator;
+        let why = match request.into_inner().of {
+            Some(why_request::Of::Queue(name)) => {
+                Queue::new(name)?.workers(coordinator, &caller).await?
+            }
+            of => coordinator.why(&caller, of.into()).await?,
+        };
+        Ok(Response::new(why))
+    }
+
+    async fn release(
+        &self,
+        request: Request<pb::ReleaseRequest>,
+    ) -> Result<Response<pb::ReleaseResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("Release", request)?;
+        let pb::ReleaseRequest { of, fencing_token } = request;
+        let released = self.coordinator.free(&caller, of.into(), fencing_token);
+        self.once(&caller, released).await
+    }
+
+    async fn ask_to_release(
+        &self,
+        request: Request<pb::AskToReleaseRequest>,
+    ) -> Result<Response<pb::AskToReleaseResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("AskToRelease", request)?;
+        let pb::AskToReleaseRequest {
+            of,
+            reason,
+            fencing_token,
+        } = request;
+        let coordinator = &self.coordinator;
+        let asked = coordinator.ask_to_release(&caller, of.into(), reason, fencing_token);
+        self.once(&caller, asked).await
+    }
+
+    async fn proclaim(
+        &self,
+        request: Request<pb::ProclaimRequest>,
+    ) -> Result<Response<pb::ProclaimResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("Proclaim", request)?;
+        let pb::ProclaimRequest {
+            of,
+            fencing_token,
+            value,
+        } = request;
+        let proclaimed = self
+            .coordinator
+            .proclaim(&caller, of.into(), fencing_token, value);
+        let answer = |()| pb::ProclaimResponse {};
+        self.once(&caller, proclaimed.map_ok(answer)).await
+    }
+
+    async fn hand_over(
+        &self,
+        request: Request<pb::HandOverRequest>,
+    ) -> Result<Response<pb::HandOverResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("HandOver", request)?;
+        let handed = self.coordinator.hand_over(&caller, request);
+        let again = |first: Remembered| Some(first.revision);
+        let fencing_token = self.coordinator.once_or(&caller, again, handed).await?;
+        Ok(Response::new(pb::HandOverResponse { fencing_token }))
+    }
+
+    async fn check_fence(
+        &self,
+        request: Request<pb::CheckFenceRequest>,
+    ) -> Result<Response<pb::CheckFenceResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let pb::CheckFenceRequest { of, fencing_token } = request.into_inner();
+        let valid = self.coordinator.is_valid(&caller, of.into(), fencing_token);
+        let valid = valid.await?;
+        Ok(Response::new(pb::CheckFenceResponse { valid }))
+    }
+
+    async fn set_limit(
+        &self,
+        request: Request<pb::SetLimitRequest>,
+    ) -> Result<Response<pb::SetLimitResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("SetLimit", request)?;
+        let set = self.coordinator.set_limit(&caller, request);
+        self.once(&caller, set.map_ok(|()| pb::SetLimitResponse {}))
+            .await
+    }
+
+    async fn count(
+        &self,
+        request: Request<pb::CountRequest>,
+    ) -> Result<Response<pb::CountResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("Count", request)?;
+        let counted = self.coordinator.count(&caller, request);
+        self.once(&caller, counted).await
+    }
+
+    async fn arrive_at_latch(
+        &self,
+        request: Request<pb::ArriveAtLatchRequest>,
+    ) -> Result<Response<pb::ArriveAtLatchResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("ArriveAtLatch", request)?;
+        let arrived = self.coordinator.arrive(&caller, request);
+        let missing = self
+            .coordinator
+            .once_or(&caller, dedup::txn, arrived)
+            .await?;
+        let missing = counting::missing_after(missing);
+        Ok(Response::new(pb::ArriveAtLatchResponse { missing }))
+    }
+
+    async fn reset_latch(
+        &self,
+        request: Request<pb::ResetLatchRequest>,
+    ) -> Result<Response<pb::ResetLatchResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("ResetLatch", request)?;
+        let reset = self.coordinator.reset_latch(&caller, request.latch);
+        self.once(&caller, reset.map_ok(|()| pb::ResetLatchResponse {}))
+            .await
+    }
+
+    type WaitAtLatchStream = ReceiverStream<Result<pb::WaitAtLatchResponse, Status>>;
+
+    async fn wait_at_latch(
+        &self,
+        request: Request<pb::WaitAtLatchRequest>,
+    ) -> Result<Response<Self::WaitAtLatchStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        let pb::WaitAtLatchRequest { latch, count } = request.into_inner();
+        let latch = Latch::new(latch, count)?;
+        Ok(answering!(end, |answers| latch.wait(
+            &coordinator,
+            &caller,
+            &answers
+        )))
+    }
+
+    async fn find_service(
+        &self,
+        request: Request<pb::FindServiceRequest>,
+    ) -> Result<Response<pb::FindServiceResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let service = Directory::new(request.into_inner().service)?;
+        Ok(Response::new(
+            service.find(&self.coordinator, &caller).await?,
+        ))
+    }
+
+    type WatchServiceStream = ReceiverStream<Result<pb::FindServiceResponse, Status>>;
+
+    async fn watch_service(
+        &self,
+        request: Request<pb::FindServiceRequest>,
+    ) -> Result<Response<Self::WatchServiceStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        let service = Directory::new(request.into_inner().service)?;
+        Ok(answering!(end, |answers| service.watch_instances(
+            &coordinator,
+            &caller,
+            &answers
+        )))
+    }
+
+    async fn list_group(
+        &self,
+        request: Request<pb::ListGroupRequest>,
+    ) -> Result<Response<pb::ListGroupResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let group = Directory::new(request.into_inner().group)?;
+        Ok(Response::new(group.list(&self.coordinator, &caller).await?))
+    }
+
+    type WatchGroupStream = ReceiverStream<Result<pb::ListGroupResponse, Status>>;
+
+    async fn watch_group(
+        &self,
+        request: Request<pb::ListGroupRequest>,
+    ) -> Result<Response<Self::WatchGroupStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        let group = Directory::new(request.into_inner().group)?;
+        Ok(answering!(end, |answers| group.watch_members(
+            &coordinator,
+            &caller,
+            &answers
+        )))
+    }
+
+    async fn push_job(
+        &self,
+        request: Request<pb::PushJobRequest>,
+    ) -> Result<Response<pb::PushJobResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("PushJob", request)?;
+        let new = New {
+            content: match request.content {
+                Some(push_job_request::Content::Text(text)) => text.into(),
+                Some(push_job_request::Content::Data(data)) => data,
+                None => Bytes::new(),
+            },
+            priority: request.priority,
+            delay_ms: request.delay_ms,
+            group: request.group,
+            key: request.key,
+        };
+        let queue = Queue::new(request.queue)?;
+        let pushed = queue.push(&self.coordinator, &caller, vec![new], request.capacity);
+        let pushed = pushed.await?.pop();
+        Ok(Response::new(pushed.unwrap_or_default()))
+    }
+
+    async fn push_jobs(
+        &self,
+        request: Request<pb::PushJobsRequest>,
+    ) -> Result<Response<pb::PushJobsResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("PushJobs", request)?;
+        let pb::PushJobsRequest {
+            queue,
+            jobs,
+            capacity,
+        } = request;
+        let new = |job: pb::NewJob| New {
+            content: match job.content {
+                Some(new_job::Content::Text(text)) => text.into(),
+                Some(new_job::Content::Data(data)) => data,
+                None => Bytes::new(),
+            },
+            priority: job.priority,
+            delay_ms: job.delay_ms,
+            group: job.group,
+            key: job.key,
+        };
+        let queue = Queue::new(queue)?;
+        let jobs = jobs.into_iter().map(new).collect();
+        let jobs = queue
+            .push(&self.coordinator, &caller, jobs, capacity)
+            .await?;
+        Ok(Response::new(pb::PushJobsResponse { jobs }))
+    }
+
+    async fn take_jobs(
+        &self,
+        request: Request<pb::TakeJobsRequest>,
+    ) -> Result<Response<pb::TakeJobsResponse>, Status> {
+        let core = &self.coordinator.core;
+        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        let (caller, request) = self.coordinator.admit_change("TakeJobs", request)?;
+        let taking = jobs::take(&self.coordinator, caller, request);
+        tokio::select! {
+            biased;
+            taken = taking => Ok(taken?),
+            error = end => Err(error.into()),
+        }
+    }
+
+    async fn extend_jobs(
+        &self,
+        request: Request<pb::ExtendJobsRequest>,
+    ) -> Result<Response<pb::ExtendJobsResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let safe_ms =
+            jobs::extend(&self.coordinator, &caller, request.into_inner().session).await?;
+        Ok(Response::new(pb::ExtendJobsResponse { safe_ms }))
+    }
+
+    async fn acknowledge_job(
+        &self,
+        request: Request<pb::AcknowledgeJobRequest>,
+    ) -> Result<Response<pb::AcknowledgeJobResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("AcknowledgeJob", request)?;
+        let pb::AcknowledgeJobRequest {
+            queue,
+            id,
+            fencing_token,
+            results,
+        } = request;
+        let job = pb::DoneJob {
+            id,
+            fencing_token,
+            results,
+        };
+        let queue = Queue::new(queue)?;
+        let lost = queue.acknowledge(&self.coordinator, &caller, vec![job]);
+        match lost.await?.is_empty() {
+            true => Ok(Response::new(pb::AcknowledgeJobResponse {})),
+            false => Err(RpcError::JobNotHeld.into()),
+        }
+    }
+
+    async fn acknowledge_jobs(
+        &self,
+        request: Request<pb::AcknowledgeJobsRequest>,
+    ) -> Result<Response<pb::AcknowledgeJobsResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("AcknowledgeJobs", request)?;
+        let pb::AcknowledgeJobsRequest { queue, jobs } = request;
+        let queue = Queue::new(queue)?;
+        let lost = queue.acknowledge(&self.coordinator, &caller, jobs).await?;
+        Ok(Response::new(pb::AcknowledgeJobsResponse { lost }))
+    }
+
+    async fn fail_job(
+        &self,
+        request: Request<pb::FailJobRequest>,
+    ) -> Result<Response<pb::FailJobResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("FailJob", request)?;
+        let queue = Queue::new(request.queue.clone())?;
+        let failed = queue.fail(&self.coordinator, &caller, &request);
+        self.once(&caller, failed).await
+    }
+
+    async fn return_job(
+        &self,
+        request: Request<pb::ReturnJobRequest>,
+    ) -> Result<Response<pb::ReturnJobResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("ReturnJob", request)?;
+        let pb::ReturnJobRequest {
+            queue,
+            id,
+            fencing_token,
+        } = request;
+        let queue = Queue::new(queue)?;
+        let returned = queue.give_back(&self.coordinator, &caller, &id, fencing_token);
+        self.once(&caller, returned.map_ok(|()| pb::ReturnJobResponse {}))
+            .await
+    }
+
+    async fn dead_jobs(
+        &self,
+        request: Request<pb::DeadJobsRequest>,
+    ) -> Result<Response<pb::DeadJobsResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let pb::DeadJobsRequest { queue, after, most } = request.into_inner();
+        let queue = Queue::new(queue)?;
+        let jobs = queue.dead(&self.coordinator, &caller, &after, most).await?;
+        Ok(Response::new(pb::DeadJobsResponse { jobs }))
+    }
+
+    async fn revive_jobs(
+        &self,
+        request: Request<pb::ReviveJobsRequest>,
+    ) -> Result<Response<pb::ReviveJobsResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("ReviveJobs", request)?;
+        let pb::ReviveJobsRequest { queue, ids } = request;
+        let queue = Queue::new(queue)?;
+        let revived = queue.settle(&self.coordinator, &caller, &ids, true).await?;
+        Ok(Response::new(pb::ReviveJobsResponse { revived }))
+    }
+
+    async fn discard_jobs(
+        &self,
+        request: Request<pb::DiscardJobsRequest>,
+    ) -> Result<Response<pb::DiscardJobsResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("DiscardJobs", request)?;
+        let pb::DiscardJobsRequest { queue, ids } = request;
+        let queue = Queue::new(queue)?;
+        let discarded = queue
+            .settle(&self.coordinator, &caller, &ids, false)
+            .await?;
+        Ok(Response::new(pb::DiscardJobsResponse { discarded }))
+    }
+
+    async fn queue_stats(
+        &self,
+        request: Request<pb::QueueStatsRequest>,
+    ) -> Result<Response<pb::QueueStatsResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let queue = Queue::new(request.into_inner().queue)?;
+        let stats = queue.stats(&self.coordinator, &caller).await?;
+        Ok(Response::new(stats))
+    }
+
+    async fn close_barrier(
+        &self,
+        request: Request<pb::BarrierRequest>,
+    ) -> Result<Response<pb::CloseBarrierResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("CloseBarrier", request)?;
+        let closed = barrier::close(&self.coordinator, &caller, barrier::key(request)?);
+        self.once(&caller, closed.map_ok(|()| pb::CloseBarrierResponse {}))
+            .await
+    }
+
+    async fn open_barrier(
+        &self,
+        request: Request<pb::BarrierRequest>,
+    ) -> Result<Response<pb::OpenBarrierResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("OpenBarrier", request)?;
+        let opened = barrier::open(&self.coordinator, &caller, barrier::key(request)?);
+        self.once(&caller, opened.map_ok(|()| pb::OpenBarrierResponse {}))
+            .await
+    }
+
+    async fn add_guard(
+        &self,
+        request: Request<pb::AddGuardRequest>,
+    ) -> Result<Response<pb::AddGuardResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("AddGuard", request)?;
+        let added = write_guards::add(&self.coordinator, &caller, request);
+        self.once(&caller, added.map_ok(|()| pb::AddGuardResponse {}))
+            .await
+    }
+
+    async fn remove_guard(
+        &self,
+        request: Request<pb::RemoveGuardRequest>,
+    ) -> Result<Response<pb::RemoveGuardResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("RemoveGuard", request)?;
+        let removed = write_guards::remove(&self.coordinator, &caller, request);
+        self.once(&caller, removed.map_ok(|()| pb::RemoveGuardResponse {}))
+            .await
+    }
+
+    async fn list_guards(
+        &self,
+        request: Request<pb::ListGuardsRequest>,
+    ) -> Result<Response<pb::ListGuardsResponse>, Status> {
+        self.coordinator.rpc.admit(&request)?;
+        let guards = write_guards::list(&self.coordinator).await?;
+        Ok(Response::new(pb::ListGuardsResponse { guards }))
+    }
+
+    async fn keep_history(
+        &self,
+        request: Request<pb::KeepHistoryRequest>,
+    ) -> Result<Response<pb::KeepHistoryResponse>, Status> {
+        let (caller, request) = self.coordinator.admit_change("KeepHistory", request)?;
+        let kept = history::keep(&self.coordinator, &caller, request);
+        self.once(&caller, kept.map_ok(|()| pb::KeepHistoryResponse {}))
+            .await
+    }
+
+    async fn history(
+        &self,
+        request: Request<pb::HistoryRequest>,
+    ) -> Result<Response<pb::HistoryResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let history = history::read(&self.coordinator, &caller, request.into_inner()).await?;
+        Ok(Response::new(history))
+    }
+
+    type WaitAtBarrierStream = ReceiverStream<Result<pb::WaitAtBarrierResponse, Status>>;
+
+    async fn wait_at_barrier(
+        &self,
+        request: Request<pb::BarrierRequest>,
+    ) -> Result<Response<Self::WaitAtBarrierStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        let key = barrier::key(request.into_inner())?;
+        Ok(answering!(end, |answers| barrier::wait(
+            &coordinator,
+            &caller,
+            &key,
+            &answers
+        )))
+    }
+
+    type FollowStream = ReceiverStream<Result<pb::FollowResponse, Status>>;
+
+    async fn follow(
+        &self,
+        request: Request<pb::FollowRequest>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        let (coordinator, caller, end) = self.streaming(&request)?;
+        let prefix = request.into_inner().prefix;
+        Ok(answering!(end, |answers| follow::follow(
+            &coordinator,
+            &caller,
+            &prefix,
+            &answers
+        )))
+    }
+}

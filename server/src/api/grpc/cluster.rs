@@ -1,0 +1,128 @@
+//! `etcdserverpb.Cluster`: who the members are, and changing that.
+
+use baton_proto::etcdserverpb as pb;
+use baton_proto::log::Caller;
+use baton_proto::peer::member_change::Kind;
+use tonic::{Request, Response, Status};
+
+use super::auth_interceptor::Guard;
+use crate::config::{Url, member_id};
+use crate::rpc::Context;
+use crate::rpc::error::RpcError;
+use crate::rpc::header;
+
+/// The service.
+pub(super) struct Cluster {
+    rpc: Context,
+}
+
+impl Cluster {
+    pub(super) fn new(rpc: &Context) -> Self {
+        Self { rpc: rpc.clone() }
+    }
+
+    async fn change(&self, caller: &Caller, change: Kind) -> Result<Vec<pb::Member>, RpcError> {
+        Guard::new(self.rpc.core.clone(), self.rpc.auth.clone())
+            .admit_again(caller)
+            .await?;
+        Ok(self.rpc.core.change_members(change).await?)
+    }
+
+    fn header(&self) -> Option<pb::ResponseHeader> {
+        Some(header::without_revision(&self.rpc.core))
+    }
+}
+
+/// Peer URLs in the order in which they count for the id of a member.
+fn peer_urls(urls: &[String]) -> Result<Vec<String>, RpcError> {
+    let urls = Url::parse_peers(urls).map_err(|_| RpcError::MemberUrlsInvalid)?;
+    Ok(urls.iter().map(Url::to_string).collect())
+}
+
+#[tonic::async_trait]
+impl pb::cluster_server::Cluster for Cluster {
+    async fn member_list(
+        &self,
+        request: Request<pb::MemberListRequest>,
+    ) -> Result<Response<pb::MemberListResponse>, Status> {
+        let core = &self.rpc.core;
+        self.rpc.admit(&request)?;
+        if request.into_inner().linearizable {
+            core.read_barrier().await.map_err(RpcError::from)?;
+        }
+        let members = core.state().read().members().values().cloned().collect();
+        Ok(Response::new(pb::MemberListResponse {
+            header: self.header(),
+            members,
+        }))
+    }
+
+    async fn member_add(
+        &self,
+        request: Request<pb::MemberAddRequest>,
+    ) -> Result<Response<pb::MemberAddResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let request = request.into_inner();
+        let peer_ur_ls = peer_urls(&request.peer_ur_ls)?;
+        // Settled here, once: the leader and every later attempt mean the same member.
+        let unique = self.rpc.core.unique_number();
+        let member = pb::Member {
+            id: member_id(&peer_ur_ls, "", Some(unique)),
+            peer_ur_ls,
+            is_learner: request.is_learner,
+            ..pb::Member::default()
+        };
+        let members = self.change(&caller, Kind::Add(member.clone())).await?;
+        Ok(Response::new(pb::MemberAddResponse {
+            header: self.header(),
+            member: Some(member),
+            members,
+        }))
+    }
+
+    async fn member_remove(
+        &self,
+        request: Request<pb::MemberRemoveRequest>,
+    ) -> Result<Response<pb::MemberRemoveResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let members = self
+            .change(&caller, Kind::Remove(request.get_ref().id))
+            .await?;
+        Ok(Response::new(pb::MemberRemoveResponse {
+            header: self.header(),
+            members,
+        }))
+    }
+
+    async fn member_update(
+        &self,
+        request: Request<pb::MemberUpdateRequest>,
+    ) -> Result<Response<pb::MemberUpdateResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let request = request.get_ref();
+        let member = pb::Member {
+            id: request.id,
+            peer_ur_ls: peer_urls(&request.peer_ur_ls)?,
+            ..pb::Member::default()
+        };
+        let members = self.change(&caller, Kind::Update(member)).await?;
+        Ok(Response::new(pb::MemberUpdateResponse {
+            header: self.header(),
+            members,
+        }))
+    }
+
+    async fn member_promote(
+        &self,
+        request: Request<pb::MemberPromoteRequest>,
+    ) -> Result<Response<pb::MemberPromoteResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let members = self
+            .change(&caller, Kind::Promote(request.get_ref().id))
+            .await?;
+        Ok(Response::new(pb::MemberPromoteResponse {
+            header: self.header(),
+            members,
+        }))
+    }
+}

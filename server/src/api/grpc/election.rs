@@ -1,0 +1,180 @@
+//! `v3electionpb.Election`: leadership by one call each.
+//!
+//! Beyond etcd, on the same wire: the answer to `Campaign` has the fencing token as metadata
+//! `baton-fencing-token`, the same number as the `rev` of its leader key. A candidate whose key is gone
+//! is told so at once and never wins.
+
+use baton_proto::log::Caller;
+use baton_proto::v3electionpb as pb;
+use baton_state_machine::KeyRange;
+use tonic::{Request, Response, Status};
+
+use crate::coordination::Coordinator;
+use crate::coordination::acquire::Kind;
+use crate::coordination::observe::{self, Leaders};
+use crate::coordination::wait_queue;
+use crate::core::admission::txn_cost;
+use crate::core::scan;
+use crate::rpc::Context;
+use crate::rpc::error::RpcError;
+use crate::rpc::validate::check_unreserved;
+use crate::rpc::{header, metadata};
+
+/// The service.
+pub(super) struct Election {
+    coordinator: Coordinator,
+}
+
+impl Election {
+    pub(super) fn new(coordinator: &Coordinator) -> Self {
+        Self {
+            coordinator: coordinator.clone(),
+        }
+    }
+
+    /// Puts the value if the key is still that of the leadership. Gives the revision after.
+    async fn put(&self, caller: &Caller, request: pb::ProclaimRequest) -> Result<i64, RpcError> {
+        let Context {
+            core, admission, ..
+        } = &self.coordinator.rpc;
+        let leader = request.leader.ok_or(RpcError::LeaderNotProvided)?;
+        if leader.key.is_empty() {
+            return Err(RpcError::KeyNotProvided);
+        }
+        // A revision of 0 would be that of a key which is missing.
+        if leader.rev <= 0 {
+            return Err(RpcError::ElectionNotLeader);
+        }
+        let put = wait_queue::put_if_created(&leader.key, leader.rev, request.value);
+        admission.space(txn_cost(&put)).await?;
+        admission.backlog()?;
+        let committed = core.propose(caller, put).await?;
+        match committed.response.succeeded {
+            true => Ok(committed.revision),
+            false => Err(RpcError::ElectionNotLeader),
+        }
+    }
+
+    /// Deletes the key if it is still that of the leadership. Gives the revision after.
+    async fn delete(
+        &self,
+        caller: &Caller,
+        leader: Option<pb::LeaderKey>,
+    ) -> Result<i64, RpcError> {
+        let Context {
+            core, admission, ..
+        } = &self.coordinator.rpc;
+        let leader = leader.ok_or(RpcError::LeaderNotProvided)?;
+        if leader.key.is_empty() {
+            return Err(RpcError::KeyNotProvided);
+        }
+        admission.backlog()?;
+        let delete = wait_queue::delete_if_created(&leader.key, leader.rev);
+        Ok(core.propose(caller, delete).await?.revision)
+    }
+
+    async fn first(&self, caller: &Caller, name: &[u8]) -> Result<pb::LeaderResponse, RpcError> {
+        let core = &self.coordinator.core;
+        core.read_barrier().await?;
+        let first = wait_queue::first_created(&KeyRange::directory(name));
+        let (range, revision) = scan::range(core, caller, &first).await?;
+        let kv = range.kvs.into_iter().next();
+        Ok(pb::LeaderResponse {
+            header: Some(header::at(core, revision)),
+            kv: Some(kv.ok_or(RpcError::ElectionNoLeader)?),
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl pb::election_server::Election for Election {
+    async fn campaign(
+        &self,
+        request: Request<pb::CampaignRequest>,
+    ) -> Result<Response<pb::CampaignResponse>, Status> {
+        let core = &self.coordinator.core;
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let pb::CampaignRequest { name, lease, value } = request.get_ref();
+        check_unreserved(name)?;
+        let value = Some(value.clone());
+        let held = self
+            .coordinator
+            .hold(
+                &caller,
+                Kind::Election,
+                request.metadata(),
+                name,
+                *lease,
+                value,
+            )
+            .await
+            .map_err(RpcError::beneath)?;
+        let response = pb::CampaignResponse {
+            // As in etcd that of the key's creation, however long the candidate waited afterwards.
+            header: Some(header::at(core, held.place.entered_at)),
+            leader: Some(pb::LeaderKey {
+                name: name.clone(),
+                key: held.place.key().clone(),
+                rev: held.place.create_revision,
+                lease: held.lease,
+            }),
+        };
+        Ok(held.answer(response))
+    }
+
+    async fn proclaim(
+        &self,
+        request: Request<pb::ProclaimRequest>,
+    ) -> Result<Response<pb::ProclaimResponse>, Status> {
+        let core = &self.coordinator.core;
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let put = self.put(&caller, request.into_inner()).await;
+        let revision = put.map_err(RpcError::beneath)?;
+        Ok(Response::new(pb::ProclaimResponse {
+            header: Some(header::at(core, revision)),
+        }))
+    }
+
+    async fn leader(
+        &self,
+        request: Request<pb::LeaderRequest>,
+    ) -> Result<Response<pb::LeaderResponse>, Status> {
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let name = &request.get_ref().name;
+        check_unreserved(name)?;
+        let first = self.first(&caller, name).await;
+        Ok(Response::new(first.map_err(RpcError::beneath)?))
+    }
+
+    type ObserveStream = Leaders;
+
+    async fn observe(
+        &self,
+        request: Request<pb::LeaderRequest>,
+    ) -> Result<Response<Leaders>, Status> {
+        let core = &self.coordinator.core;
+        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        let name = &request.get_ref().name;
+        check_unreserved(name)?;
+        Ok(Response::new(observe::leaders(
+            self.coordinator.clone(),
+            caller,
+            name,
+            end,
+        )))
+    }
+
+    async fn resign(
+        &self,
+        request: Request<pb::ResignRequest>,
+    ) -> Result<Response<pb::ResignResponse>, Status> {
+        let core = &self.coordinator.core;
+        let caller = self.coordinator.rpc.admit(&request)?;
+        let delete = self.delete(&caller, request.into_inner().leader).await;
+        let revision = delete.map_err(RpcError::beneath)?;
+        Ok(Response::new(pb::ResignResponse {
+            header: Some(header::at(core, revision)),
+        }))
+    }
+}

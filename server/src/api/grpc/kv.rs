@@ -1,0 +1,315 @@
+//! `etcdserverpb.KV`: reads, writes, transactions, compactions.
+
+use baton_proto::etcdserverpb as pb;
+use baton_proto::etcdserverpb::compare::CompareTarget;
+use baton_proto::etcdserverpb::request_op::Request as Operation;
+use baton_proto::log::command::Op;
+use baton_proto::log::{Caller, Command};
+use baton_state_machine::State;
+use metrics::{Counter, Histogram, counter, histogram};
+use prost::Message;
+use tokio::time::Instant;
+use tonic::{Request, Response, Status};
+
+use crate::base::chaos::{Mutant, planted};
+use crate::base::core_thread;
+use crate::core::Core;
+use crate::core::scan;
+use crate::rpc::Context;
+use crate::rpc::error::RpcError;
+use crate::rpc::{header, metadata, validate};
+
+/// Pairs in the first message of a streamed range.
+const STREAM_FIRST_PAIRS: usize = 10;
+
+/// The service.
+pub(super) struct Kv {
+    rpc: Context,
+    ranges: Counter,
+    txns: Counter,
+    /// How long ranges took: those that failed, and the others.
+    range_times: [Histogram; 2],
+}
+
+impl Kv {
+    pub(super) fn new(rpc: &Context) -> Self {
+        Self {
+            rpc: rpc.clone(),
+            ranges: counter!("etcd_mvcc_range_total"),
+            txns: counter!("etcd_mvcc_txn_total"),
+            range_times: ["false", "true"].map(
+                |success| histogram!("etcd_server_range_duration_seconds", "success" => success),
+            ),
+        }
+    }
+
+    /// Admits a write, which may have a name.
+    fn admit<T>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
+        Ok(Caller {
+            retry_id: metadata::request_id(request.metadata())?,
+            ..self.rpc.admit(request)?
+        })
+    }
+
+    async fn read(
+        &self,
+        caller: &Caller,
+        request: &pb::RangeRequest,
+    ) -> Result<pb::RangeResponse, RpcError> {
+        let core = &self.rpc.core;
+        if !request.serializable && !planted(Mutant::LocalReads) {
+            core.read_barrier().await?;
+        }
+        self.ranges.increment(1);
+        let started = Instant::now();
+        let found = scan::range(core, caller, request).await;
+        self.range_times[usize::from(found.is_ok())].record(started.elapsed());
+        let (mut response, revision) = found?;
+        response.header = Some(header::at(core, revision));
+        Ok(response)
+    }
+
+    async fn read_txn(
+        &self,
+        caller: &Caller,
+        request: &pb::TxnRequest,
+    ) -> Result<pb::TxnResponse, RpcError> {
+        let Context { core, limits, .. } = &self.rpc;
+        validate::txn(request, limits.max_txn_ops)?;
+        // A value may not be in memory.
+        let is_quick = |compare: &pb::Compare| {
+            compare.range_end.is_empty() && compare.target() != CompareTarget::Value
+        };
+        let is_brief = all_ranges(request, is_brief) && request.compare.iter().all(is_quick);
+        if !is_brief {
+            core_thread::leave().await;
+        }
+        // Conditions alone ask whether they hold now: nobody said that an old answer will do.
+        let only_compares = request.success.is_empty() && request.failure.is_empty();
+        let is_serializable = !only_compares && all_ranges(request, |range| range.serializable);
+        if !is_serializable && !planted(Mutant::LocalReads) {
+            core.read_barrier().await?;
+        }
+        if !is_brief && is_heavy(core, request) {
+            core_thread::offload().await;
+        }
+        let (mut response, revision) = scan::txn(core, caller, request).await?;
+        response.header = Some(header::at(core, revision));
+        core_thread::leave_if_long(&response).await;
+        Ok(response)
+    }
+}
+
+/// Whether a read-only transaction may take long to start: its comparisons are evaluated in one step.
+fn is_heavy(core: &Core, request: &pb::TxnRequest) -> bool {
+    const KEYS_MANY: usize = 4096;
+    let command = Command {
+        op: Some(Op::Txn(request.clone())),
+        ..Command::default()
+    };
+    core.state().read().keys_visited(&command, KEYS_MANY) >= KEYS_MANY
+}
+
+#[tonic::async_trait]
+impl pb::kv_server::Kv for Kv {
+    async fn range(
+        &self,
+        request: Request<pb::RangeRequest>,
+    ) -> Result<Response<pb::RangeResponse>, Status> {
+        let core = &self.rpc.core;
+        let call = if request.get_ref().serializable {
+            metadata::Call::UnaryOnLearner
+        } else {
+            metadata::Call::Unary
+        };
+        let caller = metadata::admit(core, &request, call)?;
+        let request = request.into_inner();
+        validate::range(&request)?;
+        if !is_brief(&request) {
+            core_thread::leave().await;
+        }
+        let started = Instant::now();
+        let result = self.read(&caller, &request).await;
+        core.request_times()
+            .record("Range", result.is_ok(), started);
+        let response = result?;
+        core_thread::leave_if_long(&response).await;
+        Ok(Response::new(response))
+    }
+
+    type RangeStreamStream =
+        tokio_stream::Iter<std::vec::IntoIter<Result<pb::RangeStreamResponse, Status>>>;
+
+    async fn range_stream(
+        &self,
+        request: Request<pb::RangeRequest>,
+    ) -> Result<Response<Self::RangeStreamStream>, Status> {
+        let core = &self.rpc.core;
+        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let request = request.into_inner();
+        validate::range_stream(&request)?;
+        let response = self.read(&caller, &request).await?;
+        let chunks = chunks(response, self.rpc.limits.max_request_bytes);
+        let chunks: Vec<_> = chunks.into_iter().map(Ok).collect();
+        Ok(Response::new(tokio_stream::iter(chunks)))
+    }
+
+    async fn put(
+        &self,
+        request: Request<pb::PutRequest>,
+    ) -> Result<Response<pb::PutResponse>, Status> {
+        let caller = self.admit(&request)?;
+        let response = self.rpc.write(&caller, request.into_inner()).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn delete_range(
+        &self,
+        request: Request<pb::DeleteRangeRequest>,
+    ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+        let caller = self.admit(&request)?;
+        let response = self.rpc.write(&caller, request.into_inner()).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn txn(
+        &self,
+        request: Request<pb::TxnRequest>,
+    ) -> Result<Response<pb::TxnResponse>, Status> {
+        let caller = self.admit(&request)?;
+        let request = request.into_inner();
+        if !caller.retry_id.is_empty() && reads_history(&request) {
+            return Err(RpcError::RetryReadsHistory.into());
+        }
+        let response = match State::is_write_txn(&request) {
+            true => self.rpc.write(&caller, request).await?,
+            false => {
+                let started = Instant::now();
+                let result = self.read_txn(&caller, &request).await;
+                let times = self.rpc.core.request_times();
+                times.record("ReadonlyTxn", result.is_ok(), started);
+                result?
+            }
+        };
+        self.txns.increment(1);
+        Ok(Response::new(response))
+    }
+
+    async fn compact(
+        &self,
+        request: Request<pb::CompactionRequest>,
+    ) -> Result<Response<pb::CompactionResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let request = request.into_inner();
+        let response = self.rpc.write(&caller, request).await?;
+        if request.physical {
+            self.rpc.compactor.removed(request.revision).await;
+        }
+        Ok(Response::new(response))
+    }
+}
+
+/// Whether a transaction has nothing but ranges for which `holds`.
+fn all_ranges(txn: &pb::TxnRequest, holds: impl Fn(&pb::RangeRequest) -> bool) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    ops.all(|op| match &op.request {
+        Some(Operation::RequestRange(range)) => holds(range),
+        _ => false,
+    })
+}
+
+/// Whether a read takes little time, as a rule: of one key as it is now.
+fn is_brief(range: &pb::RangeRequest) -> bool {
+    range.range_end.is_empty() && range.revision == 0
+}
+
+/// Whether a range in it is of an older revision.
+fn reads_history(txn: &pb::TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    ops.any(|op| match &op.request {
+        Some(Operation::RequestRange(range)) => range.revision != 0,
+        Some(Operation::RequestTxn(nested)) => reads_history(nested),
+        _ => false,
+    })
+}
+
+/// Cuts the answer to a streamed range into messages near `bytes_wanted`: small at first, so that the
+/// client can begin. Only the last one has header, count and whether there is more.
+fn chunks(response: pb::RangeResponse, bytes_wanted: usize) -> Vec<pb::RangeStreamResponse> {
+    let pb::RangeResponse {
+        header,
+        kvs,
+        more,
+        count,
+    } = response;
+    let mut chunks = Vec::new();
+    let mut kvs = kvs.into_iter().peekable();
+    let mut pairs = STREAM_FIRST_PAIRS;
+    loop {
+        let mut chunk = pb::RangeResponse {
+            kvs: kvs.by_ref().take(pairs).collect(),
+            ..pb::RangeResponse::default()
+        };
+        let is_last = kvs.peek().is_none();
+        if is_last {
+            chunk.header = header;
+            chunk.more = more;
+            chunk.count = count;
+        }
+        let bytes = chunk.encoded_len();
+        if bytes < bytes_wanted / 2 {
+            pairs = pairs.saturating_mul(2);
+        } else if bytes > bytes_wanted.saturating_mul(2) {
+            pairs = (pairs / 2).max(1);
+        }
+        chunks.push(pb::RangeStreamResponse {
+            range_response: Some(chunk),
+        });
+        if is_last {
+            return chunks;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use baton_proto::mvccpb::KeyValue;
+
+    use super::*;
+
+    #[test]
+    fn streamed_chunks_concatenate_to_the_range_and_only_the_last_counts() {
+        for pairs in [0, 1, 10, 11, 500] {
+            let kvs: Vec<KeyValue> = (0..pairs)
+                .map(|n: i64| KeyValue {
+                    key: n.to_string().into(),
+                    value: vec![0; 100].into(),
+                    ..KeyValue::default()
+                })
+                .collect();
+            let whole = pb::RangeResponse {
+                header: Some(pb::ResponseHeader::default()),
+                kvs,
+                more: true,
+                count: 1_000,
+            };
+            let chunks = chunks(whole.clone(), 10_000);
+            let (last, others) = chunks.split_last().unwrap();
+            let last = last.range_response.clone().unwrap();
+            assert_eq!((last.more, last.count), (true, 1_000));
+            assert_eq!(last.header, whole.header);
+            let mut all = Vec::new();
+            for chunk in others {
+                let chunk = chunk.range_response.clone().unwrap();
+                assert_eq!(
+                    (chunk.header, chunk.count, chunk.more),
+                    (None, 0, false),
+                    "{pairs} pairs"
+                );
+                all.extend(chunk.kvs);
+            }
+            all.extend(last.kvs);
+            assert_eq!(all, whole.kvs);
+        }
+    }
+}

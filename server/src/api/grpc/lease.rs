@@ -1,0 +1,177 @@
+//! `etcdserverpb.Lease`: grant, revoke, keep alive, look at.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use baton_proto::etcdserverpb as pb;
+use baton_state_machine::Access;
+use futures_util::{Stream, StreamExt, stream};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::rpc::Context;
+use crate::rpc::error::RpcError;
+use crate::rpc::{header, metadata};
+
+/// Keepalives of one stream that are under way together.
+const RENEWALS_IN_FLIGHT: usize = 256;
+
+/// The service.
+pub(super) struct Lease {
+    rpc: Context,
+}
+
+type KeepAlives = Pin<Box<dyn Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> + Send>>;
+
+impl Lease {
+    pub(super) fn new(rpc: &Context) -> Self {
+        Self { rpc: rpc.clone() }
+    }
+}
+
+#[tonic::async_trait]
+impl pb::lease_server::Lease for Lease {
+    async fn lease_grant(
+        &self,
+        request: Request<pb::LeaseGrantRequest>,
+    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let response = self.rpc.grant(&caller, request.into_inner()).await?;
+        Ok(Response::new(response))
+    }
+
+    async fn lease_revoke(
+        &self,
+        request: Request<pb::LeaseRevokeRequest>,
+    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+        let caller = self.rpc.admit(&request)?;
+        let response = self.rpc.write(&caller, request.into_inner()).await?;
+        Ok(Response::new(response))
+    }
+
+    type LeaseKeepAliveStream = KeepAlives;
+
+    /// One response per request, in order. Renewals that come together are confirmed together.
+    async fn lease_keep_alive(
+        &self,
+        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
+    ) -> Result<Response<KeepAlives>, Status> {
+        let core = &self.rpc.core;
+        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+        let (rpc, caller) = (Arc::new(self.rpc.clone()), Arc::new(caller));
+        let renewals = request
+            .into_inner()
+            .map(move |request| {
+                let (rpc, caller) = (Arc::clone(&rpc), Arc::clone(&caller));
+                async move { rpc.keep_alive(caller, request?).await }
+            })
+            .buffered(RENEWALS_IN_FLIGHT);
+        let renewals = end_with(renewals, async move { Status::from(end.await) });
+        Ok(Response::new(Box::pin(renewals)))
+    }
+
+    async fn lease_time_to_live(
+        &self,
+        request: Request<pb::LeaseTimeToLiveRequest>,
+    ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+        let core = &self.rpc.core;
+        let caller = self.rpc.admit(&request)?;
+        let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
+        let remaining = self.rpc.remaining(id).await?;
+        core.read_barrier().await.map_err(RpcError::from)?;
+        if keys {
+            self.rpc.check_lease(&caller, Access::Read, id)?;
+        }
+        let state = core.state().read();
+        let lease = state.lease(id);
+        let revision = state.revision();
+        let response = match (remaining, lease) {
+            (Some(ttl), Some(lease)) => pb::LeaseTimeToLiveResponse {
+                header: None,
+                id,
+                ttl,
+                granted_ttl: lease.ttl,
+                keys: if keys {
+                    state.readable_lease_keys(Some(&caller), id)
+                } else {
+                    Vec::new()
+                },
+            },
+            _ => pb::LeaseTimeToLiveResponse {
+                id,
+                ttl: -1,
+                ..pb::LeaseTimeToLiveResponse::default()
+            },
+        };
+        drop(state);
+        Ok(Response::new(pb::LeaseTimeToLiveResponse {
+            header: Some(header::at(core, revision)),
+            ..response
+        }))
+    }
+
+    async fn lease_leases(
+        &self,
+        request: Request<pb::LeaseLeasesRequest>,
+    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+        let Context { core, lessor, .. } = &self.rpc;
+        let caller = self.rpc.admit(&request)?;
+        let ids: Vec<i64> = match lessor.by_deadline() {
+            Some(ids) => ids,
+            None => core.state().read().lease_ids().collect(),
+        };
+        for id in &ids {
+            self.rpc.check_lease(&caller, Access::Read, *id)?;
+        }
+        Ok(Response::new(pb::LeaseLeasesResponse {
+            header: Some(header::now(core)),
+            leases: ids.into_iter().map(|id| pb::LeaseStatus { id }).collect(),
+        }))
+    }
+}
+
+/// Passes `items` on until an error, which is the last item, or until `end` says why to stop.
+fn end_with<T, S, E>(items: S, end: E) -> impl Stream<Item = Result<T, Status>>
+where
+    S: Stream<Item = Result<T, Status>>,
+    E: Future<Output = Status>,
+{
+    let state = Some((Box::pin(items), Box::pin(end)));
+    stream::unfold(state, |state| async move {
+        let (mut items, mut end) = state?;
+        let item = tokio::select! {
+            biased;
+            item = items.next() => item?,
+            status = &mut end => Err(status),
+        };
+        let state = item.is_ok().then_some((items, end));
+        Some((item, state))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stream_ends_with_its_first_error() {
+        let items = stream::iter([Ok(1), Err(Status::unavailable("lost")), Ok(2)]);
+        let all: Vec<_> = end_with(items, pending()).collect().await;
+        assert_eq!(all.len(), 2);
+        assert!(all[1].is_err());
+    }
+
+    #[tokio::test]
+    async fn a_stream_that_has_to_end_says_why() {
+        let end = ready(Status::from(RpcError::NoLeader));
+        let all: Vec<_> = end_with(stream::pending::<Result<(), _>>(), end)
+            .collect()
+            .await;
+        let [Err(status)] = &all[..] else {
+            panic!("{all:?}");
+        };
+        assert_eq!(status.message(), "etcdserver: no leader");
+    }
+}

@@ -1,0 +1,8 @@
+//! Client-facing APIs: listeners, gRPC handlers, the JSON gateway, HTTP endpoints, the web UI and etcd's v2 API.
+
+pub mod gateway;
+pub mod grpc;
+pub mod http;
+pub mod transport;
+pub mod ui;
+pub mod v2;

@@ -1,0 +1,451 @@
+//! One gRPC call: handed to its service, counted, and its deadline kept.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use crate::api::grpc::Guarded;
+use bytes::Bytes;
+use futures_util::future::{Either, FutureExt};
+use http::{HeaderMap, Request, Response};
+use hyper::body::{Body, Frame, SizeHint};
+use tonic::{Code, Status};
+use tower::BoxError;
+
+use super::header;
+use crate::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
+use crate::rpc::error::RpcError;
+use crate::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};
+use crate::rpc::receipt::Receipt;
+use crate::telemetry::metrics::{Call, Calls, Received};
+
+const STATUS: &str = "grpc-status";
+const MESSAGE: &str = "grpc-message";
+const TIMEOUT: &str = "grpc-timeout";
+const UNIMPLEMENTED: &str = "12";
+
+/// Whether a call keeps running while the state is locked for long: lease renewals, and the traffic between members. These
+/// calls must read the state only in [patient](core_thread::patient) futures.
+fn is_urgent(path: &str) -> bool {
+    matches!(
+        path,
+        "/etcdserverpb.Lease/LeaseKeepAlive"
+            | "/baton.v1.Baton/Hold"
+            | "/baton.v1.Baton/ExtendJobs"
+    ) || path.starts_with("/baton.peer.")
+}
+
+/// Has a call answered by its service.
+///
+/// Not an `async fn`: that would keep its arguments in memory for the whole call.
+pub(super) fn answer<B>(
+    routes: &Guarded,
+    calls: &Calls,
+    slow_call: Option<Duration>,
+    request: Request<B>,
+) -> impl Future<Output = Response<Counted>> + Send + use<B>
+where
+    B: Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
+{
+    let path = request.uri().path();
+    let is_urgent = is_urgent(path);
+    let call = calls.start(path, header(request.headers(), CLIENT_API_VERSION));
+    let unknown = call.is_none().then(|| unknown_method(calls, path));
+    let timeout = header(request.headers(), TIMEOUT).and_then(parse_timeout);
+    let request = request.map(|body| {
+        tonic::body::Body::new(Counting {
+            body,
+            read: None,
+            frames: Frames::default(),
+            received: call.as_ref().map(Call::received),
+        })
+    });
+    let answered = match is_urgent {
+        true => Either::Left(routes.answer(request)),
+        false => Either::Right(core_thread::patient(routes.answer(request))),
+    };
+    let answered = match timeout {
+        None => Either::Left(answered),
+        Some(timeout) => Either::Right(tokio::time::timeout(timeout, answered).map(|answered| {
+            let too_late = || Status::deadline_exceeded("context deadline exceeded").into_http();
+            answered.unwrap_or_else(|_| Ok(too_late()))
+        })),
+    };
+    answered.map(move |Ok(response)| {
+        let (mut head, body) = response.into_parts();
+        if let Some(unknown) = unknown
+            && header(&head.headers, STATUS) == Some(UNIMPLEMENTED)
+        {
+            overwrite(&mut head.headers, &unknown);
+        }
+        let mut counted = Counted {
+            body,
+            is_urgent,
+            is_large: false,
+            rest: Bytes::new(),
+            frames: Frames::default(),
+            call,
+            slow_call,
+            receipt: head.extensions.remove(),
+        };
+        // A call that failed at once says so in the headers and has no body.
+        counted.conclude(&mut head.headers);
+        Response::from_parts(head, counted)
+    })
+}
+
+/// tonic refuses in words of its own what is not for a service to refuse; clients know those of Go.
+fn reword(headers: &mut HeaderMap) {
+    const OUT_OF_RANGE: &str = "11";
+    const INTERNAL: &str = "13";
+    let message = header(headers, MESSAGE).map(|message| message.replace("%20", " "));
+    let refusal = match (header(headers, STATUS), message) {
+        (Some(OUT_OF_RANGE), Some(message)) => parse_too_large(&message).map(|(found, limit)| {
+            Status::resource_exhausted(format!(
+                "grpc: received message larger than max ({found} vs. {limit})"
+            ))
+        }),
+        // Nothing but transactions nests as deep as the decoder counts.
+        (Some(INTERNAL), Some(message)) if message.ends_with("recursion limit reached") => {
+            Some(RpcError::TooManyOps.into())
+        }
+        _ => None,
+    };
+    if let Some(refusal) = refusal {
+        overwrite(headers, &refusal);
+    }
+}
+
+fn overwrite(headers: &mut HeaderMap, status: &Status) {
+    // Fails for none of the texts written here, and then leaves the code at least.
+    let _ = status.add_header(headers);
+}
+
+/// The refusal of a path that is no method's.
+fn unknown_method(calls: &Calls, path: &str) -> Status {
+    Status::unimplemented(match path.trim_start_matches('/').rsplit_once('/') {
+        None => format!("malformed method name: {path:?}"),
+        Some((service, method)) if calls.has_service(service) => {
+            format!("unknown method {method} for service {service}")
+        }
+        Some((service, _)) => format!("unknown service {service}"),
+    })
+}
+
+/// Length found and length allowed.
+fn parse_too_large(message: &str) -> Option<(u64, u64)> {
+    let rest = message.strip_prefix("Error, decoded message length too large: found ")?;
+    let (found, rest) = rest.split_once(" bytes, the limit is: ")?;
+    let limit = rest.strip_suffix(" bytes")?;
+    Some((found.parse().ok()?, limit.parse().ok()?))
+}
+
+/// Follows length-prefixed messages through chunks of bytes.
+#[derive(Debug, Default)]
+struct Frames {
+    prefix: [u8; 5],
+    prefix_len: usize,
+    message_left: usize,
+}
+
+impl Frames {
+    /// How many messages begin in `chunk`, and their lengths together.
+    fn pass(&mut self, mut chunk: &[u8]) -> (u64, u64) {
+        let (mut messages, mut bytes) = (0, 0);
+        while !chunk.is_empty() {
+            let skipped = self.message_left.min(chunk.len());
+            self.message_left -= skipped;
+            chunk = &chunk[skipped..];
+            let taken = (self.prefix.len() - self.prefix_len).min(chunk.len());
+            self.prefix[self.prefix_len..][..taken].copy_from_slice(&chunk[..taken]);
+            self.prefix_len += taken;
+            chunk = &chunk[taken..];
+            if self.prefix_len == self.prefix.len() {
+                let [_, a, b, c, d] = self.prefix;
+                let length = u32::from_be_bytes([a, b, c, d]);
+                self.prefix_len = 0;
+                self.message_left = length as usize;
+                messages += 1;
+                bytes += u64::from(length);
+            }
+        }
+        (messages, bytes)
+    }
+}
+
+/// The body of a request, counted as it is read.
+struct Counting<B> {
+    body: B,
+    /// What was read of a long message and is to be taken in elsewhere.
+    read: Option<Frame<Bytes>>,
+    frames: Frames,
+    received: Option<Received>,
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for Counting<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let this = self.get_mut();
+        if let Some(read) = this.read.take() {
+            return Poll::Ready(Some(Ok(read)));
+        }
+        let polled = Pin::new(&mut this.body).poll_frame(context);
+        let Poll::Ready(Some(Ok(read))) = polled else {
+            return polled;
+        };
+        if let (Some(chunk), Some(received)) = (read.data_ref(), &this.received) {
+            let (messages, bytes) = this.frames.pass(chunk);
+            received.add(messages, bytes);
+            if bytes > BRIEF_BYTES && core_thread::poll_leave(context).is_pending() {
+                this.read = Some(read);
+                return Poll::Pending;
+            }
+        }
+        Poll::Ready(Some(Ok(read)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.read.is_none() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// Bytes of an answer that are handed over at a time. h2 lays claim to the window of the connection for all that it is given, and
+/// small answers would wait behind it.
+const PIECE_BYTES: usize = 16 << 10;
+
+/// The body of an answer, counted as it is sent. Dropped before its end, the call was cancelled.
+pub(super) struct Counted {
+    body: tonic::body::Body,
+    is_urgent: bool,
+    /// The chunk that is being handed over is worth [offloading](core_thread::offload).
+    is_large: bool,
+    /// What is left of a large piece.
+    rest: Bytes,
+    frames: Frames,
+    call: Option<Call>,
+    slow_call: Option<Duration>,
+    /// Who wants to know whether the answer went out.
+    receipt: Option<Receipt>,
+}
+
+impl Counted {
+    /// Takes note of the outcome if these headers or trailers tell it.
+    fn conclude(&mut self, headers: &mut HeaderMap) {
+        if !headers.contains_key(STATUS) {
+            return;
+        }
+        reword(headers);
+        let code = header(headers, STATUS).and_then(|code| code.parse().ok());
+        if let Some(receipt) = self.receipt.take() {
+            receipt.delivered();
+        }
+        self.finish(code.unwrap_or(Code::Unknown as usize));
+    }
+
+    fn finish(&mut self, code: usize) {
+        let Some(mut call) = self.call.take() else {
+            return;
+        };
+        call.finish(code);
+        if let (Some(limit), Some(took)) = (self.slow_call, call.unary_time())
+            && took > limit
+        {
+            tracing::warn!(
+                method = call.path(),
+                took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+                code,
+                "request stats"
+            );
+        }
+    }
+}
+
+impl Body for Counted {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let this = self.get_mut();
+        if !this.rest.is_empty() {
+            // The gateway converts the whole message to JSON when it gets the last piece.
+            if this.is_large && this.rest.len() <= PIECE_BYTES {
+                ready!(core_thread::poll_offload(context));
+            }
+            let piece = this.rest.split_to(this.rest.len().min(PIECE_BYTES));
+            return Poll::Ready(Some(Ok(Frame::data(piece))));
+        }
+        if !this.is_urgent {
+            ready!(core_thread::poll_state(context));
+        }
+        let mut polled = Pin::new(&mut this.body).poll_frame(context);
+        match &mut polled {
+            Poll::Pending => {}
+            Poll::Ready(None) => this.finish(Code::Unknown as usize),
+            Poll::Ready(Some(Err(status))) => this.finish(status.code() as usize),
+            Poll::Ready(Some(Ok(frame))) => {
+                if let Some(trailers) = frame.trailers_mut() {
+                    this.conclude(trailers);
+                } else if let (Some(chunk), Some(call)) = (frame.data_ref(), &this.call) {
+                    let (messages, bytes) = this.frames.pass(chunk);
+                    call.sent(messages, bytes);
+                }
+                if let Some(chunk) = frame.data_mut().filter(|chunk| chunk.len() > PIECE_BYTES) {
+                    this.is_large = !this.is_urgent && chunk.len() > OFFLOAD_BYTES;
+                    this.rest = chunk.split_off(PIECE_BYTES);
+                }
+            }
+        }
+        polled
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest.is_empty() && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_are_counted_however_they_are_cut() {
+        let mut stream = Vec::new();
+        for length in [0_u8, 3, 250] {
+            stream.extend_from_slice(&[0, 0, 0, 0, length]);
+            stream.extend(std::iter::repeat_n(7, usize::from(length)));
+        }
+        for size in 1..=stream.len() {
+            let mut frames = Frames::default();
+            let counts = stream.chunks(size).map(|chunk| frames.pass(chunk));
+            let total = counts.fold((0, 0), |sum, count| (sum.0 + count.0, sum.1 + count.1));
+            assert_eq!(total, (3, 253), "in chunks of {size}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_answer_is_handed_over_in_pieces() {
+        use http_body_util::{BodyExt, Full};
+
+        let whole: Bytes = (0..100_000_u32).map(|n| n as u8).collect();
+        let body = Full::new(whole.clone()).map_err(|never| match never {});
+        let mut counted = Counted {
+            body: tonic::body::Body::new(body),
+            is_urgent: false,
+            is_large: false,
+            rest: Bytes::new(),
+            frames: Frames::default(),
+            call: None,
+            slow_call: None,
+            receipt: None,
+        };
+        let mut sent = Vec::new();
+        while let Some(frame) = counted.frame().await {
+            let piece = frame.unwrap().into_data().unwrap();
+            assert!(piece.len() <= PIECE_BYTES);
+            sent.extend_from_slice(&piece);
+            assert_eq!(counted.is_end_stream(), sent.len() == whole.len());
+        }
+        assert_eq!(sent, whole);
+    }
+
+    #[tokio::test]
+    async fn an_answer_counts_as_delivered_when_its_status_is_handed_over_and_not_before() {
+        use std::sync::Arc;
+        use std::sync::atomic::{AtomicBool, Ordering};
+
+        use futures_util::StreamExt;
+        use http_body_util::{BodyExt, StreamBody};
+
+        let frames = || {
+            let mut trailers = HeaderMap::new();
+            trailers.insert(STATUS, http::HeaderValue::from_static("0"));
+            let frames = [
+                Frame::data(Bytes::from_static(b"answer")),
+                Frame::trailers(trailers),
+            ];
+            tonic::body::Body::new(StreamBody::new(
+                futures_util::stream::iter(frames).map(Ok::<_, Status>),
+            ))
+        };
+        for (frames_taken, is_delivered) in [(0, false), (1, false), (2, true)] {
+            let delivered = Arc::new(AtomicBool::new(false));
+            let told = Arc::clone(&delivered);
+            let mut body = Counted {
+                body: frames(),
+                is_urgent: false,
+                is_large: false,
+                rest: Bytes::new(),
+                frames: Frames::default(),
+                call: None,
+                slow_call: None,
+                receipt: Some(Receipt::new(move || told.store(true, Ordering::Relaxed))),
+            };
+            for _ in 0..frames_taken {
+                body.frame().await.unwrap().unwrap();
+            }
+            drop(body);
+            let delivered = delivered.load(Ordering::Relaxed);
+            assert_eq!(delivered, is_delivered, "after {frames_taken} frames");
+        }
+    }
+
+    #[test]
+    fn a_message_over_the_limit_is_refused_in_the_words_of_go() {
+        let status = Status::out_of_range(
+            "Error, decoded message length too large: found 3000000 bytes, the limit is: 2097152 bytes",
+        );
+        let mut headers = status.into_http::<()>().headers().clone();
+        reword(&mut headers);
+        let status = Status::from_header_map(&headers).unwrap();
+        assert_eq!(status.code(), Code::ResourceExhausted);
+        assert_eq!(
+            status.message(),
+            "grpc: received message larger than max (3000000 vs. 2097152)"
+        );
+    }
+
+    #[test]
+    fn a_message_nested_deeper_than_the_decoder_counts_is_a_transaction_of_too_many_operations() {
+        let status = Status::internal(
+            "failed to decode Protobuf message: TxnRequest.success: recursion limit reached",
+        );
+        let mut headers = status.into_http::<()>().headers().clone();
+        reword(&mut headers);
+        let status = Status::from_header_map(&headers).unwrap();
+        assert_eq!(status.code(), Code::InvalidArgument);
+        assert_eq!(
+            status.message(),
+            "etcdserver: too many operations in txn request"
+        );
+    }
+
+    #[test]
+    fn other_refusals_keep_their_words() {
+        let status = Status::out_of_range("etcdserver: mvcc: required revision has been compacted");
+        let mut headers = status.into_http::<()>().headers().clone();
+        reword(&mut headers);
+        let reread = Status::from_header_map(&headers).unwrap();
+        assert_eq!(reread.code(), Code::OutOfRange);
+        assert_eq!(reread.message(), status_message());
+
+        fn status_message() -> &'static str {
+            "etcdserver: mvcc: required revision has been compacted"
+        }
+    }
+}

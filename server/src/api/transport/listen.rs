@@ -1,0 +1,320 @@
+//! Sockets to accept connections on.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::os::fd::{AsRawFd, RawFd};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::either::Either;
+
+use super::thread_placement::Seat;
+use crate::base::ack_timeout::Silence;
+use crate::config::Url;
+
+/// Connections that wait to be accepted.
+const BACKLOG: i32 = 1024;
+/// Silence after which the system asks whether the other side is still there.
+const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// A bound socket: connections queue up from now on.
+#[derive(Debug)]
+pub struct Listener {
+    socket: Bound,
+    /// Takes connections that are not encrypted.
+    pub is_plain: bool,
+    /// Takes connections under TLS.
+    pub is_encrypted: bool,
+}
+
+#[derive(Debug)]
+enum Bound {
+    Tcp(TcpListener),
+    Unix(UnixListener, PathBuf),
+}
+
+/// Binds to `urls`. Those that differ in nothing but encryption share a socket.
+///
+/// # Errors
+/// An address is taken, or not one of this machine's.
+pub fn bind(urls: &[Url], is_port_shared: bool) -> io::Result<Vec<Listener>> {
+    let is_same = |a: &Url, b: &Url| {
+        a.address() == b.address() && a.host_port().is_some() == b.host_port().is_some()
+    };
+    let firsts = urls.iter().enumerate().filter(|(at, url)| {
+        let is_known = urls[..*at].iter().any(|other| is_same(other, url));
+        !is_known
+    });
+    let listeners = firsts.map(|(_, url)| {
+        let mut same = urls.iter().filter(|other| is_same(other, url));
+        Ok(Listener {
+            socket: bind_one(url, is_port_shared)?,
+            is_plain: same.clone().any(|url| !url.is_encrypted()),
+            is_encrypted: same.any(Url::is_encrypted),
+        })
+    });
+    listeners.collect()
+}
+
+fn bind_one(url: &Url, is_port_shared: bool) -> io::Result<Bound> {
+    match url.host_port() {
+        Some((host, port)) => {
+            let address = resolve(host, port)?;
+            bind_tcp(address, is_port_shared)
+                .map(Bound::Tcp)
+                .map_err(|error| explain(&error, "tcp", &address.to_string()))
+        }
+        None => {
+            let path = PathBuf::from(url.address());
+            bind_unix(&path)
+                .map(|listener| Bound::Unix(listener, path))
+                .map_err(|error| explain(&error, "unix", url.address()))
+        }
+    }
+}
+
+fn explain(error: &io::Error, network: &str, address: &str) -> io::Error {
+    let text = match error.kind() {
+        io::ErrorKind::AddrInUse => "address already in use. Stop the process that listens there, or choose another port in \
+             --listen-client-urls, --listen-peer-urls and the addresses that others are given"
+            .to_owned(),
+        io::ErrorKind::AddrNotAvailable => "cannot assign requested address".to_owned(),
+        io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
+        _ => error.to_string(),
+    };
+    io::Error::new(
+        error.kind(),
+        format!("listen {network} {address}: bind: {text}"),
+    )
+}
+
+/// Of several addresses the first of IPv4, as Go does.
+fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
+    let addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
+    addresses
+        .iter()
+        .find(|address| address.is_ipv4())
+        .or_else(|| addresses.first())
+        .copied()
+        .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address")))
+}
+
+fn bind_tcp(address: SocketAddr, is_port_shared: bool) -> io::Result<TcpListener> {
+    let family = match address {
+        SocketAddr::V4(_) => AddressFamily::INET,
+        SocketAddr::V6(_) => AddressFamily::INET6,
+    };
+    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+    let socket = rustix::net::socket_with(family, SocketType::STREAM, flags, None)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    if is_port_shared {
+        sockopt::set_socket_reuseport(&socket, true)?;
+    }
+    rustix::net::bind(&socket, &address)?;
+    rustix::net::listen(&socket, BACKLOG)?;
+    Ok(socket.into())
+}
+
+fn bind_unix(path: &PathBuf) -> io::Result<UnixListener> {
+    // Left over from a process that was killed; a living one would not notice, as with etcd.
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        Ok(()) | Err(_) => {}
+    }
+    let listener = UnixListener::bind(path)?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}
+
+impl Listener {
+    /// Where it listens, with the port the system chose if it was to choose one.
+    ///
+    /// # Errors
+    /// The system does not know.
+    pub fn address(&self) -> io::Result<String> {
+        match &self.socket {
+            Bound::Tcp(listener) => Ok(listener.local_addr()?.to_string()),
+            Bound::Unix(_, path) => Ok(path.display().to_string()),
+        }
+    }
+
+    /// Gives it to the runtime in whose context this is called.
+    pub(super) fn register(self) -> io::Result<Registered> {
+        match self.socket {
+            Bound::Tcp(listener) => {
+                tokio::net::TcpListener::from_std(listener).map(Registered::Tcp)
+            }
+            Bound::Unix(listener, path) => tokio::net::UnixListener::from_std(listener)
+                .map(|listener| Registered::Unix(listener, path)),
+        }
+    }
+}
+
+/// A listener of a runtime.
+pub(super) enum Registered {
+    Tcp(tokio::net::TcpListener),
+    Unix(tokio::net::UnixListener, PathBuf),
+}
+
+/// A socket of a runtime.
+type Registration = Either<tokio::net::TcpStream, tokio::net::UnixStream>;
+
+/// A connection of a runtime.
+pub(super) struct Stream {
+    /// `None` if no runtime took it.
+    socket: Option<Registration>,
+    pub(super) silence: Silence,
+    /// What the system was told of it.
+    silence_millis: u32,
+    seat: Arc<Seat>,
+    /// How often the connection had moved when its socket was given to a runtime.
+    moves: usize,
+}
+
+/// A connection that belongs to no runtime.
+pub(super) enum Socket {
+    Tcp(TcpStream),
+    Unix(UnixStream),
+}
+
+impl Socket {
+    /// Who connected, if it is somebody on a network.
+    pub(super) fn peer(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(stream) => stream.peer_addr().ok(),
+            Self::Unix(_) => None,
+        }
+    }
+
+    /// Gives it to the runtime in whose context this is called.
+    pub(super) fn into_stream(self, seat: Arc<Seat>) -> io::Result<Stream> {
+        Ok(Stream {
+            socket: Some(self.register()?),
+            silence: Silence::default(),
+            silence_millis: 0,
+            moves: seat.moves(),
+            seat,
+        })
+    }
+
+    fn register(self) -> io::Result<Registration> {
+        Ok(match self {
+            Self::Tcp(stream) => Either::Left(tokio::net::TcpStream::from_std(stream)?),
+            Self::Unix(stream) => Either::Right(tokio::net::UnixStream::from_std(stream)?),
+        })
+    }
+}
+
+impl Stream {
+    /// The socket, as one of the runtime that the connection is served by now.
+    pub(super) fn socket(&mut self) -> io::Result<&mut Registration> {
+        let moves = self.seat.moves();
+        if self.moves != moves {
+            self.moves = moves;
+            let socket = match self.socket.take() {
+                Some(Either::Left(stream)) => Socket::Tcp(stream.into_std()?),
+                Some(Either::Right(stream)) => Socket::Unix(stream.into_std()?),
+                None => return Err(io::ErrorKind::NotConnected.into()),
+            };
+            self.socket = Some(socket.register()?);
+        }
+        self.socket
+            .as_mut()
+            .ok_or_else(|| io::ErrorKind::NotConnected.into())
+    }
+
+    /// The socket, to write to.
+    fn out(&mut self) -> io::Result<Pin<&mut Registration>> {
+        let millis = self.silence.millis_max();
+        let is_news = std::mem::replace(&mut self.silence_millis, millis) != millis;
+        let socket = self.socket()?;
+        if is_news && let Either::Left(socket) = socket {
+            // The connection may be broken already, and then writing tells.
+            let _ = sockopt::set_tcp_user_timeout(socket, millis);
+        }
+        Ok(Pin::new(socket))
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(self.socket()?).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.out()?.poll_write(context, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.out()?.poll_write_vectored(context, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(self.socket()?).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(self.socket()?).poll_shutdown(context)
+    }
+}
+
+impl AsRawFd for Socket {
+    fn as_raw_fd(&self) -> RawFd {
+        match self {
+            Self::Tcp(stream) => stream.as_raw_fd(),
+            Self::Unix(stream) => stream.as_raw_fd(),
+        }
+    }
+}
+
+impl Registered {
+    pub(super) async fn accept(&self) -> io::Result<Socket> {
+        match self {
+            Self::Tcp(listener) => {
+                let (stream, _) = listener.accept().await?;
+                // The peer may be gone already, and its socket with it: serving will tell.
+                let _ = stream.set_nodelay(true);
+                let _ = sockopt::set_socket_keepalive(&stream, true);
+                let _ = sockopt::set_tcp_keepidle(&stream, TCP_KEEPALIVE);
+                let _ = sockopt::set_tcp_keepintvl(&stream, TCP_KEEPALIVE);
+                stream.into_std().map(Socket::Tcp)
+            }
+            Self::Unix(listener, _) => {
+                let (stream, _) = listener.accept().await?;
+                stream.into_std().map(Socket::Unix)
+            }
+        }
+    }
+}
+
+impl Drop for Registered {
+    fn drop(&mut self) {
+        if let Self::Unix(_, path) = self {
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}

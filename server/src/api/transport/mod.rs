@@ -1,0 +1,531 @@
+//! Listeners: gRPC and plain HTTP on one port, over HTTP/1.1 and HTTP/2.
+//!
+//! A connection and its calls are served by one thread at a time, each of which has a runtime of its own ([`places`]). This
+//! module knows bytes, paths and status codes; what a call means is the services' business.
+
+mod authority;
+mod connection_limit;
+mod grpc;
+mod listen;
+mod thread_placement;
+mod threads;
+mod tls;
+mod wake_batch;
+mod write_coalescing;
+
+use std::convert::Infallible;
+use std::io;
+use std::os::fd::AsRawFd;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::{Either, FutureExt, ready};
+use http::header::UPGRADE;
+use http::{HeaderMap, Method, Request, Response, Version};
+use http_body_util::BodyExt;
+use http_body_util::combinators::UnsyncBoxBody;
+use hyper::body::{Frame, Incoming, SizeHint};
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{mpsc, watch};
+use tonic::Status;
+use tower::BoxError;
+
+use super::grpc::Guarded;
+use super::http::{Encrypted, Handler, Held, Paths, RequestBody};
+pub use crate::auth::ClientCertificate;
+use crate::base::ack_timeout::SilenceMax;
+use crate::config::Config;
+use crate::telemetry::metrics::Calls;
+use crate::tls::Tls;
+
+use authority::Mended;
+#[cfg(fuzzing)]
+pub use authority::fuzz;
+use connection_limit::{CallInProgress, Slot};
+pub use connection_limit::{Slots, TooFewFiles};
+use listen::Socket;
+pub use listen::{Listener, bind};
+pub use thread_placement::Runtimes;
+use thread_placement::Seat;
+pub use threads::Threads;
+use tls::Opened;
+use write_coalescing::Together;
+
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// Half of it is what a connection may have in small messages that are not read yet, each counted as a
+/// quarter of a kilobyte; beyond, it is taken for an attack and closed. A client that keeps 100,000
+/// leases alive, or opens as many watches, sends as many small messages at once.
+const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
+/// A client that gives up many calls at once is not an attack yet.
+const RESET_STREAMS_PENDING_MAX: usize = 4096;
+/// Tokens and the like; what Go's server takes.
+const HEADER_BYTES_MAX: u32 = 1 << 20;
+/// How long a client that was told to go away may finish the calls it is in.
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a client without calls may take to close its connection after it was told to.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Pause after a failure to accept: mostly the machine has no descriptors left, and no event says when
+/// there are again.
+const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long connections that are to make room may keep others waiting. They leave at once, unless their thread is busy.
+const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// What a listener answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocols {
+    /// gRPC and plain HTTP.
+    All(Paths),
+    /// gRPC alone.
+    Grpc,
+    /// Plain HTTP alone.
+    Http(Paths),
+}
+
+impl Protocols {
+    /// Whether clients connect there, and not only other members or monitoring.
+    fn are_for_clients(self) -> bool {
+        !matches!(
+            self,
+            Self::All(Paths::Peer) | Self::Http(Paths::Peer | Paths::Monitoring)
+        )
+    }
+}
+
+/// What a connection may ask for, and how long it may be silent.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectionLimits {
+    /// Calls in flight on one connection.
+    pub streams: u32,
+    /// Idle time after which the other side is pinged; `None` is never.
+    pub ping_interval: Option<Duration>,
+    /// Time the other side has to answer.
+    pub ping_timeout: Duration,
+}
+
+impl ConnectionLimits {
+    /// Those that clients were given.
+    pub fn of_clients(config: &Config) -> Self {
+        Self {
+            streams: config.max_concurrent_streams,
+            ping_interval: config.grpc_keepalive_interval,
+            ping_timeout: config.grpc_keepalive_timeout,
+        }
+    }
+
+    /// Those of other members, who hold few streams and ping by themselves.
+    pub fn of_members() -> Self {
+        Self {
+            streams: u32::MAX,
+            // The answer may stand behind a snapshot on a slow link. Who waits for this member asks it more often.
+            ping_interval: Some(Duration::from_secs(2)),
+            ping_timeout: Duration::from_secs(10),
+        }
+    }
+}
+
+/// What answers requests, the same on every listener.
+#[derive(Clone)]
+pub struct Handlers {
+    /// The gRPC services.
+    pub routes: Guarded,
+    /// Counts calls.
+    pub calls: Calls,
+    /// Plain HTTP.
+    pub http: Handler,
+    /// Calls that take longer are logged.
+    pub slow_call: Option<Duration>,
+    /// Limits how many connections are open.
+    pub slots: Slots,
+    /// For listeners that are encrypted.
+    pub tls: Option<Arc<Tls>>,
+}
+
+/// Listeners at work.
+#[derive(Debug)]
+pub struct Server {
+    closing: watch::Sender<bool>,
+    /// Ends when the last connection has ended, and the last call of one.
+    connections: mpsc::Receiver<Infallible>,
+}
+
+impl Server {
+    /// Starts accepting on `listeners`.
+    ///
+    /// # Errors
+    /// A listener cannot be registered with its runtime.
+    pub fn start(
+        listeners: Vec<(Listener, Protocols)>,
+        handlers: &Handlers,
+        limits: &ConnectionLimits,
+        runtimes: &Runtimes,
+    ) -> io::Result<Self> {
+        let (closing, _) = watch::channel(false);
+        let (alive, connections) = mpsc::channel(1);
+        for (listener, protocols) in listeners {
+            let door = Door {
+                protocols,
+                is_plain: listener.is_plain,
+                is_encrypted: listener.is_encrypted,
+                handlers: handlers.clone(),
+                limits: *limits,
+                closing: closing.subscribe(),
+                alive: alive.clone(),
+            };
+            let runtime = runtimes.next();
+            let listener = {
+                let _context = runtime.enter();
+                listener.register()?
+            };
+            runtime.spawn(accept(listener, door, runtimes.clone()));
+        }
+        Ok(Self {
+            closing,
+            connections,
+        })
+    }
+
+    /// Stops accepting, and tells clients to begin their next calls elsewhere. Those that were begun go on; those that come
+    /// nevertheless are refused, undone.
+    pub fn turn_away(&self) {
+        self.closing.send_replace(true);
+    }
+
+    /// Turns clients away, and waits a moment for the calls they are in.
+    pub async fn stop(mut self) {
+        self.turn_away();
+        if tokio::time::timeout(DRAIN_TIMEOUT, self.connections.recv())
+            .await
+            .is_err()
+        {
+            tracing::info!("closing connections with calls still in progress");
+        }
+    }
+}
+
+/// Spawns the calls of a connection. They end after it: each is told by its own wake-up.
+#[derive(Clone, Debug)]
+struct Spawner {
+    seat: Arc<Seat>,
+    alive: mpsc::Sender<Infallible>,
+}
+
+impl<F> hyper::rt::Executor<F> for Spawner
+where
+    F: Future<Output: Send> + Send + 'static,
+{
+    fn execute(&self, call: F) {
+        // `map` rather than an `async` block, which would reserve space for the call twice.
+        let alive = self.alive.clone();
+        self.seat.begin(call.map(move |_| drop(alive)));
+    }
+}
+
+fn connection_builder(limits: &ConnectionLimits, spawner: Spawner) -> auto::Builder<Spawner> {
+    let mut builder = auto::Builder::new(spawner);
+    // Clients written in C look for the names of headers as Go writes them.
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .title_case_headers(true);
+    builder
+        .http2()
+        .timer(TokioTimer::new())
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_concurrent_streams(limits.streams)
+        .max_pending_accept_reset_streams(RESET_STREAMS_PENDING_MAX)
+        .max_header_list_size(HEADER_BYTES_MAX)
+        .keep_alive_interval(limits.ping_interval)
+        .keep_alive_timeout(limits.ping_timeout);
+    builder
+}
+
+/// What every connection of a listener is given.
+#[derive(Clone)]
+struct Door {
+    protocols: Protocols,
+    is_plain: bool,
+    is_encrypted: bool,
+    handlers: Handlers,
+    limits: ConnectionLimits,
+    closing: watch::Receiver<bool>,
+    alive: mpsc::Sender<Infallible>,
+}
+
+async fn accept(listener: listen::Registered, door: Door, runtimes: Runtimes) {
+    let mut closing = door.closing.clone();
+    loop {
+        let room = door.handlers.slots.room();
+        let _ = tokio::time::timeout(ROOM_TIMEOUT, room).await;
+        let accepted = tokio::select! {
+            accepted = listener.accept() => accepted,
+            _ = closing.wait_for(|is_closing| *is_closing) => return,
+        };
+        match accepted {
+            Ok(socket) => {
+                let is_client = door.protocols.are_for_clients();
+                // Without a slot, the socket is dropped and closed here.
+                if let Some(slot) = door.handlers.slots.take(socket.as_raw_fd(), is_client) {
+                    if door.is_encrypted {
+                        slot.begin_handshake();
+                    }
+                    let seat = Seat::new(&runtimes);
+                    seat.serve(welcome(socket, door.clone(), slot, Arc::clone(&seat)));
+                }
+            }
+            Err(error) => {
+                door.handlers.slots.accept_failed(&error);
+                tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
+            }
+        }
+    }
+}
+
+/// Takes over a socket on the thread that serves it first.
+async fn welcome(socket: Socket, door: Door, slot: Slot, seat: Arc<Seat>) {
+    let mut closing = door.closing.clone();
+    let opened = tokio::select! {
+        opened = tls::open(socket, &door, &seat) => opened,
+        _ = closing.wait_for(|is_closing| *is_closing) => return,
+        () = slot.closing() => return,
+    };
+    let Some(opened) = opened else {
+        return;
+    };
+    slot.end_handshake();
+    // Apart, so that a connection costs little until it is open.
+    if let Err(error) = Box::pin(serve(opened, door, slot, seat)).await {
+        tracing::debug!(error, "a connection ended with an error");
+    }
+}
+
+async fn serve<S>(
+    opened: Opened<S>,
+    door: Door,
+    slot: Slot,
+    seat: Arc<Seat>,
+) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
+where
+    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let Opened {
+        stream,
+        is_encrypted,
+        certificate,
+        silence,
+    } = opened;
+    let Door {
+        protocols,
+        handlers,
+        limits,
+        mut closing,
+        alive,
+        ..
+    } = door;
+    let spawner = Spawner {
+        seat: Arc::clone(&seat),
+        alive: alive.clone(),
+    };
+    let builder = connection_builder(&limits, spawner);
+    let slot = Arc::new(slot);
+    let is_closing = closing.clone();
+    let service = service_fn(|mut request| {
+        seat.expect(is_brief(&request));
+        if let Some(certificate) = &certificate {
+            request.extensions_mut().insert(certificate.clone());
+        }
+        if is_encrypted && !is_grpc(&request) {
+            request.extensions_mut().insert(Encrypted);
+        }
+        if request.headers().contains_key(UPGRADE) {
+            let held = (slot.begin_call(), Arc::clone(&slot), alive.clone());
+            request.extensions_mut().insert(Held(Arc::new(held)));
+        }
+        // It was under way when the client was told to go elsewhere. So it learns that nothing was done, and makes it there.
+        if *is_closing.borrow() && is_grpc(&request) {
+            let refusal = h2::Error::from(h2::Reason::REFUSED_STREAM);
+            return Either::Left(ready(Err(refusal)));
+        }
+        let silence = silence.clone();
+        let call = slot.begin_call();
+        let answer = match slot.is_for_pages() && !is_for_monitoring(&request) {
+            true => Either::Left(ready(refuse(is_grpc(&request)))),
+            false => Either::Right(answer(protocols, &handlers, request)),
+        };
+        Either::Right(answer.map(move |answer| {
+            if let Some(max) = answer.extensions().get::<SilenceMax>() {
+                silence.limit(*max);
+            }
+            Ok(answer.map(|content| Body {
+                content,
+                _call: call,
+            }))
+        }))
+    });
+    let calls = Arc::clone(&slot);
+    let stream = Together::new(stream, move || calls.calls());
+    let stream = TokioIo::new(Mended::new(stream));
+    let connection = builder.serve_connection_with_upgrades(stream, service);
+    tokio::pin!(connection);
+    tokio::select! {
+        result = connection.as_mut() => return result,
+        _ = closing.wait_for(|is_closing| *is_closing) => {}
+        () = slot.closing() => {}
+    }
+    connection.as_mut().graceful_shutdown();
+    tokio::select! {
+        result = connection.as_mut() => result,
+        () = slot.idle_for(LEAVE_TIMEOUT) => Ok(()),
+    }
+}
+
+/// The answer to a client that there is no descriptor for.
+fn refuse(is_grpc: bool) -> Response<Content> {
+    const REASON: &str =
+        "this member has no file descriptors left for more clients; its log says what to do";
+    connection_limit::count_refusal();
+    if is_grpc {
+        return Status::unavailable(REASON).into_http().map(Content::Http);
+    }
+    let mut refusal = Response::new(Content::Http(REASON.to_owned().boxed_unsync()));
+    *refusal.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+    refusal
+}
+
+fn answer(
+    protocols: Protocols,
+    handlers: &Handlers,
+    request: Request<Incoming>,
+) -> impl Future<Output = Response<Content>> + Send + use<> {
+    let (paths, is_grpc_served) = match protocols {
+        Protocols::All(paths) => (Some(paths), true),
+        Protocols::Grpc => (None, true),
+        Protocols::Http(paths) => (Some(paths), false),
+    };
+    if is_grpc_served && is_grpc(&request) {
+        let Handlers {
+            routes,
+            calls,
+            slow_call,
+            ..
+        } = handlers;
+        let answer = grpc::answer(routes, calls, *slow_call, request);
+        return Either::Left(answer.map(|answer| answer.map(Content::Grpc)));
+    }
+    let answer = match paths {
+        Some(paths) => (handlers.http)(paths, request.map(RequestBody::from)),
+        None => {
+            let mut answer = Response::new(UnsyncBoxBody::default());
+            *answer.status_mut() = http::StatusCode::NOT_FOUND;
+            ready(answer).boxed()
+        }
+    };
+    Either::Right(answer.map(|answer| answer.map(Content::Http)))
+}
+
+/// Has a gRPC call answered that came over no listener, but over a connection in memory or from within this process.
+pub async fn answer_grpc<B>(
+    routes: Guarded,
+    calls: &Calls,
+    slow_call: Option<Duration>,
+    request: Request<B>,
+) -> Response<impl hyper::body::Body<Data = Bytes, Error = tonic::Status> + use<B>>
+where
+    B: hyper::body::Body<Data = Bytes, Error: Into<BoxError>> + Send + Unpin + 'static,
+{
+    grpc::answer(&routes, calls, slow_call, request).await
+}
+
+fn is_grpc(request: &Request<Incoming>) -> bool {
+    request.version() == Version::HTTP_2
+        && request
+            .headers()
+            .get(http::header::CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Whether a call takes little time, so that it may be served on the core's thread. If one of these has much to do after all, its
+/// service [leaves](crate::base::core_thread::leave).
+fn is_brief(request: &Request<Incoming>) -> bool {
+    is_grpc(request)
+        && matches!(
+            request.uri().path(),
+            "/etcdserverpb.KV/Range"
+                | "/etcdserverpb.KV/Put"
+                | "/etcdserverpb.KV/DeleteRange"
+                | "/etcdserverpb.KV/Txn"
+                | "/etcdserverpb.Lease/LeaseGrant"
+                | "/etcdserverpb.Lease/LeaseRevoke"
+                | "/etcdserverpb.Lease/LeaseKeepAlive"
+                | "/v3lockpb.Lock/Lock"
+                | "/v3lockpb.Lock/Unlock"
+                | "/v3electionpb.Election/Campaign"
+                | "/v3electionpb.Election/Proclaim"
+                | "/v3electionpb.Election/Leader"
+                | "/v3electionpb.Election/Resign"
+        )
+}
+
+/// Whether a request asks how the member is, and is answered at once.
+fn is_for_monitoring(request: &Request<Incoming>) -> bool {
+    if is_grpc(request) {
+        return request.uri().path() == "/grpc.health.v1.Health/Check";
+    }
+    request.method() == Method::GET && !request.headers().contains_key(UPGRADE)
+}
+
+/// The body of an answer; the call ends when it is dropped.
+struct Body {
+    content: Content,
+    _call: CallInProgress,
+}
+
+enum Content {
+    Grpc(grpc::Counted),
+    Http(UnsyncBoxBody<Bytes, Infallible>),
+}
+
+impl hyper::body::Body for Body {
+    type Data = Bytes;
+    type Error = tonic::Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, tonic::Status>>> {
+        match &mut self.get_mut().content {
+            Content::Grpc(body) => Pin::new(body).poll_frame(context),
+            Content::Http(body) => Pin::new(body)
+                .poll_frame(context)
+                .map_err(|never| match never {}),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match &self.content {
+            Content::Grpc(body) => body.is_end_stream(),
+            Content::Http(body) => body.is_end_stream(),
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match &self.content {
+            Content::Grpc(body) => body.size_hint(),
+            Content::Http(body) => body.size_hint(),
+        }
+    }
+}
+
+/// `name` in headers or trailers, if it is text.
+fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    headers.get(name)?.to_str().ok()
+}
+
+#[cfg(test)]
+mod tests;

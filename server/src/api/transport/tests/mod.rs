@@ -1,0 +1,336 @@
+mod advisories;
+mod bodies;
+mod tls;
+
+use std::net::TcpStream;
+use std::os::unix::net::UnixStream;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tonic::Code;
+use tonic::transport::Channel;
+use tonic_health::ServingStatus;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
+
+use super::*;
+use crate::api::grpc::Routes;
+use crate::api::http::{Http, Probe};
+use crate::base::ack_timeout::Silence;
+use crate::config::Url;
+use crate::telemetry::metrics::{Facts, Metrics};
+
+/// A server of one listener, with the health service for gRPC.
+struct Running {
+    address: String,
+    server: Server,
+    threads: Threads,
+    metrics: Metrics,
+}
+
+fn probe() -> Probe {
+    Probe {
+        refusal: Box::new(|_| Box::pin(async { None })),
+        facts: Box::new(|| Facts {
+            leader: 1,
+            ..Facts::default()
+        }),
+        local_read: Box::new(|| Ok(())),
+        linearizable_read: Box::new(|| Box::pin(async { Ok(()) })),
+        members: Box::new(Vec::new),
+        state_hashes: Box::new(|_| Vec::new()),
+    }
+}
+
+async fn handlers(slots: Slots) -> (Handlers, Metrics) {
+    let (reporter, health) = tonic_health::server::health_reporter();
+    reporter
+        .set_service_status("", ServingStatus::Serving)
+        .await;
+    let (recorder, metrics) = Metrics::local();
+    let calls = ::metrics::with_local_recorder(&recorder, || Calls::new(false));
+    let handlers = Handlers {
+        routes: Guarded::open(Routes::default().with(health)),
+        calls,
+        http: Http::new(probe(), metrics.clone(), Vec::new(), Vec::new()).into_handler(),
+        slow_call: None,
+        slots,
+        tls: None,
+    };
+    (handlers, metrics)
+}
+
+/// To a connection that no listener accepted.
+fn door(handlers: Handlers, closing: watch::Receiver<bool>) -> Door {
+    let (alive, _) = mpsc::channel(1);
+    Door {
+        protocols: Protocols::All(Paths::Client),
+        is_plain: true,
+        is_encrypted: false,
+        handlers,
+        limits: ConnectionLimits::of_members(),
+        closing,
+        alive,
+    }
+}
+
+/// On this thread.
+fn seat() -> Arc<Seat> {
+    Seat::new(&Runtimes::one(tokio::runtime::Handle::current()))
+}
+
+fn opened<S>(stream: S) -> Opened<S> {
+    Opened {
+        stream,
+        is_encrypted: false,
+        certificate: None,
+        silence: Silence::default(),
+    }
+}
+
+async fn start(urls: &str, protocols: Protocols) -> Running {
+    let (handlers, metrics) = handlers(Slots::within(u64::MAX)).await;
+    start_with(urls, protocols, handlers, metrics)
+}
+
+fn start_with(urls: &str, protocols: Protocols, handlers: Handlers, metrics: Metrics) -> Running {
+    let listeners = bind(&Url::parse_list(urls).unwrap(), false).unwrap();
+    let address = listeners[0].address().unwrap();
+    let threads = Threads::start(2).unwrap();
+    let listeners = listeners.into_iter().map(|it| (it, protocols)).collect();
+    let server = Server::start(
+        listeners,
+        &handlers,
+        &ConnectionLimits::of_members(),
+        threads.runtimes(),
+    )
+    .unwrap();
+    Running {
+        address,
+        server,
+        threads,
+        metrics,
+    }
+}
+
+async fn start_local(protocols: Protocols) -> Running {
+    start("http://127.0.0.1:0", protocols).await
+}
+
+impl Running {
+    async fn grpc(&self) -> HealthClient<Channel> {
+        let url = format!("http://{}", self.address);
+        let channel = Channel::from_shared(url).unwrap().connect().await;
+        HealthClient::new(channel.unwrap())
+    }
+
+    async fn http1(&self, path: &str) -> String {
+        let mut stream = tokio::net::TcpStream::connect(&self.address).await.unwrap();
+        exchange(&mut stream, path).await
+    }
+
+    /// Waits for every connection to end, then returns the line of a metric.
+    async fn stop_and_read(self, metric: &str) -> String {
+        self.server.stop().await;
+        let text = self.metrics.render(&Facts::default());
+        let line = text.lines().find(|line| line.starts_with(metric));
+        line.unwrap_or_else(|| panic!("no {metric} in {text}"))
+            .to_owned()
+    }
+}
+
+async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), path: &str) -> String {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).await.unwrap();
+    answer
+}
+
+fn question(service: &str) -> HealthCheckRequest {
+    HealthCheckRequest {
+        service: service.to_owned(),
+    }
+}
+
+#[tokio::test]
+async fn one_port_answers_grpc_and_plain_http() {
+    let running = start_local(Protocols::All(Paths::Client)).await;
+    let answer = running.grpc().await.check(question("")).await.unwrap();
+    assert_eq!(answer.into_inner().status, 1);
+    let answer = running.http1("/health").await;
+    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
+    assert!(answer.ends_with(r#"{"health":"true","reason":""}"#));
+}
+
+#[tokio::test]
+async fn a_port_for_grpc_alone_has_no_pages() {
+    let running = start_local(Protocols::Grpc).await;
+    running.grpc().await.check(question("")).await.unwrap();
+    let answer = running.http1("/health").await;
+    assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
+}
+
+#[tokio::test]
+async fn a_port_for_http_alone_serves_no_calls() {
+    let running = start_local(Protocols::Http(Paths::Monitoring)).await;
+    assert!(running.grpc().await.check(question("")).await.is_err());
+    let answer = running.http1("/version").await;
+    assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
+}
+
+#[tokio::test]
+async fn a_socket_in_the_file_system_is_served_and_removed_at_the_end() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("b.sock");
+    // What a killed process leaves behind.
+    drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
+    let running = start(
+        &format!("unix://{}", path.display()),
+        Protocols::All(Paths::Client),
+    )
+    .await;
+    let stream = UnixStream::connect(&path).unwrap();
+    stream.set_nonblocking(true).unwrap();
+    let mut stream = tokio::net::UnixStream::from_std(stream).unwrap();
+    assert!(exchange(&mut stream, "/livez").await.ends_with("ok\n"));
+    running.server.stop().await;
+    running.threads.stop();
+    assert!(!path.exists());
+}
+
+#[tokio::test]
+async fn calls_are_counted_by_their_outcome() {
+    let running = start_local(Protocols::All(Paths::Client)).await;
+    let mut client = running.grpc().await;
+    client.check(question("")).await.unwrap();
+    client.check(question("nobody")).await.unwrap_err();
+    drop(client);
+    let handled = |code: &str| {
+        format!(
+            "grpc_server_handled_total{{grpc_code=\"{code}\",grpc_method=\"Check\",\
+             grpc_service=\"grpc.health.v1.Health\",grpc_type=\"unary\"}} "
+        )
+    };
+    let metrics = running.metrics.clone();
+    let line = running.stop_and_read(&handled("OK")).await;
+    assert!(line.ends_with(" 1"), "{line}");
+    let text = metrics.render(&Facts::default());
+    assert!(text.contains(&format!("{}1\n", handled("NotFound"))));
+}
+
+#[tokio::test]
+async fn a_stream_its_caller_left_counts_as_canceled() {
+    let running = start_local(Protocols::All(Paths::Client)).await;
+    let mut client = running.grpc().await;
+    let mut stream = client.watch(question("")).await.unwrap().into_inner();
+    assert!(stream.message().await.unwrap().is_some());
+    drop(stream);
+    drop(client);
+    let metric = "grpc_server_handled_total{grpc_code=\"Canceled\",grpc_method=\"Watch\",\
+                  grpc_service=\"grpc.health.v1.Health\"";
+    let line = running.stop_and_read(metric).await;
+    assert!(line.ends_with(" 1"), "{line}");
+}
+
+#[tokio::test]
+async fn a_message_over_the_limit_is_refused_and_the_next_one_is_served() {
+    let running = start_local(Protocols::All(Paths::Client)).await;
+    let mut client = running.grpc().await;
+    let refusal = client
+        .check(question(&"x".repeat(5 << 20)))
+        .await
+        .unwrap_err();
+    assert_eq!(refusal.code(), Code::ResourceExhausted);
+    assert_eq!(
+        refusal.message(),
+        "grpc: received message larger than max (5242885 vs. 4194304)"
+    );
+    client.check(question("")).await.unwrap();
+}
+
+#[tokio::test]
+async fn bytes_that_are_no_protocol_end_only_their_own_connection() {
+    let running = start_local(Protocols::All(Paths::Client)).await;
+    let mut stream = tokio::net::TcpStream::connect(&running.address)
+        .await
+        .unwrap();
+    stream.write_all(&[0xff; 64]).await.unwrap();
+    let mut answer = Vec::new();
+    // Refused or reset, as the system likes.
+    let _ = stream.read_to_end(&mut answer).await;
+    running.grpc().await.check(question("")).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_stopped_server_accepts_nobody_and_lets_go_of_idle_clients() {
+    let running = start_local(Protocols::All(Paths::Client)).await;
+    let mut client = running.grpc().await;
+    client.check(question("")).await.unwrap();
+    running.server.stop().await;
+    running.threads.stop();
+    assert!(TcpStream::connect(&running.address).is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_idle_client_makes_room_when_descriptors_run_short() {
+    let slots = Slots::within(400);
+    let (handlers, _) = handlers(slots.clone()).await;
+    let (_stop, closing) = watch::channel(false);
+    let door = door(handlers, closing);
+    let (mut client, stream) = tokio::io::duplex(1024);
+    let slot = slots.take(10, true).unwrap();
+    tokio::spawn(async move { serve(opened(stream), door, slot, seat()).await.is_ok() });
+    let minute = Duration::from_secs(60);
+    tokio::time::sleep(minute).await;
+    let _newcomer = slots.take(199, true).unwrap();
+    let end = tokio::time::timeout(minute, client.read_u8()).await;
+    end.expect("the connection is closed").unwrap_err();
+}
+
+#[test]
+fn a_taken_port_is_refused_in_the_words_of_go() {
+    let taken = bind(&Url::parse_list("http://127.0.0.1:0").unwrap(), false).unwrap();
+    let address = taken[0].address().unwrap();
+    let urls = Url::parse_list(&format!("http://{address}")).unwrap();
+    let refusal = bind(&urls, false).unwrap_err();
+    let words = format!("listen tcp {address}: bind: address already in use");
+    assert!(refusal.to_string().starts_with(&words), "{refusal}");
+}
+
+/// The next frame of a kind: what it carries.
+async fn next_frame(stream: &mut tokio::net::TcpStream, kind: u8) -> Vec<u8> {
+    loop {
+        let mut head = [0; 9];
+        stream.read_exact(&mut head).await.unwrap();
+        let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
+        let mut payload = vec![0; length as usize];
+        stream.read_exact(&mut payload).await.unwrap();
+        if head[3] == kind {
+            return payload;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_call_that_crossed_the_word_to_go_elsewhere_is_refused_undone() {
+    const RST_STREAM: u8 = 3;
+    const GOAWAY: u8 = 7;
+    let running = start_local(Protocols::All(Paths::Client)).await;
+    let mut stream = tokio::net::TcpStream::connect(&running.address)
+        .await
+        .unwrap();
+    let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+    let begin = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &settings].concat();
+    stream.write_all(&begin).await.unwrap();
+    next_frame(&mut stream, 4).await;
+    running.server.turn_away();
+    next_frame(&mut stream, GOAWAY).await;
+
+    // POST, http, `:path`, `content-type`.
+    let head = b"\x83\x86\x04\x02/a\x0f\x10\x10application/grpc";
+    let length = u8::try_from(head.len()).unwrap();
+    let headers = [&[0, 0, length, 1, 4, 0, 0, 0, 1], &head[..]].concat();
+    stream.write_all(&headers).await.unwrap();
+    let reason = next_frame(&mut stream, RST_STREAM).await;
+    assert_eq!(reason, [0, 0, 0, 7], "REFUSED_STREAM");
+}

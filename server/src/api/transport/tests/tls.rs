@@ -1,0 +1,112 @@
+//! Encrypted listeners.
+
+use baton_test_cluster::certificates::Authority;
+use baton_test_cluster::process::free_port;
+use http_body_util::{BodyExt, Full};
+
+use super::*;
+use crate::api::http::Encrypted;
+use crate::api::transport::listen::Socket;
+use crate::api::transport::tls::open;
+use crate::tls::tests::{caller, server};
+
+/// Tells whether a request came encrypted, and whose certificate came with it.
+fn tell_origin() -> Handler {
+    Arc::new(|_, request| {
+        let is_encrypted = request.extensions().get::<Encrypted>().is_some();
+        let certificate = request.extensions().get::<ClientCertificate>();
+        let text = format!("{is_encrypted} {certificate:?}");
+        Box::pin(async { Response::new(Full::from(text).boxed_unsync()) })
+    })
+}
+
+#[tokio::test]
+async fn one_address_takes_plain_and_encrypted_connections() {
+    let authority = Authority::new().unwrap();
+    let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
+    let alice = authority.certify("alice", &[]).unwrap();
+    let alice = caller(&authority, &alice);
+    let (mut handlers, metrics) = handlers(Slots::within(u64::MAX)).await;
+    handlers.http = tell_origin();
+    handlers.tls = Some(server(&authority, &identity, &[]));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("b.sock");
+    let [port, socket] = [
+        format!("127.0.0.1:{}", free_port()),
+        path.display().to_string(),
+    ];
+    let urls = format!("http://{port},https://{port},unix://{socket},unixs://{socket}");
+    let protocols = Protocols::All(Paths::Client);
+    let _running = start_with(&urls, protocols, handlers, metrics);
+
+    let tcp = async || tokio::net::TcpStream::connect(&port).await.unwrap();
+    let unix = async || tokio::net::UnixStream::connect(&path).await.unwrap();
+    for answer in [
+        exchange(&mut tcp().await, "/").await,
+        exchange(&mut unix().await, "/").await,
+    ] {
+        assert!(answer.ends_with("\r\n\r\nfalse None"), "{answer}");
+    }
+    let mut over_tcp = alice.connect(tcp().await, "127.0.0.1").await.unwrap();
+    let mut over_unix = alice.connect(unix().await, "127.0.0.1").await.unwrap();
+    for answer in [
+        exchange(&mut over_tcp, "/").await,
+        exchange(&mut over_unix, "/").await,
+    ] {
+        let whose = "true Some(ClientCertificate { common_name: \"alice\" })";
+        assert!(answer.ends_with(whose), "{answer}");
+    }
+}
+
+/// To a connection that has to be encrypted.
+async fn encrypted_door(slots: Slots, closing: watch::Receiver<bool>) -> Door {
+    let authority = Authority::new().unwrap();
+    let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
+    let (mut handlers, _) = handlers(slots).await;
+    handlers.tls = Some(server(&authority, &identity, &[]));
+    Door {
+        is_plain: false,
+        is_encrypted: true,
+        ..door(handlers, closing)
+    }
+}
+
+/// The client's end, on which `said` was said, and the server's.
+fn connection(said: &[u8]) -> (UnixStream, Socket) {
+    let (mut client, socket) = UnixStream::pair().unwrap();
+    socket.set_nonblocking(true).unwrap();
+    std::io::Write::write_all(&mut client, said).unwrap();
+    (client, Socket::Unix(socket))
+}
+
+/// CVE-2026-73500: etcd waited for handshakes forever.
+#[tokio::test(start_paused = true)]
+async fn a_connection_without_a_handshake_is_closed() {
+    let (_stop, closing) = watch::channel(false);
+    let door = encrypted_door(Slots::within(u64::MAX), closing).await;
+    // Half of a handshake is none, and for another protocol there is nothing to wait for.
+    for (said, seconds) in [
+        (&b""[..], 10),
+        (&[0x16, 0x03, 0x01, 0x02], 10),
+        (b"GET / HTTP/1.1\r\n\r\n", 0),
+    ] {
+        let begun = tokio::time::Instant::now();
+        let (_client, socket) = connection(said);
+        assert!(open(socket, &door, &seat()).await.is_none());
+        assert_eq!(begun.elapsed().as_secs(), seconds);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_silent_connection_makes_room_at_once_when_descriptors_run_short() {
+    let slots = Slots::within(400);
+    let (_stop, closing) = watch::channel(false);
+    let door = encrypted_door(slots.clone(), closing).await;
+    let slot = slots.take(10, true).unwrap();
+    slot.begin_handshake();
+    let (_client, socket) = connection(b"");
+    let begun = tokio::time::Instant::now();
+    let _newcomer = slots.take(199, true).unwrap();
+    welcome(socket, door, slot, seat()).await;
+    assert!(begun.elapsed().is_zero());
+}

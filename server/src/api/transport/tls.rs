@@ -1,0 +1,117 @@
+//! From a socket to a connection that is ready for requests, encrypted or not.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rustix::net::RecvFlags;
+use tokio::io::Interest;
+use tokio_rustls::server::TlsStream;
+use tokio_util::either::Either;
+
+use super::listen::{Socket, Stream};
+use super::thread_placement::Seat;
+use super::{ClientCertificate, Door};
+use crate::base::ack_timeout::Silence;
+
+/// For everything before the first request. As long as etcd gives.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// What every TLS connection begins with, and no other.
+const HANDSHAKE: u8 = 0x16;
+
+/// A connection that is ready for requests.
+pub(super) struct Opened<S = Either<Stream, Box<TlsStream<Stream>>>> {
+    pub(super) stream: S,
+    pub(super) is_encrypted: bool,
+    /// Whose it is, if certificates tell.
+    pub(super) certificate: Option<ClientCertificate>,
+    pub(super) silence: Silence,
+}
+
+/// `None` if the connection is not let in, which the log then tells.
+pub(super) async fn open(socket: Socket, door: &Door, seat: &Arc<Seat>) -> Option<Opened> {
+    let address = socket.peer();
+    let opened =
+        tokio::time::timeout(HANDSHAKE_TIMEOUT, shake_hands(socket, address, door, seat)).await;
+    let timeout = || io::Error::new(io::ErrorKind::TimedOut, "no handshake in time");
+    match opened.unwrap_or_else(|_| Err(timeout())) {
+        Ok(opened) => Some(opened),
+        Err(error) => {
+            let tls = door.handlers.tls.as_ref();
+            let endpoint = tls.map_or("client", |tls| tls.endpoint());
+            let address = address.map(|address| address.to_string());
+            // Whoever only looks whether the port is open says nothing.
+            if matches!(
+                error.kind(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::TimedOut
+            ) {
+                tracing::debug!("remote-addr" = address, %error, "rejected connection on {endpoint} endpoint");
+            } else if let Some(untold) = tls.map_or(Some(0), |tls| tls.tell_of_refusal()) {
+                let untold = (untold > 0).then_some(untold);
+                tracing::warn!("remote-addr" = address, %error, untold, "rejected connection on {endpoint} endpoint");
+            }
+            None
+        }
+    }
+}
+
+async fn shake_hands(
+    socket: Socket,
+    address: Option<SocketAddr>,
+    door: &Door,
+    seat: &Arc<Seat>,
+) -> io::Result<Opened> {
+    let mut stream = socket.into_stream(Arc::clone(seat))?;
+    if !door.is_encrypted {
+        return Ok(Opened::plain(stream));
+    }
+    if first_byte(&mut stream).await? != HANDSHAKE {
+        if door.is_plain {
+            return Ok(Opened::plain(stream));
+        }
+        return Err(io::Error::other("it does not begin with a TLS handshake"));
+    }
+    let tls = door.handlers.tls.as_ref();
+    let tls = tls.ok_or_else(|| io::Error::other("there are no certificates"))?;
+    let address = address.map(|address| address.ip());
+    let silence = stream.silence.clone();
+    let (stream, name) = Box::pin(tls.accept(stream, address)).await?;
+    Ok(Opened {
+        stream: Either::Right(Box::new(stream)),
+        is_encrypted: true,
+        certificate: name.map(|common_name| ClientCertificate { common_name }),
+        silence,
+    })
+}
+
+impl Opened {
+    fn plain(stream: Stream) -> Self {
+        Self {
+            silence: stream.silence.clone(),
+            stream: Either::Left(stream),
+            is_encrypted: false,
+            certificate: None,
+        }
+    }
+}
+
+/// Waits for the first byte, which stays to be read.
+async fn first_byte(stream: &mut Stream) -> io::Result<u8> {
+    let mut byte = [0];
+    let count = match stream.socket()? {
+        Either::Left(stream) => stream.peek(&mut byte).await?,
+        Either::Right(stream) => loop {
+            stream.readable().await?;
+            let peek = || Ok(rustix::net::recv(&*stream, &mut byte, RecvFlags::PEEK)?.1);
+            match stream.try_io(Interest::READABLE, peek) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                peeked => break peeked?,
+            }
+        },
+    };
+    if count == 0 {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(byte[0])
+}

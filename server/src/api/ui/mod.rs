@@ -1,0 +1,199 @@
+//! The page for browsers: files that are part of the program. It learns all it shows from the gateway.
+
+use std::fmt::Write as _;
+use std::io::Write as _;
+use std::sync::{Arc, LazyLock};
+
+use baton_proto::etcdserverpb::Member;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::header::{
+    ACCEPT_ENCODING, ALLOW, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE,
+    ETAG, HeaderName, HeaderValue, IF_NONE_MATCH, LOCATION, REFERRER_POLICY, VARY,
+    X_CONTENT_TYPE_OPTIONS,
+};
+use http::{HeaderMap, Method, Request, StatusCode};
+use http_body_util::{BodyExt, Full};
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::http::{Answer, Pages, RequestBody};
+
+/// What its paths begin with.
+pub const PREFIX: &str = "/ui";
+
+/// The members that the page may ask.
+pub type Members = Box<dyn Fn() -> Vec<Member> + Send + Sync>;
+
+struct File {
+    name: &'static str,
+    text: &'static str,
+    compressed: LazyLock<Bytes>,
+}
+
+macro_rules! files {
+    ($($name:literal),* $(,)?) => {
+        [$(File {
+            name: $name,
+            text: include_str!(concat!("page/", $name)),
+            compressed: LazyLock::new(|| compress(include_str!(concat!("page/", $name)))),
+        }),*]
+    };
+}
+
+static FILES: [File; 26] = files![
+    "api.js",
+    "barriers.js",
+    "bytes.js",
+    "cluster.js",
+    "dom.js",
+    "format.js",
+    "graph.js",
+    "history.js",
+    "icon.svg",
+    "index.html",
+    "keys.js",
+    "leases.js",
+    "live.js",
+    "locks.js",
+    "main.js",
+    "parts.js",
+    "queues.js",
+    "reads.js",
+    "rights.js",
+    "search.js",
+    "semaphores.js",
+    "sign-in.js",
+    "style.css",
+    "tree.js",
+    "users.js",
+    "waits.js",
+];
+
+fn compress(text: &str) -> Bytes {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+    let written = encoder.write_all(text.as_bytes());
+    let compressed = written.and_then(|()| encoder.finish());
+    compressed.expect("memory can be written to").into()
+}
+
+/// For listeners.
+pub fn into_pages(members: Members) -> Pages {
+    Arc::new(move |request| {
+        let answer = answer(&request, &members);
+        Box::pin(async move { answer })
+    })
+}
+
+fn answer(request: &Request<RequestBody>, members: &Members) -> Answer {
+    let path = request.uri().path();
+    let name = match path.strip_prefix(PREFIX) {
+        Some("") => return redirect(),
+        Some("/") => "index.html",
+        Some(path) => path.trim_start_matches('/'),
+        None => path,
+    };
+    let Some(file) = FILES.iter().find(|file| file.name == name) else {
+        return plain(StatusCode::NOT_FOUND, "404 page not found\n");
+    };
+    if ![Method::GET, Method::HEAD].contains(request.method()) {
+        let mut refusal = plain(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
+        let allowed = HeaderValue::from_static("GET, HEAD");
+        refusal.headers_mut().insert(ALLOW, allowed);
+        return refusal;
+    }
+    file.answer(request.headers(), &policy(&members()))
+}
+
+impl File {
+    fn answer(&self, asked: &HeaderMap, policy: &str) -> Answer {
+        // Browsers keep the policy with the text.
+        let tag = xxh3_64(self.text.as_bytes()) ^ xxh3_64(policy.as_bytes());
+        let tag = format!("\"{tag:016x}\"");
+        let names = |header: HeaderName, name: &str| {
+            let values = asked.get_all(header).into_iter();
+            let mut values = values.filter_map(|value| value.to_str().ok());
+            values.any(|value| value.contains(name))
+        };
+        let mut answer = if names(IF_NONE_MATCH, &tag) {
+            let mut answer = Answer::default();
+            *answer.status_mut() = StatusCode::NOT_MODIFIED;
+            answer
+        } else if names(ACCEPT_ENCODING, "gzip") {
+            let mut answer = whole(self.compressed.clone());
+            let gzip = HeaderValue::from_static("gzip");
+            answer.headers_mut().insert(CONTENT_ENCODING, gzip);
+            answer
+        } else {
+            whole(self.text)
+        };
+        let headers = answer.headers_mut();
+        for (name, value) in [
+            (CONTENT_TYPE, content_type(self.name)),
+            // It has to fit the server, which may have been upgraded.
+            (CACHE_CONTROL, "no-cache"),
+            (VARY, "accept-encoding"),
+            (X_CONTENT_TYPE_OPTIONS, "nosniff"),
+            (REFERRER_POLICY, "no-referrer"),
+        ] {
+            headers.insert(name, HeaderValue::from_static(value));
+        }
+        for (name, value) in [(ETAG, &*tag), (CONTENT_SECURITY_POLICY, policy)] {
+            if let Ok(value) = HeaderValue::from_str(value) {
+                headers.insert(name, value);
+            }
+        }
+        answer
+    }
+}
+
+/// The page may load these files, and ask this member and the others. Nothing else.
+fn policy(members: &[Member]) -> String {
+    let mut policy =
+        "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; base-uri 'none'; \
+         form-action 'none'; frame-ancestors 'none'; connect-src 'self'"
+            .to_owned();
+    let urls = members.iter().flat_map(|member| &member.client_ur_ls);
+    for url in urls.filter(|url| is_source(url)) {
+        let _ = write!(policy, " {url}");
+    }
+    policy
+}
+
+/// Whether a URL is no more than a scheme, a host and a port, so that it means the same in a policy.
+fn is_source(url: &str) -> bool {
+    let address = url
+        .strip_prefix("http://")
+        .or_else(|| url.strip_prefix("https://"));
+    address.is_some_and(|address| {
+        let is_harmless = |byte: u8| byte.is_ascii_alphanumeric() || b".-:[]".contains(&byte);
+        !address.is_empty() && address.bytes().all(is_harmless)
+    })
+}
+
+fn content_type(name: &str) -> &'static str {
+    match name.rsplit_once('.') {
+        Some((_, "html")) => "text/html; charset=utf-8",
+        Some((_, "css")) => "text/css; charset=utf-8",
+        Some((_, "svg")) => "image/svg+xml",
+        _ => "text/javascript; charset=utf-8",
+    }
+}
+
+fn whole(text: impl Into<Bytes>) -> Answer {
+    Answer::new(Full::new(text.into()).boxed_unsync())
+}
+
+fn plain(status: StatusCode, text: &'static str) -> Answer {
+    crate::api::http::answer(status, "text/plain; charset=utf-8", text)
+}
+
+fn redirect() -> Answer {
+    let mut answer = plain(StatusCode::PERMANENT_REDIRECT, "");
+    let page = HeaderValue::from_static("/ui/");
+    answer.headers_mut().insert(LOCATION, page);
+    answer
+}
+
+#[cfg(test)]
+mod tests;

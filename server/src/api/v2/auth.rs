@@ -1,0 +1,593 @@
+//! `/v2/auth`: users and roles of this API alone, which etcd keeps apart from those of v3.
+//!
+//! They are files in a directory that clients have no path for, with the JSON that clients send. So they are replicated and
+//! stored like keys, and take an index for each change, as in etcd. While users of v3 are on, those count instead.
+
+use std::collections::BTreeSet;
+
+use baton_proto::log::{Caller, V2Action, V2Change};
+use baton_state_machine::v2::{USERS, code};
+use bytes::Bytes;
+use http::header::AUTHORIZATION;
+use http::{Method, StatusCode, request as head};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use super::members::{JSON, Refused, line, refuse, unauthorised};
+use super::users::credentials;
+use super::{V2, error, now, refused_method};
+use crate::api::http::{Answer, Unread, answer};
+use crate::auth::{PasswordError, Passwords};
+
+/// The user and the role that may do everything.
+const ROOT: &str = "root";
+/// The role of those who don't say who they are.
+const GUEST: &str = "guest";
+
+type List = Option<Vec<String>>;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct User {
+    user: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    password: String,
+    roles: List,
+    #[serde(skip_serializing)]
+    grant: List,
+    #[serde(skip_serializing)]
+    revoke: List,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Role {
+    role: String,
+    permissions: Permissions,
+    #[serde(skip_serializing)]
+    grant: Option<Permissions>,
+    #[serde(skip_serializing)]
+    revoke: Option<Permissions>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Permissions {
+    kv: Patterns,
+}
+
+/// Paths. One with `*` at its end means all that begin with the rest.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct Patterns {
+    read: List,
+    write: List,
+}
+
+/// A user as it is shown, with what its roles may do.
+#[derive(Serialize)]
+struct Shown {
+    user: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    roles: Vec<Role>,
+}
+
+/// What a request may do to keys.
+pub(super) struct Rights(Vec<Role>);
+
+impl Rights {
+    /// Whether it may do everything.
+    pub(super) fn are_all(&self) -> bool {
+        self.0.iter().any(|role| role.role == ROOT)
+    }
+
+    /// Whether it may read or write at a path, and below it if it `is_recursive`.
+    pub(super) fn reach(&self, path: &[u8], is_write: bool, is_recursive: bool) -> bool {
+        let patterns = self.0.iter().flat_map(|role| {
+            let Patterns { read, write } = &role.permissions.kv;
+            items(if is_write { write } else { read })
+        });
+        let mut patterns = patterns.map(String::as_bytes);
+        self.are_all()
+            || patterns.any(|pattern| match pattern.strip_suffix(b"*") {
+                Some(start) => path.starts_with(start),
+                None => pattern == path && !is_recursive,
+            })
+    }
+}
+
+impl Role {
+    fn of_everything(name: &str) -> Self {
+        let all = Some(vec!["/*".to_owned()]);
+        let kv = Patterns {
+            read: all.clone(),
+            write: all,
+        };
+        Self {
+            role: name.to_owned(),
+            permissions: Permissions { kv },
+            ..Self::default()
+        }
+    }
+}
+
+fn items(list: &List) -> &[String] {
+    list.as_deref().unwrap_or_default()
+}
+
+fn is_empty(permissions: &Option<Permissions>) -> bool {
+    let patterns = permissions.as_ref().map(|permissions| &permissions.kv);
+    patterns.is_none_or(|kv| items(&kv.read).is_empty() && items(&kv.write).is_empty())
+}
+
+/// A list with some items more, of which none may be there, and some less.
+fn changed(
+    list: &List,
+    more: &List,
+    less: &List,
+    duplicate: impl Fn(&str) -> String,
+) -> Result<List, Refused> {
+    let mut now: BTreeSet<_> = items(list).iter().cloned().collect();
+    for item in items(more) {
+        if !now.insert(item.clone()) {
+            return Err(refuse(StatusCode::CONFLICT, duplicate(item)));
+        }
+    }
+    for item in items(less) {
+        now.remove(item);
+    }
+    Ok(Some(now.into_iter().collect()))
+}
+
+fn place(kind: &str, name: &str) -> Bytes {
+    [USERS, b"/", kind.as_bytes(), b"/", name.as_bytes()]
+        .concat()
+        .into()
+}
+
+fn parse<T: DeserializeOwned>(body: Result<Bytes, Unread>) -> Result<T, Refused> {
+    let body = body.map_err(|unread| refuse(unread.status, unread.reason))?;
+    let invalid = |_| refuse(StatusCode::BAD_REQUEST, "Invalid JSON in request body.");
+    serde_json::from_slice(&body).map_err(invalid)
+}
+
+impl V2 {
+    /// `path` is what follows in the path.
+    pub(super) async fn users(
+        &self,
+        request: &head::Parts,
+        body: Result<Bytes, Unread>,
+        path: &[u8],
+    ) -> Answer {
+        let path = String::from_utf8_lossy(path);
+        let parts: Vec<_> = path.split('/').skip(1).collect();
+        let (kind, name) = match parts[..] {
+            ["enable"] => ("enable", None),
+            [kind @ ("users" | "roles")] | [kind @ ("users" | "roles"), ""] => (kind, None),
+            [kind @ ("users" | "roles"), name] => (kind, Some(name)),
+            ["users" | "roles", ..] => {
+                return refuse(StatusCode::BAD_REQUEST, "Invalid path").into_answer();
+            }
+            _ => return crate::api::http::not_found(),
+        };
+        let allowed = match (kind, name) {
+            ("users" | "roles", None) => "GET",
+            _ => "GET,PUT,DELETE",
+        };
+        if let Some(refusal) = refused_method(request, allowed) {
+            return refusal;
+        }
+        if (kind, &request.method) == ("enable", &Method::GET) {
+            let is_enabled = self.auth.is_enabled() || self.has_users_of_its_own();
+            let text = format!("{{\"enabled\":{is_enabled}}}\n");
+            return self.with_cluster_id(answer(StatusCode::OK, JSON, text));
+        }
+        let caller = match self.root(request).await {
+            Ok(caller) => caller,
+            Err(refusal) => return refusal.into_answer(),
+        };
+        let answered = match (kind, name, &request.method) {
+            ("enable", ..) => self.enable(&caller, request.method == Method::PUT).await,
+            ("users", None, _) => Ok(self.all_users()),
+            ("users", Some(name), &Method::GET) => self.show_user(name),
+            ("users", Some(name), &Method::PUT) => self.put_user(&caller, name, body).await,
+            ("users", Some(name), _) => self.delete_user(&caller, name).await,
+            (_, None, _) => Ok(self.all_roles()),
+            (_, Some(name), &Method::GET) => {
+                let role = self.role(name).ok_or_else(|| no_role(name));
+                role.map(|(role, _)| line(StatusCode::OK, &role))
+            }
+            (_, Some(name), &Method::PUT) => self.put_role(&caller, name, body).await,
+            (_, Some(name), _) => self.delete_role(&caller, name).await,
+        };
+        self.with_cluster_id(answered.unwrap_or_else(Refused::into_answer))
+    }
+
+    /// Who sends a request that only those may send who may do everything.
+    pub(super) async fn root(&self, request: &head::Parts) -> Result<Caller, Refused> {
+        if request.method != Method::GET {
+            // What was acknowledged by another member counts, too.
+            let current = self.core.read_barrier().await;
+            current.map_err(|_| refuse(StatusCode::SERVICE_UNAVAILABLE, "During election"))?;
+        }
+        let caller = self.caller(request).await.ok_or_else(unauthorised)?;
+        let rights = self.rights(request).await.ok_or_else(unauthorised)?;
+        let is_admitted = rights.are_all() && self.guard.admit_again(&caller).await.is_ok();
+        is_admitted.then_some(caller).ok_or_else(unauthorised)
+    }
+
+    /// What a request may do, as far as users of this API have a say; nothing if it names none of them.
+    pub(super) async fn rights(&self, request: &head::Parts) -> Option<Rights> {
+        if self.auth.is_enabled() || !self.has_users_of_its_own() {
+            return Some(Rights(vec![Role::of_everything(ROOT)]));
+        }
+        if !request.headers.contains_key(AUTHORIZATION) {
+            return Some(Rights(
+                self.role(GUEST).map(|(role, _)| role).into_iter().collect(),
+            ));
+        }
+        let (name, password) = credentials(request)?;
+        let user = self.user(&name).map(|(user, _)| user);
+        let hash = user.as_ref().map(|user| user.password.clone());
+        let password = Passwords::significant(password);
+        let verified = self.auth.passwords.verify(password, hash).await;
+        verified.ok().filter(|is_right| *is_right)?;
+        Some(Rights(self.roles_of(&user?)))
+    }
+
+    fn has_users_of_its_own(&self) -> bool {
+        let enabled = self.file::<bool>(&[USERS, b"/enabled"].concat());
+        enabled.is_some_and(|(is_enabled, _)| is_enabled)
+    }
+
+    /// What is in a file, and its index.
+    fn file<T: DeserializeOwned>(&self, path: &[u8]) -> Option<(T, u64)> {
+        let state = self.core.state().read();
+        let node = state.v2().get(path)?;
+        let content = serde_json::from_slice(node.value.as_deref()?).ok()?;
+        Some((content, node.modified_index))
+    }
+
+    fn user(&self, name: &str) -> Option<(User, u64)> {
+        let (mut user, index) = self.file::<User>(&place("users", name))?;
+        add_root_role(&mut user);
+        Some((user, index))
+    }
+
+    fn role(&self, name: &str) -> Option<(Role, u64)> {
+        match name {
+            ROOT => Some((Role::of_everything(ROOT), 0)),
+            _ => self.file(&place("roles", name)),
+        }
+    }
+
+    fn roles_of(&self, user: &User) -> Vec<Role> {
+        let roles = items(&user.roles).iter();
+        roles.filter_map(|name| Some(self.role(name)?.0)).collect()
+    }
+
+    /// The names of all users or roles, in their order.
+    fn names(&self, kind: &str) -> Vec<String> {
+        let directory = place(kind, "");
+        let listed = {
+            let state = self.core.state().read();
+            state.v2().list(&directory[..directory.len() - 1], false)
+        };
+        let nodes = listed.unwrap_or_default().into_iter().skip(1);
+        let names = nodes.map(|(_, node)| node.key.slice(directory.len()..));
+        names
+            .map(|name| String::from_utf8_lossy(&name).into_owned())
+            .collect()
+    }
+
+    fn all_users(&self) -> Answer {
+        #[derive(Serialize)]
+        struct All {
+            users: Option<Vec<Shown>>,
+        }
+        let names = self.names("users").into_iter();
+        let users = names.filter_map(|name| Some(self.shown(self.user(&name)?.0)));
+        let users = Some(users.collect::<Vec<_>>()).filter(|users| !users.is_empty());
+        line(StatusCode::OK, &All { users })
+    }
+
+    fn all_roles(&self) -> Answer {
+        #[derive(Serialize)]
+        struct All {
+            roles: Vec<Role>,
+        }
+        let mut names = self.names("roles");
+        names.push(ROOT.to_owned());
+        names.sort();
+        let roles = names.iter().filter_map(|name| Some(self.role(name)?.0));
+        line(
+            StatusCode::OK,
+            &All {
+                roles: roles.collect(),
+            },
+        )
+    }
+
+    fn shown(&self, user: User) -> Shown {
+        Shown {
+            roles: self.roles_of(&user),
+            user: user.user,
+        }
+    }
+
+    fn show_user(&self, name: &str) -> Result<Answer, Refused> {
+        let (user, _) = self.user(name).ok_or_else(|| no_user(name))?;
+        // As in etcd, which takes it when it is granted, and leaves it out where it lists all users.
+        let mut roles = items(&user.roles).iter();
+        if let Some(missing) = roles.find(|role| self.role(role).is_none()) {
+            return Err(no_role(missing));
+        }
+        Ok(line(StatusCode::OK, &self.shown(user)))
+    }
+
+    async fn put_user(
+        &self,
+        caller: &Caller,
+        name: &str,
+        body: Result<Bytes, Unread>,
+    ) -> Result<Answer, Refused> {
+        let asked: User = parse(body)?;
+        let invalid = |why: &str| refuse(StatusCode::BAD_REQUEST, why);
+        if asked.user != name {
+            return Err(invalid("User JSON name does not match the name in the URL"));
+        }
+        let grants = !items(&asked.grant).is_empty() || !items(&asked.revoke).is_empty();
+        let has_roles = !items(&asked.roles).is_empty();
+        if grants && has_roles {
+            return Err(invalid("User JSON contains both roles and grant/revoke"));
+        }
+        let known = self.user(name);
+        let password = match asked.password.is_empty() {
+            true => None,
+            false => Some(self.hash(asked.password.clone()).await?),
+        };
+        let (mut user, status, index) = match known {
+            Some(_) if has_roles => {
+                let why = format!("auth: User {name} already exists.");
+                return Err(refuse(StatusCode::CONFLICT, why));
+            }
+            Some((known, index)) => {
+                let ungranted = items(&asked.revoke).iter();
+                let mut ungranted = ungranted.filter(|role| !items(&known.roles).contains(role));
+                if let Some(role) = ungranted.next() {
+                    let why = format!("auth: Revoking ungranted role {role} for user {name}");
+                    return Err(refuse(StatusCode::CONFLICT, why));
+                }
+                let roles = changed(&known.roles, &asked.grant, &asked.revoke, |role| {
+                    format!("auth: Granting duplicate role {role} for user {name}")
+                })?;
+                // To etcd, an empty list differs from none.
+                if password.is_none() && roles == known.roles {
+                    return Err(invalid(
+                        "auth: User not updated. Use grant/revoke/password to update the user.",
+                    ));
+                }
+                let password = password.unwrap_or(known.password);
+                (
+                    User {
+                        password,
+                        roles,
+                        ..asked
+                    },
+                    StatusCode::OK,
+                    index,
+                )
+            }
+            None if grants => return Err(no_user(name)),
+            None => {
+                let password = password.ok_or_else(|| {
+                    invalid(&format!(
+                        "auth: Cannot create user {name} with an empty password"
+                    ))
+                })?;
+                let status = match has_roles {
+                    true => StatusCode::OK,
+                    false => StatusCode::CREATED,
+                };
+                let mut user = User { password, ..asked };
+                add_root_role(&mut user);
+                (user, status, 0)
+            }
+        };
+        self.write(caller, place("users", name), &user, index)
+            .await?;
+        user.password.clear();
+        Ok(line(status, &user))
+    }
+
+    async fn put_role(
+        &self,
+        caller: &Caller,
+        name: &str,
+        body: Result<Bytes, Unread>,
+    ) -> Result<Answer, Refused> {
+        let asked: Role = parse(body)?;
+        let invalid = |why: &str| refuse(StatusCode::BAD_REQUEST, why);
+        if asked.role != name {
+            return Err(invalid("Role JSON name does not match the name in the URL"));
+        }
+        let grants = !is_empty(&asked.grant) || !is_empty(&asked.revoke);
+        if grants && !is_empty(&Some(asked.permissions.clone())) {
+            return Err(invalid(
+                "Role JSON contains both permissions and grant/revoke",
+            ));
+        }
+        if name == ROOT {
+            return Err(root_role());
+        }
+        let (role, status, index) = match self.role(name) {
+            None if grants => return Err(no_role(name)),
+            None => (asked, StatusCode::CREATED, 0),
+            Some(_) if !grants => {
+                let why = format!("auth: Role {name} already exists.");
+                return Err(refuse(StatusCode::CONFLICT, why));
+            }
+            Some((known, index)) => {
+                let before = &known.permissions.kv;
+                let more = asked.grant.unwrap_or_default().kv;
+                let less = asked.revoke.unwrap_or_default().kv;
+                let duplicate = |kind: &'static str| {
+                    move |path: &str| format!("auth: Granting duplicate {kind} permission {path}")
+                };
+                let kv = Patterns {
+                    read: changed(&before.read, &more.read, &less.read, duplicate("read"))?,
+                    write: changed(&before.write, &more.write, &less.write, duplicate("write"))?,
+                };
+                if kv == *before {
+                    return Err(invalid(
+                        "auth: Role not updated. Use grant/revoke to update the role.",
+                    ));
+                }
+                let permissions = Permissions { kv };
+                (
+                    Role {
+                        permissions,
+                        ..known
+                    },
+                    StatusCode::OK,
+                    index,
+                )
+            }
+        };
+        self.write(caller, place("roles", name), &role, index)
+            .await?;
+        Ok(line(status, &role))
+    }
+
+    async fn delete_user(&self, caller: &Caller, name: &str) -> Result<Answer, Refused> {
+        if name == ROOT && self.has_users_of_its_own() {
+            let why = "auth: Cannot delete root user while auth is enabled.";
+            return Err(refuse(StatusCode::FORBIDDEN, why));
+        }
+        let missing = format!("auth: User {name} does not exist");
+        self.delete(caller, place("users", name), missing).await
+    }
+
+    async fn delete_role(&self, caller: &Caller, name: &str) -> Result<Answer, Refused> {
+        if name == ROOT {
+            return Err(root_role());
+        }
+        let missing = format!("auth: Role {name} doesn't exist.");
+        self.delete(caller, place("roles", name), missing).await
+    }
+
+    async fn enable(&self, caller: &Caller, is_enabled: bool) -> Result<Answer, Refused> {
+        let conflict = |why: &str| Err(refuse(StatusCode::CONFLICT, why));
+        match (is_enabled, self.has_users_of_its_own()) {
+            (true, true) => return conflict("auth: already enabled"),
+            (false, false) => return conflict("auth: already disabled"),
+            (true, false) if self.user(ROOT).is_none() => {
+                return conflict("auth: No root user available, please create one");
+            }
+            _ => {}
+        }
+        if is_enabled && self.role(GUEST).is_none() {
+            let guest = Role::of_everything(GUEST);
+            self.write(caller, place("roles", GUEST), &guest, 0).await?;
+        }
+        let change = V2Change {
+            action: V2Action::Set.into(),
+            key: [USERS, b"/enabled"].concat().into(),
+            value: is_enabled.to_string().into(),
+            time: now(),
+            ..V2Change::default()
+        };
+        self.change(caller, change).await.map_err(not_written)?;
+        Ok(answer(StatusCode::OK, JSON, ""))
+    }
+
+    /// Writes a file that is new, or that is still as it was at an index.
+    async fn write(
+        &self,
+        caller: &Caller,
+        key: Bytes,
+        content: &impl Serialize,
+        index: u64,
+    ) -> Result<(), Refused> {
+        let action = match index {
+            0 => V2Action::Create,
+            _ => V2Action::CompareAndSwap,
+        };
+        let change = V2Change {
+            action: action.into(),
+            key,
+            value: serde_json::to_vec(content).unwrap_or_default().into(),
+            prev_index: index,
+            time: now(),
+            ..V2Change::default()
+        };
+        let written = self.change(caller, change).await;
+        written.map(drop).map_err(not_written)
+    }
+
+    async fn delete(
+        &self,
+        caller: &Caller,
+        key: Bytes,
+        missing: String,
+    ) -> Result<Answer, Refused> {
+        let change = V2Change {
+            action: V2Action::Delete.into(),
+            key,
+            time: now(),
+            ..V2Change::default()
+        };
+        match self.change(caller, change).await {
+            Ok(_) => Ok(answer(StatusCode::OK, JSON, "")),
+            Err(refusal) if refusal.code == code::KEY_NOT_FOUND => {
+                Err(refuse(StatusCode::NOT_FOUND, missing))
+            }
+            Err(refusal) => Err(not_written(refusal)),
+        }
+    }
+
+    async fn hash(&self, password: String) -> Result<String, Refused> {
+        let hashed = self.auth.passwords.hash(password).await;
+        hashed.map_err(|error| match error {
+            PasswordError::TooLong => refuse(
+                StatusCode::BAD_REQUEST,
+                "auth: The password is too long: 72 bytes count",
+            ),
+            PasswordError::Busy => refuse(StatusCode::SERVICE_UNAVAILABLE, "auth: Too many logins"),
+        })
+    }
+}
+
+fn add_root_role(user: &mut User) {
+    if user.user == ROOT && !items(&user.roles).iter().any(|role| role == ROOT) {
+        let roles = user.roles.get_or_insert_default();
+        roles.push(ROOT.to_owned());
+    }
+}
+
+fn no_user(name: &str) -> Refused {
+    refuse(
+        StatusCode::NOT_FOUND,
+        format!("auth: User {name} does not exist."),
+    )
+}
+
+fn no_role(name: &str) -> Refused {
+    refuse(
+        StatusCode::NOT_FOUND,
+        format!("auth: Role {name} does not exist."),
+    )
+}
+
+fn root_role() -> Refused {
+    let why = "auth: Cannot modify role root: is root role.";
+    refuse(StatusCode::FORBIDDEN, why)
+}
+
+fn not_written(refusal: error::Refusal) -> Refused {
+    let why = match refusal.code {
+        error::NOT_DONE => String::from_utf8_lossy(&refusal.cause).into_owned(),
+        _ => "auth: It was changed by somebody else at the same time: try again".to_owned(),
+    };
+    refuse(error::status(refusal.code), why)
+}

@@ -1,0 +1,164 @@
+//! Answers in JSON, byte for byte as etcd writes them.
+
+use std::time::Duration;
+
+use baton_proto::log::{V2Action, V2Event, V2Node};
+
+use super::error::{self, Refusal};
+use crate::telemetry::logging::civil_time;
+
+/// What happened, in a line. A quiet one leaves out to what.
+pub(super) fn event(event: &V2Event, is_quiet: bool) -> Vec<u8> {
+    let mut text = action(event.action());
+    let nodes = [("node", &event.node), ("prevNode", &event.prev_node)];
+    for (name, node) in nodes {
+        if let Some(node) = node.as_ref().filter(|_| !is_quiet) {
+            field(&mut text, name);
+            open(&mut text, node, event.time);
+            close(&mut text, node);
+        }
+    }
+    text.extend(b"}\n");
+    text
+}
+
+/// What was found, as the tree lists it. TTLs are counted from `time`, in nanoseconds since 1970.
+pub(super) fn listing(nodes: &[(usize, V2Node)], time: u64) -> Vec<u8> {
+    let mut text = action(V2Action::Get);
+    field(&mut text, "node");
+    // Directories are closed behind what is in them.
+    let mut opened = Vec::new();
+    for (depth, node) in nodes {
+        if *depth == opened.len() && *depth > 0 {
+            field(&mut text, "nodes");
+            text.push(b'[');
+        } else if *depth > 0 {
+            close_to(*depth, &mut text, &mut opened);
+            text.push(b',');
+        }
+        open(&mut text, node, time);
+        opened.push(node);
+    }
+    close_to(0, &mut text, &mut opened);
+    text.extend(b"}\n");
+    text
+}
+
+pub(super) fn refusal(refusal: &Refusal) -> Vec<u8> {
+    let message = error::message(refusal.code);
+    let mut text = format!("{{\"errorCode\":{},\"message\":\"{message}\"", refusal.code);
+    if !refusal.cause.is_empty() {
+        text.push_str(",\"cause\":");
+        quote(&refusal.cause, &mut text);
+    }
+    text.push_str(&format!(",\"index\":{}}}\n", refusal.index));
+    text.into_bytes()
+}
+
+fn close_to(depth: usize, text: &mut Vec<u8>, opened: &mut Vec<&V2Node>) {
+    while opened.len() > depth
+        && let Some(node) = opened.pop()
+    {
+        close(text, node);
+        if opened.len() > depth {
+            text.push(b']');
+        }
+    }
+}
+
+fn action(action: V2Action) -> Vec<u8> {
+    let name = match action {
+        V2Action::Get => "get",
+        V2Action::Set => "set",
+        V2Action::Create => "create",
+        V2Action::Update => "update",
+        V2Action::CompareAndSwap => "compareAndSwap",
+        V2Action::Delete => "delete",
+        V2Action::CompareAndDelete => "compareAndDelete",
+        V2Action::Expire => "expire",
+    };
+    format!("{{\"action\":\"{name}\"").into_bytes()
+}
+
+/// A node up to where `nodes` stands.
+fn open(text: &mut Vec<u8>, node: &V2Node, time: u64) {
+    text.push(b'{');
+    if !node.key.is_empty() {
+        string(text, "key", &node.key);
+    }
+    if let Some(value) = &node.value {
+        string(text, "value", value);
+    }
+    if node.dir {
+        field(text, "dir");
+        text.extend(b"true");
+    }
+    if let Some(expiration) = node.expiration {
+        string(text, "expiration", time_text(expiration).as_bytes());
+        let left = i128::from(expiration) - i128::from(time);
+        // Rounded up.
+        let ttl = -(-left).div_euclid(1_000_000_000);
+        number(text, "ttl", ttl);
+    }
+}
+
+fn close(text: &mut Vec<u8>, node: &V2Node) {
+    number(text, "modifiedIndex", node.modified_index.into());
+    number(text, "createdIndex", node.created_index.into());
+    text.push(b'}');
+}
+
+fn string(text: &mut Vec<u8>, name: &str, value: &[u8]) {
+    field(text, name);
+    let mut quoted = String::with_capacity(value.len() + 2);
+    quote(value, &mut quoted);
+    text.extend(quoted.as_bytes());
+}
+
+/// 0 is left out.
+fn number(text: &mut Vec<u8>, name: &str, number: i128) {
+    if number != 0 {
+        field(text, name);
+        text.extend(number.to_string().as_bytes());
+    }
+}
+
+fn field(text: &mut Vec<u8>, name: &str) {
+    if text.last() != Some(&b'{') {
+        text.push(b',');
+    }
+    text.extend(format!("\"{name}\":").as_bytes());
+}
+
+/// Adds a string as Go quotes it. What is no UTF-8 is shown as such, byte by byte.
+pub(super) fn quote(value: &[u8], text: &mut String) {
+    text.push('"');
+    for chunk in value.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '"' => text.push_str("\\\""),
+                '\\' => text.push_str("\\\\"),
+                '\n' => text.push_str("\\n"),
+                '\r' => text.push_str("\\r"),
+                '\t' => text.push_str("\\t"),
+                '\0'..='\x1f' | '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
+                    text.push_str(&format!("\\u{:04x}", u32::from(character)));
+                }
+                _ => text.push(character),
+            }
+        }
+        for _ in chunk.invalid() {
+            text.push_str("\\ufffd");
+        }
+    }
+    text.push('"');
+}
+
+/// A time of nanoseconds since 1970 as in RFC 3339, in UTC and as short as it can be.
+pub(super) fn time_text(nanos: u64) -> String {
+    let time = Duration::from_nanos(nanos);
+    let whole = civil_time(time);
+    let fraction = format!(".{:09}", time.subsec_nanos());
+    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+    format!("{whole}{fraction}Z")
+}

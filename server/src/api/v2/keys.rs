@@ -1,0 +1,276 @@
+//! `/v2/keys`.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+
+use baton_proto::log::command::Op;
+use baton_proto::log::{Caller, V2Action, V2Change, V2Event, V2Node};
+use baton_state_machine::Response;
+use baton_state_machine::v2::Listing;
+use bytes::Bytes;
+use futures_util::{Stream, StreamExt};
+use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use http::{Method, StatusCode, request as head};
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::Frame;
+
+use super::error::{self, Refusal, of_request};
+use super::form::Form;
+use super::request::Request;
+use super::watchers::Interest;
+use super::{V2, json, key_of, now, refused_method};
+use crate::api::http::{Answer, Unread, answer};
+use crate::core::ProposeError;
+use crate::core::admission::pair_cost;
+use crate::core::proposal::Proposal;
+use crate::rpc::error::RpcError;
+
+const METHODS: &str = "HEAD,GET,PUT,POST,DELETE";
+const FORM: &str = "application/x-www-form-urlencoded";
+
+/// How many nodes are read while the state stands still.
+const STEP_NODES: usize = 512;
+
+const INDEX: HeaderName = HeaderName::from_static("x-etcd-index");
+const RAFT_INDEX: HeaderName = HeaderName::from_static("x-raft-index");
+const RAFT_TERM: HeaderName = HeaderName::from_static("x-raft-term");
+
+impl Proposal for V2Change {
+    type Response = Result<Arc<V2Event>, Refusal>;
+    const NAME: &'static str = "V2Change";
+
+    fn into_op(self) -> Op {
+        Op::V2Change(self)
+    }
+
+    fn response(answer: Response) -> Option<Self::Response> {
+        match answer {
+            Response::V2Change(response) => Some(response),
+            _ => None,
+        }
+    }
+}
+
+/// An answer without its headers.
+#[derive(Debug)]
+pub(super) struct Found {
+    pub(super) status: StatusCode,
+    pub(super) index: u64,
+    pub(super) text: Vec<u8>,
+}
+
+impl Found {
+    pub(super) fn changed(event: &V2Event, is_quiet: bool) -> Self {
+        let is_new = match event.action() {
+            V2Action::Create => true,
+            V2Action::Set => event.prev_node.is_none(),
+            _ => false,
+        };
+        Self {
+            status: if is_new {
+                StatusCode::CREATED
+            } else {
+                StatusCode::OK
+            },
+            index: event.node.as_ref().map_or(0, |node| node.modified_index),
+            text: json::event(event, is_quiet),
+        }
+    }
+
+    pub(super) fn refused(refusal: &Refusal) -> Self {
+        Self {
+            status: error::status(refusal.code),
+            index: refusal.index,
+            text: json::refusal(refusal),
+        }
+    }
+}
+
+impl V2 {
+    /// `path` is what follows in the path.
+    pub(super) async fn keys(
+        &self,
+        request: &head::Parts,
+        body: Result<Bytes, Unread>,
+        path: &[u8],
+    ) -> Answer {
+        if let Some(refusal) = refused_method(request, METHODS) {
+            return refusal;
+        }
+        let answered = self.try_keys(request, body, path).await;
+        self.with_cluster_id(answered.unwrap_or_else(|refusal| {
+            let Found {
+                status,
+                index,
+                text,
+            } = Found::refused(&refusal);
+            let mut answer = answer(status, "application/json", text);
+            answer.headers_mut().insert(INDEX, index.into());
+            answer
+        }))
+    }
+
+    async fn try_keys(
+        &self,
+        request: &head::Parts,
+        body: Result<Bytes, Unread>,
+        path: &[u8],
+    ) -> Result<Answer, Refusal> {
+        let key = key_of(path);
+        let body = match is_form(request) {
+            true => body.map_err(|unread| {
+                let why = match unread.status {
+                    StatusCode::PAYLOAD_TOO_LARGE => "http: POST too large".to_owned(),
+                    _ => unread.reason,
+                };
+                of_request(error::INVALID_FORM, why)
+            })?,
+            false => Bytes::new(),
+        };
+        let query = request.uri.query().unwrap_or_default();
+        let form = Form::read(&body, query.as_bytes())?;
+        let asked = Request::read(&request.method, key.clone(), &form, now())?;
+        let mut users = self.auth.revision();
+        let caller = self.caller(request).await;
+        let unauthorised = || of_request(error::UNAUTHORISED, "Insufficient credentials");
+        let caller = caller.ok_or_else(unauthorised)?;
+        let rights = self.rights(request).await.ok_or_else(unauthorised)?;
+        let (is_write, is_recursive) = asked.reach();
+        if !rights.reach(path, is_write, is_recursive) {
+            return Err(unauthorised());
+        }
+        match asked {
+            Request::Get {
+                is_recursive,
+                is_current,
+            } => {
+                if is_current {
+                    self.core.read_barrier().await.map_err(not_done)?;
+                }
+                let listed = self.list(key, is_recursive).await;
+                self.counts.add(V2Action::Get, listed.is_ok());
+                let (nodes, index) = listed?;
+                let text = json::listing(&nodes, now());
+                Ok(self.answer_with(StatusCode::OK, index, whole(text)))
+            }
+            Request::Watch {
+                is_recursive,
+                is_stream,
+                from,
+            } => {
+                let interest = Interest {
+                    key,
+                    is_recursive,
+                    is_stream,
+                    from,
+                };
+                let (events, index) = {
+                    let state = self.core.state().read();
+                    let events = self.watchers.watch(state.v2(), &interest)?;
+                    (events, state.v2().index())
+                };
+                let mut stopping = self.core.stopping();
+                let ended = async move {
+                    tokio::select! {
+                        _ = stopping.wait_for(|stopping| *stopping) => {}
+                        // Whoever may still watch asks again.
+                        _ = users.changed() => {}
+                    }
+                };
+                let lines = events.map(|event| json::event(&event, false));
+                let lines = lines.take_until(ended);
+                Ok(self.answer_with(StatusCode::OK, index, in_lines(lines)))
+            }
+            Request::Change { change, is_quiet } => {
+                let action = change.action();
+                let event = self.change(&caller, change).await;
+                self.counts.add(action, event.is_ok());
+                let event = event?;
+                let Found {
+                    status,
+                    index,
+                    text,
+                } = Found::changed(&event, is_quiet);
+                Ok(self.answer_with(status, index, whole(text)))
+            }
+        }
+    }
+
+    /// What is at a key, and the index as of which it is. Others get their turn meanwhile.
+    async fn list(
+        &self,
+        key: Bytes,
+        is_recursive: bool,
+    ) -> Result<(Vec<(usize, V2Node)>, u64), Refusal> {
+        let mut listing = Listing::new(key, is_recursive);
+        loop {
+            let index = {
+                let state = self.core.state().read();
+                let is_complete = listing.step(state.v2(), STEP_NODES)?;
+                is_complete.then(|| state.v2().index())
+            };
+            if let Some(index) = index {
+                return Ok((listing.into_nodes(), index));
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    pub(super) async fn change(
+        &self,
+        caller: &Caller,
+        change: V2Change,
+    ) -> Result<Arc<V2Event>, Refusal> {
+        let grows = self.core.state().read().v2().grows_by(&change);
+        if grows {
+            // Directories above that may have to be created. Each has its whole path.
+            let slashes = change.key.iter().enumerate();
+            let above = slashes.filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
+            let above: usize = above.sum();
+            if above > self.core.identity().request_bytes_max {
+                return Err(not_done(ProposeError::TooLarge));
+            }
+            // The event has it all, too.
+            let cost = pair_cost(above + 2 * (change.key.len() + change.value.len()));
+            self.admission.space(cost).await.map_err(not_done)?;
+        }
+        self.admission.backlog().map_err(not_done)?;
+        let committed = self.core.propose(caller, change).await;
+        committed.map_err(not_done)?.response
+    }
+
+    fn answer_with(&self, status: StatusCode, index: u64, mut answer: Answer) -> Answer {
+        *answer.status_mut() = status;
+        let raft = self.core.raft_status();
+        let headers = answer.headers_mut();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        headers.insert(INDEX, index.into());
+        headers.insert(RAFT_INDEX, raft.committed.into());
+        headers.insert(RAFT_TERM, raft.term.into());
+        answer
+    }
+}
+
+/// Others are not looked at, as in Go.
+fn is_form(request: &head::Parts) -> bool {
+    let content_type = request.headers.get(CONTENT_TYPE);
+    let content_type = content_type.and_then(|kind| kind.to_str().ok());
+    let kind = content_type.and_then(|kind| kind.split(';').next());
+    matches!(request.method, Method::PUT | Method::POST)
+        && kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case(FORM))
+}
+
+fn whole(text: Vec<u8>) -> Answer {
+    Answer::new(Full::from(text).boxed_unsync())
+}
+
+/// Each in one piece: clients in C take what comes at once for all of it.
+fn in_lines(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> Answer {
+    let frames = lines.map(|line| Ok::<_, Infallible>(Frame::data(line.into())));
+    Answer::new(StreamBody::new(frames).boxed_unsync())
+}
+
+/// Of what the cluster did not do, or may have done without telling.
+fn not_done(error: impl Into<RpcError>) -> Refusal {
+    of_request(error::NOT_DONE, error.into().wire().1)
+}

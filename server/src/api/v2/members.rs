@@ -1,0 +1,231 @@
+//! `/v2/members` and `/v2/machines`.
+
+use baton_proto::etcdserverpb::Member;
+use baton_proto::peer::MemberRefusal;
+use baton_proto::peer::member_change::Kind;
+use bytes::Bytes;
+use http::header::CONTENT_TYPE;
+use http::{Method, StatusCode, request as head};
+use serde::{Deserialize, Serialize};
+
+use super::{V2, json, refused_method};
+use crate::api::http::{Answer, Unread, answer, error};
+use crate::config::{Url, member_id};
+use crate::core::MembersError;
+
+pub(super) const JSON: &str = "application/json";
+
+#[derive(Deserialize)]
+struct Wanted {
+    #[serde(rename = "peerURLs", default)]
+    peer_urls: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Listed<'a> {
+    members: Vec<Shown<'a>>,
+}
+
+/// In the order in which etcd has the fields.
+#[derive(Serialize)]
+struct Shown<'a> {
+    id: String,
+    name: &'a str,
+    #[serde(rename = "peerURLs")]
+    peer_urls: &'a [String],
+    #[serde(rename = "clientURLs")]
+    client_urls: &'a [String],
+}
+
+impl<'a> From<&'a Member> for Shown<'a> {
+    fn from(member: &'a Member) -> Self {
+        Self {
+            id: format!("{:x}", member.id),
+            name: &member.name,
+            peer_urls: &member.peer_ur_ls,
+            client_urls: &member.client_ur_ls,
+        }
+    }
+}
+
+impl V2 {
+    /// `id` is what follows in the path.
+    pub(super) async fn members(
+        &self,
+        request: &head::Parts,
+        body: Result<Bytes, Unread>,
+        id: &[u8],
+    ) -> Answer {
+        if let Some(refusal) = refused_method(request, "GET,POST,DELETE,PUT") {
+            return refusal;
+        }
+        let caller = match request.method {
+            Method::GET => self.caller(request).await.ok_or_else(unauthorised),
+            _ => self.root(request).await,
+        };
+        if let Err(refusal) = caller {
+            return self.with_cluster_id(refusal.into_answer());
+        }
+        let id = String::from_utf8_lossy(id);
+        let answered = match request.method {
+            Method::GET => self.find(&id),
+            Method::POST => self.add(request, body).await,
+            _ if id.is_empty() => {
+                let refusal = error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
+                return self.with_cluster_id(refusal);
+            }
+            Method::PUT => self.update(request, body, &id).await,
+            _ => self.remove(&id).await,
+        };
+        self.with_cluster_id(answered.unwrap_or_else(Refused::into_answer))
+    }
+
+    fn find(&self, id: &str) -> Result<Answer, Refused> {
+        let leader = self.core.raft_status().leader;
+        let state = self.core.state().read();
+        let members = state.members();
+        match id {
+            "" => {
+                let members = members.values().map(Shown::from).collect();
+                Ok(line(StatusCode::OK, &Listed { members }))
+            }
+            "leader" => match members.get(&leader) {
+                Some(leader) => Ok(line(StatusCode::OK, &Shown::from(leader))),
+                None => Err(refuse(StatusCode::SERVICE_UNAVAILABLE, "During election")),
+            },
+            _ => Err(refuse(StatusCode::NOT_FOUND, "Not found")),
+        }
+    }
+
+    async fn add(
+        &self,
+        request: &head::Parts,
+        body: Result<Bytes, Unread>,
+    ) -> Result<Answer, Refused> {
+        let peer_ur_ls = wanted(request, body)?;
+        let unique = self.core.unique_number();
+        let member = Member {
+            id: member_id(&peer_ur_ls, "", Some(unique)),
+            peer_ur_ls,
+            ..Member::default()
+        };
+        self.change_members(Kind::Add(member.clone()), "").await?;
+        Ok(line(StatusCode::CREATED, &Shown::from(&member)))
+    }
+
+    async fn update(
+        &self,
+        request: &head::Parts,
+        body: Result<Bytes, Unread>,
+        id: &str,
+    ) -> Result<Answer, Refused> {
+        let member = Member {
+            id: parse(id)?,
+            peer_ur_ls: wanted(request, body)?,
+            ..Member::default()
+        };
+        self.change_members(Kind::Update(member), id).await
+    }
+
+    async fn remove(&self, id: &str) -> Result<Answer, Refused> {
+        let number = parse(id)?;
+        if self.core.was_removed(number) {
+            let why = format!("Member permanently removed: {id}");
+            return Err(refuse(StatusCode::GONE, why));
+        }
+        self.change_members(Kind::Remove(number), id).await
+    }
+
+    async fn change_members(&self, change: Kind, id: &str) -> Result<Answer, Refused> {
+        let Err(why) = self.core.change_members(change).await else {
+            return Ok(answer(StatusCode::NO_CONTENT, JSON, ""));
+        };
+        Err(match why {
+            MembersError::Refused(MemberRefusal::NotFound) => unknown(id),
+            MembersError::Refused(MemberRefusal::UrlExists) => {
+                refuse(StatusCode::CONFLICT, "membership: peerURL exists")
+            }
+            MembersError::Refused(MemberRefusal::IdExists) => {
+                refuse(StatusCode::CONFLICT, "membership: ID exists")
+            }
+            MembersError::Refused(_) | MembersError::Failed(_) => {
+                tracing::warn!(%why, "members were not changed over the v2 API");
+                refuse(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")
+            }
+        })
+    }
+
+    /// Where clients reach all members.
+    pub(super) async fn machines(&self, request: &head::Parts) -> Answer {
+        if let Some(refusal) = refused_method(request, "GET,HEAD") {
+            return refusal;
+        }
+        if self.caller(request).await.is_none() {
+            return unauthorised().into_answer();
+        }
+        let mut urls: Vec<_> = {
+            let state = self.core.state().read();
+            let members = state.members().values();
+            members.flat_map(|m| m.client_ur_ls.clone()).collect()
+        };
+        urls.sort();
+        answer(StatusCode::OK, "text/plain; charset=utf-8", urls.join(", "))
+    }
+}
+
+fn parse(id: &str) -> Result<u64, Refused> {
+    u64::from_str_radix(id, 16).map_err(|_| unknown(id))
+}
+
+fn unknown(id: &str) -> Refused {
+    refuse(StatusCode::NOT_FOUND, format!("No such member: {id}"))
+}
+
+/// The addresses that a request has for a member.
+fn wanted(request: &head::Parts, body: Result<Bytes, Unread>) -> Result<Vec<String>, Refused> {
+    let kind = request.headers.get(CONTENT_TYPE);
+    let kind = kind.map_or("", |kind| kind.to_str().unwrap_or_default());
+    if kind.split(';').next() != Some(JSON) {
+        let why = format!("Bad Content-Type {kind}, accept {JSON}");
+        return Err(refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
+    }
+    let body = body.map_err(|unread| refuse(unread.status, unread.reason))?;
+    let invalid = |why: String| refuse(StatusCode::BAD_REQUEST, why);
+    let wanted: Wanted = serde_json::from_slice(&body).map_err(|why| invalid(why.to_string()))?;
+    if wanted.peer_urls.is_empty() {
+        return Err(invalid("no valid URLs given".to_owned()));
+    }
+    let urls = Url::parse_peers(&wanted.peer_urls).map_err(invalid)?;
+    Ok(urls.iter().map(Url::to_string).collect())
+}
+
+pub(super) fn line(status: StatusCode, content: &impl Serialize) -> Answer {
+    let text = serde_json::to_string(content).unwrap_or_default();
+    // As Go does.
+    let text = text.replace('<', "\\u003c").replace('>', "\\u003e");
+    let text = text.replace('&', "\\u0026");
+    answer(status, JSON, text + "\n")
+}
+
+pub(super) fn unauthorised() -> Refused {
+    refuse(StatusCode::UNAUTHORIZED, "Insufficient credentials")
+}
+
+pub(super) fn refuse(status: StatusCode, why: impl Into<String>) -> Refused {
+    let why = why.into();
+    Refused { status, why }
+}
+
+/// Why there is no answer. Keys have [refusals](super::error) of their own.
+pub(super) struct Refused {
+    status: StatusCode,
+    why: String,
+}
+
+impl Refused {
+    pub(super) fn into_answer(self) -> Answer {
+        let mut text = "{\"message\":".to_owned();
+        json::quote(self.why.as_bytes(), &mut text);
+        answer(self.status, JSON, text + "}")
+    }
+}

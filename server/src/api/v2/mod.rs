@@ -1,0 +1,194 @@
+//! etcd's v2 API over plain HTTP: keys in a tree of their own, and the members.
+//!
+//! Clients of old compare texts, so answers have every byte as etcd 3.4 sends it. The tree is in the state machine
+//! ([`baton_state_machine::v2`]); this part reads requests, writes answers and tells those who wait.
+
+mod auth;
+mod error;
+mod form;
+mod json;
+mod keys;
+mod members;
+mod paths;
+mod request;
+#[cfg(test)]
+mod rows;
+mod stats;
+mod users;
+mod watchers;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_proto::log::V2Expire;
+use bytes::Bytes;
+use http::header::{ALLOW, HeaderName, HeaderValue};
+use http::{Request, StatusCode, request as head};
+
+use super::grpc::Guard;
+use super::http::{self as pages, Answer, Pages, RequestBody};
+use crate::auth::Auth;
+use crate::core::Core;
+use crate::core::admission::Admission;
+use crate::core::proposal::ITSELF;
+use crate::telemetry::logging::since_epoch;
+use stats::Counts;
+pub use watchers::Watchers;
+
+/// What its paths begin with.
+pub const PREFIX: &str = "/v2/";
+
+enum Route {
+    Keys,
+    Members,
+    Auth,
+    Machines,
+    Stats(fn(&V2) -> Answer),
+}
+
+/// The routing table. `tests/e2e/route_permissions.rs` requires an entry for every route in it.
+const ROUTES: [(&str, Route); 7] = [
+    ("/v2/keys", Route::Keys),
+    ("/v2/members", Route::Members),
+    ("/v2/auth", Route::Auth),
+    ("/v2/machines", Route::Machines),
+    ("/v2/stats/self", Route::Stats(V2::own_stats)),
+    ("/v2/stats/leader", Route::Stats(V2::leader_stats)),
+    ("/v2/stats/store", Route::Stats(V2::store_stats)),
+];
+
+/// Returns the path of each route. Some routes also serve the paths below theirs.
+pub fn route_paths() -> impl Iterator<Item = &'static str> {
+    ROUTES.into_iter().map(|(path, _)| path)
+}
+
+/// The longest body, as in Go.
+const BODY_BYTES_MAX: usize = 10 << 20;
+
+/// Pause between two looks for keys that have expired, while there are some that will.
+const EXPIRY_INTERVAL: Duration = Duration::from_millis(500);
+
+const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
+
+/// The API.
+pub struct V2 {
+    core: Core,
+    guard: Guard,
+    auth: Arc<Auth>,
+    admission: Admission,
+    watchers: Arc<Watchers>,
+    counts: Counts,
+    /// Since 1970.
+    started: Duration,
+}
+
+impl V2 {
+    /// Of the member behind `core`, whose store may hold `quota_bytes`.
+    pub fn new(
+        core: Core,
+        guard: Guard,
+        auth: Arc<Auth>,
+        watchers: Arc<Watchers>,
+        quota_bytes: Option<u64>,
+    ) -> Self {
+        Self {
+            admission: Admission::new(core.clone(), quota_bytes),
+            core,
+            guard,
+            auth,
+            watchers,
+            counts: Counts::default(),
+            started: since_epoch(),
+        }
+    }
+
+    /// For listeners.
+    pub fn into_pages(self) -> Pages {
+        let v2 = Arc::new(self);
+        Arc::new(move |request| {
+            let v2 = Arc::clone(&v2);
+            Box::pin(async move { v2.answer(request).await })
+        })
+    }
+
+    async fn answer(&self, request: Request<RequestBody>) -> Answer {
+        let (request, body) = request.into_parts();
+        // Also where nobody looks at it: the connection would close behind the answer.
+        let body = body.read(BODY_BYTES_MAX).await;
+        let path = match paths::read(&request) {
+            Ok(path) => path,
+            Err(answer) => return *answer,
+        };
+        let mut routes = ROUTES.iter();
+        match routes.find_map(|(start, route)| Some((route, under(start, &path)?))) {
+            Some((Route::Keys, key)) => self.keys(&request, body, key).await,
+            Some((Route::Members, id)) => {
+                let id = id.strip_prefix(b"/").unwrap_or(id);
+                self.members(&request, body, id).await
+            }
+            Some((Route::Auth, path)) => self.users(&request, body, path).await,
+            Some((Route::Machines, b"")) => self.machines(&request).await,
+            Some((Route::Stats(stats), b"")) => self.stats(&request, *stats).await,
+            _ => pages::not_found(),
+        }
+    }
+
+    fn with_cluster_id(&self, mut answer: Answer) -> Answer {
+        let id = format!("{:x}", self.core.cluster_id());
+        if let Ok(id) = HeaderValue::try_from(id) {
+            answer.headers_mut().insert(CLUSTER_ID, id);
+        }
+        answer
+    }
+}
+
+/// What follows in a path that is `start` or below it.
+fn under<'a>(start: &str, path: &'a [u8]) -> Option<&'a [u8]> {
+    let rest = path.strip_prefix(start.as_bytes())?;
+    (rest.is_empty() || rest[0] == b'/').then_some(rest)
+}
+
+/// A key as the tree has it, from what follows in the path.
+fn key_of(path: &[u8]) -> Bytes {
+    Bytes::copy_from_slice(path.strip_suffix(b"/").unwrap_or(path))
+}
+
+/// The refusal of a method that is not among the `allowed`.
+fn refused_method(request: &head::Parts, allowed: &'static str) -> Option<Answer> {
+    if allowed.split(',').any(|method| request.method == method) {
+        return None;
+    }
+    let mut refusal = pages::error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
+    let allowed = HeaderValue::from_static(allowed);
+    refusal.headers_mut().insert(ALLOW, allowed);
+    Some(refusal)
+}
+
+/// Nanoseconds since 1970, from which TTLs are counted.
+fn now() -> u64 {
+    nanos(since_epoch())
+}
+
+fn nanos(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+/// While this member leads, has keys removed that have expired. On every member, for others may serve the API. Never returns.
+pub async fn expire(core: Core, watchers: Arc<Watchers>) {
+    loop {
+        let next = core.state().read().v2().next_expiration();
+        let Some(next) = next else {
+            watchers.changed().await;
+            continue;
+        };
+        let time = now();
+        if core.is_leader() && next <= time {
+            // What did not expire now is found again at the next look.
+            let _ = core.propose(ITSELF, V2Expire { time }).await;
+        }
+        tokio::time::sleep(EXPIRY_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+//! `/v2/stats`: how this member does, for dashboards of that time.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use baton_proto::log::V2Action;
+use http::{StatusCode, request};
+use serde::Serialize;
+
+use super::members::{refuse, unauthorised};
+use super::{V2, json, nanos, refused_method};
+use crate::api::http::{Answer, answer};
+use crate::telemetry::logging::since_epoch;
+
+/// What is counted, in the order in which etcd shows it.
+const ACTIONS: [(V2Action, &str); 7] = [
+    (V2Action::Get, "gets"),
+    (V2Action::Set, "sets"),
+    (V2Action::Delete, "delete"),
+    (V2Action::Update, "update"),
+    (V2Action::Create, "create"),
+    (V2Action::CompareAndSwap, "compareAndSwap"),
+    (V2Action::CompareAndDelete, "compareAndDelete"),
+];
+
+/// Requests that this member has answered.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    succeeded: [AtomicU64; ACTIONS.len()],
+    failed: [AtomicU64; ACTIONS.len()],
+}
+
+impl Counts {
+    pub(super) fn add(&self, action: V2Action, has_succeeded: bool) {
+        let counts = match has_succeeded {
+            true => &self.succeeded,
+            false => &self.failed,
+        };
+        for ((counted, _), count) in ACTIONS.iter().zip(counts) {
+            if *counted == action {
+                count.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+    }
+}
+
+/// In the order in which etcd has the fields, as below.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Own {
+    name: String,
+    id: String,
+    state: &'static str,
+    start_time: String,
+    leader_info: LeaderInfo,
+    recv_append_request_cnt: u64,
+    send_append_request_cnt: u64,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LeaderInfo {
+    leader: String,
+    uptime: String,
+    start_time: String,
+}
+
+#[derive(Serialize)]
+struct Leader {
+    leader: String,
+    followers: BTreeMap<String, Follower>,
+}
+
+#[derive(Serialize)]
+struct Follower {
+    latency: Latency,
+    counts: Answered,
+}
+
+/// In milliseconds.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Latency {
+    current: f64,
+    average: f64,
+    standard_deviation: f64,
+    minimum: f64,
+    maximum: f64,
+}
+
+#[derive(Serialize)]
+struct Answered {
+    fail: u64,
+    success: u64,
+}
+
+impl V2 {
+    pub(super) async fn stats(
+        &self,
+        request: &request::Parts,
+        stats: impl Fn(&Self) -> Answer,
+    ) -> Answer {
+        if let Some(refusal) = refused_method(request, "GET") {
+            return refusal;
+        }
+        match self.caller(request).await {
+            Some(_) => stats(self),
+            None => unauthorised().into_answer(),
+        }
+    }
+
+    pub(super) fn own_stats(&self) -> Answer {
+        let me = self.core.member_id();
+        let name = self
+            .core
+            .state()
+            .read()
+            .members()
+            .get(&me)
+            .map(|member| member.name.clone());
+        let leadership = *self.core.leadership().borrow();
+        let uptime = leadership.since.elapsed();
+        let (sent, received) = self.core.shared.peers.appends();
+        shown(&Own {
+            name: name.unwrap_or_default(),
+            id: format!("{me:x}"),
+            state: match leadership.leader == me {
+                true => "StateLeader",
+                false => "StateFollower",
+            },
+            start_time: time_text(self.started),
+            leader_info: LeaderInfo {
+                leader: format!("{:x}", leadership.leader),
+                uptime: format!("{}s", uptime.as_secs_f64()),
+                start_time: time_text(since_epoch().saturating_sub(uptime)),
+            },
+            recv_append_request_cnt: received,
+            send_append_request_cnt: sent,
+        })
+    }
+
+    /// Only the leader knows how the others do.
+    pub(super) fn leader_stats(&self) -> Answer {
+        let me = self.core.member_id();
+        if !self.core.is_leader() {
+            return refuse(StatusCode::FORBIDDEN, "not current leader").into_answer();
+        }
+        let answers = self.core.shared.peers.answers();
+        let followers = answers.into_iter().map(|(id, answers)| {
+            let latency = Latency {
+                current: answers.last,
+                average: answers.mean,
+                standard_deviation: answers.standard_deviation(),
+                minimum: answers.lowest,
+                maximum: answers.highest,
+            };
+            let counts = Answered {
+                fail: answers.failed,
+                success: answers.answered,
+            };
+            (format!("{id:x}"), Follower { latency, counts })
+        });
+        shown(&Leader {
+            leader: format!("{me:x}"),
+            followers: followers.collect(),
+        })
+    }
+
+    pub(super) fn store_stats(&self) -> Answer {
+        let counts = self.counts.succeeded.iter().zip(&self.counts.failed);
+        let mut text = "{".to_owned();
+        for ((_, name), counts) in ACTIONS.iter().zip(counts) {
+            let [succeeded, failed] =
+                [counts.0, counts.1].map(|count| count.load(Ordering::Relaxed));
+            text += &format!("\"{name}Success\":{succeeded},\"{name}Fail\":{failed},");
+        }
+        let (expired, watchers) = (self.watchers.expired(), self.watchers.count());
+        text += &format!("\"expireCount\":{expired},\"watchers\":{watchers}}}");
+        answer(StatusCode::OK, "application/json", text)
+    }
+}
+
+fn time_text(since_1970: Duration) -> String {
+    json::time_text(nanos(since_1970))
+}
+
+fn shown(stats: &impl Serialize) -> Answer {
+    let text = serde_json::to_string(stats).unwrap_or_default();
+    answer(StatusCode::OK, "application/json", text)
+}

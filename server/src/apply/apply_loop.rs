@@ -1,0 +1,788 @@
+//! Applies committed entries, in this order for each batch:
+//!
+//! 1. apply every entry to the state, record its events in the ring, so that later entries can read what
+//!    it wrote, and queue the changed rows for the state store;
+//! 2. hand effects to the lessor, the compactor and those who know users: who may not read any more is told no event that
+//!    follows;
+//! 3. publish the events to watchers and wake those who wait in line for a deletion;
+//! 4. answer those who proposed here.
+//!
+//! Publishing before answering means that a client which saw its write acknowledged finds the event
+//! under way on every watch of this member.
+
+use std::io;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_proto::log::command::Op;
+use baton_proto::log::{self, Command};
+use baton_state_machine::{
+    Applied, Effect, Loading, RevisionEvents, RowChange, State, Table, ValuesKept,
+};
+use bytes::Bytes;
+use futures_util::{FutureExt, TryFutureExt};
+use metrics::{Histogram, counter, histogram};
+use parking_lot::{Mutex, RwLock, RwLockWriteGuard};
+use prost::Message;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::apply_thread::ApplyThread;
+use super::delete_notify::Wakes;
+use super::lessor::LeaseView;
+use super::pending_proposals::{Outcome, Waiters};
+use crate::base::chaos::{Mutant, Point, planted, planted_once, point, reach};
+use crate::base::core_thread;
+use crate::storage::flusher::{AllRows, Flusher};
+use crate::storage::salvage;
+use crate::storage::state_digest::StateDigests;
+use crate::storage::state_hash::{self, StateHashes};
+use crate::storage::{
+    APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, StateStore, meta_value,
+};
+use crate::watch::{History, WatchHub};
+
+/// What an entry holds.
+#[allow(clippy::large_enum_variant, reason = "nearly all hold a command")]
+pub enum Payload {
+    /// Opens a term.
+    Blank,
+    /// A change.
+    Command(Command),
+    /// A new membership.
+    Membership(log::Membership),
+}
+
+/// Takes the effects of a batch.
+pub type OnEffects = Box<dyn Fn(&[Effect]) + Send + Sync>;
+
+/// A committed entry.
+pub struct Entry {
+    /// Its place in the log.
+    pub id: log::LogId,
+    /// What it holds.
+    pub payload: Payload,
+}
+
+/// The one writer of the state.
+pub struct ApplyLoop {
+    /// This member.
+    pub member_id: u64,
+    /// The state. Written here only.
+    pub state: Arc<RwLock<State>>,
+    /// The part of the state that renewals read.
+    pub lease_view: Arc<LeaseView>,
+    /// Recent events, and values that are not in memory.
+    pub history: Arc<History>,
+    /// Where watchers are told.
+    pub hub: Arc<WatchHub>,
+    /// Who waits in line.
+    pub wakes: Arc<Wakes>,
+    /// Where effects go.
+    pub effects: OnEffects,
+    /// Who waits for outcomes.
+    pub waiters: Arc<Waiters>,
+    /// Where rows go.
+    pub flusher: Flusher,
+    /// Where they end up.
+    pub store: Arc<dyn StateStore>,
+    /// What the state hashes to after each entry.
+    pub hashes: Arc<StateHashes>,
+    /// Digests of the whole store, for full comparisons.
+    pub digests: Arc<StateDigests>,
+    /// Where a state that a snapshot contradicts is saved. `None` in simulation.
+    pub salvage_dir: Option<PathBuf>,
+    /// Becomes true when an entry declares that this member has diverged.
+    pub diverged: watch::Sender<bool>,
+    /// The last applied entry, told after each batch.
+    pub applied: watch::Sender<Option<log::LogId>>,
+    /// The membership as of the last applied entry.
+    pub membership: Arc<Mutex<log::StoredMembership>>,
+    /// How long entries take.
+    pub times: ApplyTimes,
+    /// The values that are kept in memory.
+    pub values: ValuesKept,
+    /// Where entries are applied that take long; in simulation there is none.
+    pub thread: Option<ApplyThread>,
+}
+
+/// A batch that takes longer to apply than this counts as slow.
+const SLOW: Duration = Duration::from_millis(100);
+/// A batch that visits as many keys is never applied on the core thread: some milliseconds' work.
+const KEYS_MANY: usize = 4096;
+/// So many entries are worth another thread's wake-up.
+const ENTRIES_MANY: usize = 64;
+
+/// How long entries took to apply, by operation and outcome. What a member does on its own account (the
+/// end of leases, its name) is not among etcd's operations and not measured, nor are the rare changes of users and roles.
+pub struct ApplyTimes {
+    puts: [Histogram; 2],
+    deletes: [Histogram; 2],
+    txns: [Histogram; 2],
+    compactions: [Histogram; 2],
+    grants: [Histogram; 2],
+    revocations: [Histogram; 2],
+    alarms: [Histogram; 2],
+    /// Entries that take longer are logged.
+    slow: Duration,
+}
+
+impl ApplyTimes {
+    /// Of the recorder that is installed.
+    pub fn new() -> Self {
+        let of = |op: &'static str| {
+            ["false", "true"].map(|success| {
+                histogram!(
+                    "etcd_server_apply_duration_seconds",
+                    "op" => op, "success" => success, "version" => "v3"
+                )
+            })
+        };
+        Self {
+            puts: of("Put"),
+            deletes: of("DeleteRange"),
+            txns: of("Txn"),
+            compactions: of("Compaction"),
+            grants: of("LeaseGrant"),
+            revocations: of("LeaseRevoke"),
+            alarms: of("Alarm"),
+            slow: Duration::MAX,
+        }
+    }
+
+    /// Has entries logged that take longer than `slow`.
+    #[must_use]
+    pub fn warn_above(self, slow: Duration) -> Self {
+        Self { slow, ..self }
+    }
+
+    fn record(&self, command: &Command, applied: &Applied, took: Duration) {
+        let (op, by_success) = match command.op {
+            Some(Op::Put(_)) => ("Put", &self.puts),
+            Some(Op::DeleteRange(_)) => ("DeleteRange", &self.deletes),
+            Some(Op::Txn(_)) => ("Txn", &self.txns),
+            Some(Op::Compact(_)) => ("Compaction", &self.compactions),
+            Some(Op::LeaseGrant(_)) => ("LeaseGrant", &self.grants),
+            Some(Op::LeaseRevoke(_)) => ("LeaseRevoke", &self.revocations),
+            Some(Op::Alarm(_)) => ("Alarm", &self.alarms),
+            _ => return,
+        };
+        if took > self.slow {
+            tracing::warn!(
+                op,
+                ?took,
+                "expected-duration" = ?self.slow,
+                "apply request took too long"
+            );
+        }
+        by_success[usize::from(applied.outcome.is_ok())].record(took);
+    }
+}
+
+impl Default for ApplyTimes {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl ApplyLoop {
+    /// Applies a batch of consecutive entries: here, or on another thread where that takes long.
+    ///
+    /// # Errors
+    /// If the other thread ended, or something came out of its order. This member must apply nothing more then: it would
+    /// differ from the others, and spread that.
+    pub async fn apply(self: &Arc<Self>, entries: Vec<Entry>) -> io::Result<()> {
+        self.check_order(&entries)?;
+        let are_many = entries.len() >= ENTRIES_MANY;
+        let brief = match self.thread.as_ref().filter(|t| are_many && t.helps()) {
+            Some(thread) => {
+                let this = Arc::clone(self);
+                let locked = core_thread::lock_for_long();
+                let brief = thread.run(move || this.apply_if_brief(entries)).await;
+                drop(locked);
+                // Whoever waited for the state has it before the next batch does.
+                tokio::task::yield_now().await;
+                brief?
+            }
+            None => self.apply_if_brief(entries),
+        };
+        let entries = match brief {
+            ControlFlow::Break(applied) => return applied,
+            ControlFlow::Continue(entries) => entries,
+        };
+        let this = Arc::clone(self);
+        let paused = core_thread::pause_readers().await;
+        let apply = move || this.apply_to(this.state.write(), entries);
+        let applied = match &self.thread {
+            Some(thread) => thread.run(apply).await,
+            None => self.flusher.run(apply).await,
+        };
+        drop(paused);
+        tokio::task::yield_now().await;
+        applied?
+    }
+
+    /// Applies a batch, or returns it if it is heavy or a long read holds the state's lock.
+    fn apply_if_brief(&self, entries: Vec<Entry>) -> ControlFlow<io::Result<()>, Vec<Entry>> {
+        if self.keys_visited(&entries) < KEYS_MANY
+            && let Some(state) = self.state.try_write_for(core_thread::WRITE_WAIT_MAX)
+        {
+            return ControlFlow::Break(self.apply_to(state, entries));
+        }
+        ControlFlow::Continue(entries)
+    }
+
+    fn check_order(&self, entries: &[Entry]) -> io::Result<()> {
+        let mut before = *self.applied.borrow();
+        for Entry { id, .. } in entries {
+            let follows = before.is_none_or(|b| id.index == b.index + 1 && id.term >= b.term);
+            if !follows {
+                return Err(out_of_order(format!(
+                    "entry {id:?} was given after {before:?}"
+                )));
+            }
+            before = Some(*id);
+        }
+        Ok(())
+    }
+
+    fn keys_visited(&self, entries: &[Entry]) -> usize {
+        let state = self.state.read();
+        let visited = entries.iter().map(|entry| match &entry.payload {
+            Payload::Command(command) => state.keys_visited(command, KEYS_MANY),
+            Payload::Blank | Payload::Membership(_) => 0,
+        });
+        visited.sum()
+    }
+
+    fn apply_to(
+        &self,
+        mut state: RwLockWriteGuard<'_, State>,
+        entries: Vec<Entry>,
+    ) -> io::Result<()> {
+        let Some(last) = entries.last().map(|e| e.id) else {
+            return Ok(());
+        };
+        let before = self.applied.borrow().map_or(0, |id| id.term);
+        let mut events: Vec<Arc<RevisionEvents>> = Vec::new();
+        let mut effects = Vec::new();
+        let mut rows: Vec<RowChange> = Vec::new();
+        let mut answers = Vec::new();
+        point(Point::ApplyBefore);
+        let begun = Instant::now();
+        let mut revision = state.revision();
+        for entry in entries {
+            let (id, rows_before) = (entry.id, rows.len());
+            let is_compared = self.restart_hash_if_asked(&entry.payload);
+            let mut applied = self.apply_one(&mut state, entry, &mut answers, &mut rows);
+            for changes in &applied.events {
+                revision = next_revision(revision, id, changes)?;
+                self.history.ring().push(changes.clone());
+            }
+            events.append(&mut applied.events);
+            effects.append(&mut applied.effects);
+            rows.append(&mut applied.rows);
+            self.hashes.add(id, &rows[rows_before..], revision);
+            if is_compared {
+                // Every member must digest the same state, wherever its batch ends.
+                self.queue_rows(std::mem::take(&mut rows), id, revision);
+                let view = self.flusher.view().map_ok(|(view, _)| view);
+                self.digests.start(id.index, revision, view.boxed());
+            }
+        }
+        point(Point::ApplyBeforeRows);
+        self.queue_rows(rows, last, revision);
+        self.lease_view.update(&state, &effects, &events);
+        drop(state);
+        if begun.elapsed() > SLOW {
+            counter!("etcd_server_slow_apply_total").increment(1);
+        }
+        point(Point::ApplyAfterRows);
+
+        if !effects.is_empty() {
+            (self.effects)(&effects);
+        }
+        let member = self.member_id;
+        if effects.contains(&Effect::DataDiffers { member }) {
+            self.diverged.send_replace(true);
+        }
+        if *self.diverged.borrow() {
+            // The cluster has just moved past the tokens that this member issued, so it must issue no more.
+            events.clear();
+            self.waiters.stopped();
+        }
+        if !events.is_empty() {
+            self.hub.publish(&events);
+            self.wakes.deleted(&events);
+        }
+        point(Point::ApplyBeforeAnswer);
+        // Whoever sees `applied` relies on it that everyone up to there was answered.
+        for (id, outcome) in answers {
+            self.waiters.answer(id, outcome);
+        }
+        self.applied.send_replace(Some(last));
+        if last.term > before {
+            self.waiters.term_applied(last.term);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the entry starts a full comparison.
+    fn restart_hash_if_asked(&self, payload: &Payload) -> bool {
+        let Payload::Command(Command {
+            op: Some(Op::BeginStateHash(begin)),
+            ..
+        }) = payload
+        else {
+            return false;
+        };
+        if begin.compare.is_none_or(|compare| compare.restart_hash) {
+            self.hashes.restart(begin.compare.is_some());
+        }
+        begin.compare.is_some()
+    }
+
+    /// Queues the rows of the entries up to `last`, with the position and the hash that must be stored atomically with them.
+    fn queue_rows(&self, mut rows: Vec<RowChange>, last: log::LogId, revision: i64) {
+        rows.push(meta_row(APPLIED_KEY, last.encode_to_vec()));
+        rows.extend(self.hashes.row().map(|row| meta_row(STATE_HASH_KEY, row)));
+        let generation = self.history.ring().generation();
+        self.flusher.write(rows, Some(revision), generation);
+    }
+
+    fn apply_one(
+        &self,
+        state: &mut State,
+        entry: Entry,
+        answers: &mut Vec<(u64, Outcome)>,
+        rows: &mut Vec<RowChange>,
+    ) -> Applied {
+        match entry.payload {
+            Payload::Blank => {
+                let blank = Command::default();
+                let mut applied = state.apply_reading(entry.id.term, &blank, &*self.history, false);
+                applied.effects.push(Effect::TermBegun);
+                applied
+            }
+            Payload::Command(mut command) => {
+                let is_put = matches!(command.op, Some(Op::Put(_)));
+                if is_put && planted_once(Mutant::SkipEntry) {
+                    command.op = None;
+                }
+                let is_awaited =
+                    command.origin == self.member_id && self.waiters.is_waiting(command.request_id);
+                let begun = Instant::now();
+                let mut applied =
+                    state.apply_reading(entry.id.term, &command, &*self.history, is_awaited);
+                if is_put && planted_once(Mutant::ApplyTwice) {
+                    let again = state.apply_reading(entry.id.term, &command, &*self.history, false);
+                    applied.events.extend(again.events);
+                    applied.rows.extend(again.rows);
+                }
+                self.times.record(&command, &applied, begun.elapsed());
+                if is_awaited {
+                    answers.push((command.request_id, Outcome::of(&mut applied)));
+                }
+                applied
+            }
+            Payload::Membership(membership) => {
+                let applied = state.set_membership(&membership);
+                let mut current = self.membership.lock();
+                let before = current.membership.take().unwrap_or_default();
+                let left = before.nodes.into_keys();
+                let left = left.filter(|id| !membership.nodes.contains_key(id));
+                current.removed.extend(left);
+                current.log_id = Some(entry.id);
+                current.membership = Some(membership);
+                rows.push(meta_row(MEMBERSHIP_KEY, current.encode_to_vec()));
+                applied
+            }
+        }
+    }
+
+    /// Does whatever takes longer the larger a snapshot is, beside the state in use: consensus neither votes nor takes entries
+    /// while a snapshot is being installed.
+    ///
+    /// # Errors
+    /// If its rows make no state, or cannot be stored.
+    pub async fn prepare(&self, last: log::LogId, rows: AllRows) -> io::Result<Prepared> {
+        self.save_if_contradicted(last, &rows).await?;
+        let (store, values) = (Arc::clone(&self.store), self.values);
+        let prepare = move || -> io::Result<_> {
+            let (state, membership, hash) = load(&rows, last, values)?;
+            let content = store.prepare(&mut rows.iter().cloned().map(Ok))?;
+            Ok(Parts {
+                state,
+                membership,
+                hash,
+                content,
+                rows,
+            })
+        };
+        Ok(Prepared {
+            flusher: self.flusher.clone(),
+            parts: Some(self.flusher.run(prepare).await??),
+        })
+    }
+
+    /// A state that was never compared with the other members may have diverged under an earlier release, and hold the only copy
+    /// of an acknowledged write. A member that falls behind during its upgrade must not lose that to a snapshot.
+    async fn save_if_contradicted(&self, last: log::LogId, rows: &AllRows) -> io::Result<()> {
+        let is_uncompared = self.applied.borrow().is_some() && !self.hashes.is_comparable();
+        let Some(dir) = self.salvage_dir.clone().filter(|_| is_uncompared) else {
+            return Ok(());
+        };
+        let (size, view) = core_thread::patient(async {
+            let state = self.state.read();
+            (state.changes_size(), self.flusher.view())
+        })
+        .await;
+        let (member, own, rows) = (self.member_id, (view.await?.0, size), Arc::clone(rows));
+        let save = move || salvage::save_if_contradicted(&dir, member, own, (last.index, &rows));
+        self.flusher.run(save).await?
+    }
+
+    /// Takes over a snapshot: the state, the store and every position become the snapshot's.
+    ///
+    /// # Errors
+    /// If it is older than what was applied, or the store cannot be replaced.
+    pub async fn install(&self, last: log::LogId, mut prepared: Prepared) -> io::Result<()> {
+        let applied = *self.applied.borrow();
+        if applied.is_some_and(|applied| last.index < applied.index) {
+            return Err(out_of_order(format!(
+                "a snapshot up to {last:?} was given after {applied:?}"
+            )));
+        }
+        let parts = prepared.parts.take();
+        let Parts {
+            state,
+            membership,
+            hash,
+            content,
+            rows,
+        } = parts.ok_or_else(|| out_of_order("a snapshot was given twice".to_owned()))?;
+        reach(Point::InstallBeforeReplace).await;
+        self.flusher.replace(content).await?;
+        reach(Point::InstallAfterReplace).await;
+        let revision = state.revision();
+        let compact_revision = state.compact_revision();
+        let replaced = {
+            let mut current = core_thread::write_state(&self.state).await;
+            self.lease_view.reset(&state);
+            self.hashes.resume(hash, revision);
+            *self.membership.lock() = membership;
+            let revisions = self.history.ring().reset(revision);
+            (std::mem::replace(&mut *current, state), revisions)
+        };
+        let compacted = Effect::Compacted {
+            revision: compact_revision,
+        };
+        // Some may have been ended by entries that the snapshot stands for. As with those, who may not read any more is told
+        // nothing that follows.
+        (self.effects)(&[
+            compacted,
+            Effect::MembersChanged,
+            Effect::AuthChanged,
+            Effect::AllTokensEnded,
+            Effect::V2Replaced,
+            Effect::LeasesReplaced,
+        ]);
+        point(Point::WatchReset);
+        let (hub, wakes) = (Arc::clone(&self.hub), Arc::clone(&self.wakes));
+        let tell = move || {
+            hub.reset(revision);
+            wakes.all();
+        };
+        self.flusher.run(tell).await?;
+        self.waiters.snapshot_installed(last.term);
+        self.applied.send_replace(Some(last));
+        self.waiters.term_applied(last.term);
+        self.flusher.discard((replaced, rows));
+        Ok(())
+    }
+}
+
+/// A snapshot that can be taken over at once.
+pub struct Prepared {
+    flusher: Flusher,
+    /// `None` once it was.
+    parts: Option<Parts>,
+}
+
+struct Parts {
+    state: State,
+    membership: log::StoredMembership,
+    hash: Option<log::StoredStateHash>,
+    /// The rows, in the state store.
+    content: Replacement,
+    rows: AllRows,
+}
+
+impl Drop for Prepared {
+    fn drop(&mut self) {
+        if let Some(parts) = self.parts.take() {
+            self.flusher.discard(parts);
+        }
+    }
+}
+
+/// The state that the rows of a snapshot make, the membership among them, and the state's hash if it has one.
+fn load(
+    rows: &AllRows,
+    last: log::LogId,
+    values: ValuesKept,
+) -> io::Result<(State, log::StoredMembership, Option<log::StoredStateHash>)> {
+    let invalid = |e: String| io::Error::new(io::ErrorKind::InvalidData, e);
+    let state = Loading::keeping(values).load(&mut rows.iter().cloned());
+    let state = state.map_err(|e| invalid(e.to_string()))?;
+    let membership = meta_value(rows, MEMBERSHIP_KEY)
+        .map(log::StoredMembership::decode)
+        .transpose()
+        .map_err(|e| invalid(e.to_string()))?
+        .unwrap_or_default();
+    let hash = meta_value(rows, STATE_HASH_KEY).filter(|_| !planted(Mutant::TornSnapshot));
+    let hash = state_hash::decode(hash, last)?;
+    Ok((state, membership, hash))
+}
+
+/// The revision of the changes that an entry made, which must be the one after `revision`.
+fn next_revision(revision: i64, id: log::LogId, changes: &RevisionEvents) -> io::Result<i64> {
+    let made = changes.revision;
+    if changes.follows(revision) {
+        return Ok(made);
+    }
+    Err(out_of_order(format!(
+        "{id:?} made revision {made} after {revision}"
+    )))
+}
+
+fn out_of_order(text: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, text)
+}
+
+fn meta_row(key: &'static [u8], value: Vec<u8>) -> RowChange {
+    RowChange {
+        table: Table::Meta,
+        key: Bytes::from_static(key),
+        value: Some(value.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+
+    use baton_proto::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, PutRequest};
+    use futures_util::FutureExt;
+
+    use super::*;
+    use crate::storage::MemStore;
+    use crate::storage::flusher::{Hooks, Work};
+    use crate::watch::Ring;
+    use crate::watch::ring::RingLimits;
+
+    fn command(op: Op) -> Command {
+        Command {
+            op: Some(op),
+            ..Command::default()
+        }
+    }
+
+    fn put(key: usize) -> Command {
+        command(Op::Put(PutRequest {
+            key: format!("k{key}").into(),
+            value: "v".into(),
+            ..PutRequest::default()
+        }))
+    }
+
+    /// Over `state`, and what the flusher has to do.
+    fn applying(state: State) -> (Arc<ApplyLoop>, Work) {
+        let revision = state.revision();
+        let store = Arc::new(MemStore::new());
+        let (flusher, work) = Flusher::new(store.clone(), Hooks::none());
+        let ring = Arc::new(Ring::new(revision, RingLimits::default()));
+        let apply_loop = ApplyLoop {
+            member_id: 1,
+            lease_view: Arc::new(LeaseView::new(&state)),
+            state: Arc::new(RwLock::new(state)),
+            history: Arc::new(History::new(Arc::clone(&ring), Box::new(|_| Ok(None)))),
+            hub: WatchHub::new(ring, revision),
+            wakes: Arc::default(),
+            effects: Box::new(|_| {}),
+            waiters: Arc::new(Waiters::new(0)),
+            flusher,
+            store,
+            hashes: Arc::default(),
+            digests: Arc::default(),
+            salvage_dir: None,
+            diverged: watch::Sender::new(false),
+            applied: watch::Sender::new(None),
+            membership: Arc::default(),
+            times: ApplyTimes::new(),
+            values: ValuesKept::default(),
+            thread: None,
+        };
+        (Arc::new(apply_loop), work)
+    }
+
+    #[tokio::test]
+    async fn only_the_entry_after_the_last_is_applied() {
+        let (apply_loop, _work) = applying(State::new());
+        apply_loop
+            .applied
+            .send_replace(Some(log::LogId { term: 2, index: 5 }));
+        let apply = async |term, index| {
+            let (id, payload) = (log::LogId { term, index }, Payload::Command(put(0)));
+            apply_loop.apply(vec![Entry { id, payload }]).await
+        };
+        for (term, index) in [(2, 5), (2, 7), (1, 6)] {
+            assert!(apply(term, index).await.is_err(), "{index} in {term}");
+        }
+        assert_eq!(apply_loop.state.read().key_count(), 0);
+        apply(2, 6).await.unwrap();
+    }
+
+    #[test]
+    fn only_the_revision_after_the_last_is_taken() {
+        let events = State::new().apply(1, &put(0), None).events;
+        let made = events[0].revision;
+        let id = log::LogId::default();
+        let taken = [made - 2, made - 1, made].map(|last| next_revision(last, id, &events[0]).ok());
+        assert_eq!(taken, [None, Some(made), None]);
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_older_than_what_was_applied_is_refused() {
+        let (apply_loop, work) = applying(State::new());
+        let [old, applied] = [4, 5].map(|index| log::LogId { term: 1, index });
+        apply_loop.applied.send_replace(Some(applied));
+        let installed = async {
+            let prepared = apply_loop.prepare(old, Arc::default()).await?;
+            apply_loop.install(old, prepared).await
+        };
+        let refused = tokio::select! {
+            refused = installed => refused,
+            () = work.run() => panic!("it runs as long as it is used"),
+        };
+        assert!(refused.is_err());
+    }
+
+    #[tokio::test]
+    async fn a_deletion_of_very_many_keys_is_applied_by_the_flusher() {
+        let mut state = State::new();
+        for key in 0..KEYS_MANY {
+            state.apply(1, &put(key), None);
+        }
+        let (apply_loop, work) = applying(state);
+        let delete = DeleteRangeRequest {
+            key: "k".into(),
+            range_end: "l".into(),
+            ..DeleteRangeRequest::default()
+        };
+        let entry = Entry {
+            id: log::LogId { term: 1, index: 1 },
+            payload: Payload::Command(command(Op::DeleteRange(delete))),
+        };
+        let mut applied = pin!(apply_loop.apply(vec![entry]));
+        let at_once = applied.as_mut().now_or_never();
+        assert!(at_once.is_none(), "consensus would wait for this");
+        assert!(work.run().now_or_never().is_none());
+        let when_done = applied.as_mut().now_or_never();
+        assert!(when_done.is_none(), "whoever waits for the state is next");
+        applied.now_or_never().expect("it is done").unwrap();
+        assert_eq!(apply_loop.state.read().key_count(), 0);
+    }
+
+    #[tokio::test]
+    async fn many_entries_are_applied_on_a_thread_of_their_own() {
+        let (apply_loop, _work) = applying(State::new());
+        let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
+        apply_loop.thread = Some(ApplyThread::beside(4).unwrap());
+        let apply_loop = Arc::new(apply_loop);
+        let entries = (0..ENTRIES_MANY).map(|key| Entry {
+            id: log::LogId {
+                term: 1,
+                index: key as u64 + 1,
+            },
+            payload: Payload::Command(put(key)),
+        });
+        let mut applied = pin!(apply_loop.apply(entries.collect()));
+        let at_once = applied.as_mut().now_or_never();
+        assert!(at_once.is_none(), "consensus would wait for this");
+        applied.await.unwrap();
+        assert_eq!(apply_loop.state.read().key_count(), ENTRIES_MANY);
+    }
+
+    #[tokio::test]
+    async fn the_rows_of_a_snapshot_are_read_by_the_flusher() {
+        let (apply_loop, work) = applying(State::new());
+        let nonsense = (Table::Rev, Bytes::new(), Bytes::new());
+        let rows = Arc::new(vec![nonsense]);
+        let mut prepared = pin!(apply_loop.prepare(log::LogId::default(), rows));
+        let at_once = prepared.as_mut().now_or_never();
+        assert!(at_once.is_none(), "the core would wait for this");
+        assert!(work.run().now_or_never().is_none());
+        let refused = prepared.now_or_never().expect("they were read");
+        assert!(refused.is_err());
+    }
+
+    /// Or they would be told of keys that the roles of that snapshot don't let them read.
+    #[tokio::test]
+    async fn watchers_hear_of_a_snapshot_after_those_who_know_users() {
+        let rows = State::new().apply(1, &put(0), None).rows.into_iter();
+        let rows = rows.filter_map(|row| Some((row.table, row.key, row.value?)));
+        let rows = Arc::new(rows.collect::<Vec<_>>());
+        let (apply_loop, work) = applying(State::new());
+        let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
+        let hub = Arc::clone(&apply_loop.hub);
+        let published = Arc::clone(&hub);
+        let (tell, told) = std::sync::mpsc::channel();
+        apply_loop.effects = Box::new(move |_| tell.send(published.published()).unwrap());
+        let last = log::LogId::default();
+        let installed = async {
+            let prepared = apply_loop.prepare(last, rows).await?;
+            apply_loop.install(last, prepared).await
+        };
+        tokio::select! {
+            installed = installed => installed.unwrap(),
+            () = work.run() => panic!("it runs as long as it is used"),
+        }
+        assert_eq!(told.recv().unwrap() + 1, hub.published());
+    }
+
+    #[tokio::test]
+    async fn a_state_that_a_snapshot_replaced_is_dropped_by_the_flusher() {
+        let mut state = State::new();
+        let grant = LeaseGrantRequest { id: 7, ttl: 60 };
+        drop(state.apply(1, &command(Op::LeaseGrant(grant)), None));
+        let put = PutRequest {
+            key: "lock/holder".into(),
+            lease: 7,
+            ..PutRequest::default()
+        };
+        drop(state.apply(1, &command(Op::Put(put)), None));
+        // The state has it, too.
+        let lease = state.lease(7).expect("granted above");
+        let key = lease.keys.first().expect("attached above").clone();
+        let (apply_loop, work) = applying(state);
+        let mut work = pin!(work.run());
+        let last = log::LogId::default();
+        let installed = async {
+            let prepared = apply_loop.prepare(last, Arc::default()).await?;
+            apply_loop.install(last, prepared).await
+        };
+        let installed = tokio::select! {
+            biased;
+            () = &mut work => panic!("it runs as long as it is used"),
+            installed = installed => installed,
+        };
+        installed.expect("no rows make an empty state");
+        assert_eq!(apply_loop.state.read().key_count(), 0);
+        assert!(!key.is_unique(), "consensus would wait for this");
+        assert!(work.now_or_never().is_none());
+        assert!(key.is_unique());
+    }
+}

@@ -1,0 +1,932 @@
+//! Lease deadlines. Only the leader keeps them; the log only records that a lease exists.
+//!
+//! A renewal moves a deadline in the leader's memory and writes nothing. When a deadline passes, the leader *proposes* the expiry,
+//! and the lease ends when that entry is applied, at the same log position on every member. The entry carries the leader's term and
+//! is void in any other, so a stalled leader cannot end a lease that its successor has extended. A new leader gives every lease
+//! its full TTL plus an election timeout, which covers whatever its predecessors promised.
+//!
+//! *Quiet* leases are the exception. Clients renew after a third of the TTL. If a lease goes unrenewed for longer, the leader
+//! announces its remaining time in a log entry, and the next leader continues from there. If a quiet lease is renewed after all,
+//! the leader commits a retraction before it acknowledges the renewal. So a lease that is renewed in time costs no entry, and an
+//! abandoned one ends on time, or an election timeout after a failover. Announcements are not replicated state: a member that
+//! missed one gives the full TTL.
+//!
+//! Renewals do not wait for the apply loop; `Core::renew_here` explains why that is safe.
+
+mod unapplied;
+mod view;
+
+pub use unapplied::Unapplied;
+pub use view::LeaseView;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::Future;
+use std::time::Duration;
+
+use baton_proto::log::{Expire, LeaseTime};
+use baton_state_machine::Effect;
+use futures_util::FutureExt;
+use metrics::{Counter, counter, histogram};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::base::chaos::{Mutant, delay_expiry, now, planted};
+use crate::base::core_thread;
+
+/// What a lease lives on beyond its time, so that the answer that promised the time can travel and
+/// a client that counts from its arrival is not betrayed.
+const GRACE: Duration = Duration::from_millis(100);
+/// Leases ended by one entry: each may have many keys, and applying must stay short.
+const EXPIRE_BATCH_MAX: usize = 500;
+/// Wait after a proposal that failed.
+const RETRY: Duration = Duration::from_millis(200);
+/// The part of its time, in percent, after which a lease that was not renewed counts as quiet.
+const QUIET_PERCENT: u32 = 40;
+/// Election timeouts by which a blocked thread, which may have unread renewals, can postpone an expiry.
+const DRAIN_TIMEOUTS: u32 = 30;
+
+/// The leader's clock for leases. On a follower it knows nothing and answers [`NotLeading`].
+#[derive(Debug)]
+pub struct Lessor {
+    election_timeout: Duration,
+    reign: Mutex<Option<Reign>>,
+    /// Locked after `reign`.
+    told: Mutex<Told>,
+    /// An earlier deadline than before, or a new reign.
+    rearm: Notify,
+    /// An announcement was queued.
+    queued: Notify,
+    /// A lease is gone, announcements are committed, or the reign is over.
+    ended: Notify,
+    unapplied: Mutex<Unapplied>,
+    renewed: Counter,
+}
+
+/// This member does not lead, or its first entry of the term is not applied yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("not a primary lessor")]
+pub struct NotLeading;
+
+/// What the leader told of leases that were quiet: when they end. Each of them counts only for the leader that comes next: one
+/// that has led in between may have renewed the lease.
+#[derive(Debug, Default)]
+struct Told {
+    in_term: BTreeMap<i64, Instant>,
+    in_term_before: BTreeMap<i64, Instant>,
+    /// Leases that this member renewed as the leader of a term before it had taken them in, with that term. They get their full
+    /// TTL, whatever was announced.
+    renewed: BTreeMap<i64, u64>,
+}
+
+impl Told {
+    fn forget_announcements(&mut self) {
+        self.in_term.clear();
+        self.in_term_before.clear();
+    }
+}
+
+/// One leadership.
+#[derive(Debug, Default)]
+struct Reign {
+    term: u64,
+    /// Every lease is known. Until then none is renewed, and none ends.
+    complete: bool,
+    leases: BTreeMap<i64, Lease>,
+    /// When to look at which lease. A keepalive changes nothing here: a lease that comes up early is put back.
+    timers: BTreeSet<(Instant, i64)>,
+    announcements: Announcements,
+}
+
+/// Announcements and retractions, in the order in which they have to reach the log.
+#[derive(Debug, Default)]
+struct Announcements {
+    uncommitted: VecDeque<LeaseTime>,
+    /// Number of earlier ones.
+    committed: usize,
+}
+
+impl Announcements {
+    /// Returns the value that `committed` has once this one is committed.
+    fn push(&mut self, id: i64, ms: Option<u64>) -> usize {
+        self.uncommitted.push_back(LeaseTime { id, ms });
+        self.committed + self.uncommitted.len()
+    }
+}
+
+#[derive(Debug)]
+struct Lease {
+    ttl: Duration,
+    /// For how long it may go without being renewed until it is quiet.
+    patience: Duration,
+    /// Its remaining time was announced, and no retraction is queued.
+    is_quiet: bool,
+    /// Number of announcements that must be committed before a renewal is acknowledged.
+    retracted_at: usize,
+    deadline: Instant,
+    /// When to look at it, never later than its deadline.
+    timer: Instant,
+    /// Its end is proposed; it cannot be renewed any more.
+    ending: bool,
+}
+
+impl Lease {
+    /// When to look at it next.
+    fn next_look(&self) -> Instant {
+        // As if it had been renewed its full time before its deadline.
+        let quiet_for = (self.ttl + GRACE).saturating_sub(self.patience);
+        match self.deadline.checked_sub(quiet_for) {
+            Some(quiet) if !self.is_quiet => quiet,
+            _ => self.deadline,
+        }
+    }
+
+    /// Gives it its full time again.
+    fn extend(&mut self) {
+        // A new leader's extension is not taken back.
+        self.deadline = self.deadline.max(now() + self.ttl + GRACE);
+    }
+}
+
+impl Reign {
+    fn grant(&mut self, id: i64, ttl: Duration, patience: Duration, deadline: Instant) {
+        self.revoke(id);
+        let mut lease = Lease {
+            ttl,
+            patience,
+            is_quiet: false,
+            retracted_at: 0,
+            deadline,
+            timer: deadline,
+            ending: false,
+        };
+        lease.timer = lease.next_look();
+        self.timers.insert((lease.timer, id));
+        self.leases.insert(id, lease);
+    }
+
+    fn revoke(&mut self, id: i64) {
+        if let Some(lease) = self.leases.remove(&id) {
+            self.timers.remove(&(lease.timer, id));
+        }
+    }
+
+    /// Extends a lease unless it is ending, and queues the retraction if it was quiet. Returns whether it queued one.
+    fn extend(&mut self, id: i64) -> bool {
+        let Some(lease) = self.leases.get_mut(&id).filter(|lease| !lease.ending) else {
+            return false;
+        };
+        let was_due = lease.deadline;
+        lease.extend();
+        let was_quiet = std::mem::take(&mut lease.is_quiet);
+        if was_quiet {
+            lease.retracted_at = self.announcements.push(id, None);
+            // Its holder renews more rarely than others.
+            let quiet_for = lease.deadline.duration_since(was_due);
+            lease.patience = lease.patience.max(quiet_for * 5 / 4);
+        }
+        was_quiet
+    }
+
+    fn has_expired(&self, now: Instant) -> bool {
+        let mut due = self.timers.range(..=(now, i64::MAX));
+        due.any(|(_, id)| self.leases.get(id).is_some_and(|l| l.deadline <= now))
+    }
+
+    /// Handles up to `most` timers: marks expired leases as ending, and queues announcements for quiet ones. Returns the
+    /// expired leases, and the time of the next timer.
+    fn take_due(&mut self, now: Instant, most: usize) -> (Expire, Option<Instant>) {
+        let mut due = Expire {
+            term: self.term,
+            ..Expire::default()
+        };
+        let mut quiet = 0;
+        while let Some((at, id)) = self.timers.first().copied() {
+            if at > now || due.lease_ids.len() + quiet >= most {
+                return (due, Some(at));
+            }
+            self.timers.pop_first();
+            let Some(lease) = self.leases.get_mut(&id) else {
+                continue;
+            };
+            if lease.deadline <= now {
+                lease.timer = lease.deadline;
+                lease.ending = true;
+                due.lease_ids.push(id);
+                continue;
+            }
+            if !lease.is_quiet && lease.next_look() <= now {
+                lease.is_quiet = true;
+                let left = lease.deadline.duration_since(now).as_millis();
+                // A part of a millisecond counts as one.
+                let ms = u64::try_from(left).ok().map(|left| left.saturating_add(1));
+                self.announcements.push(id, ms);
+                quiet += 1;
+            }
+            lease.timer = lease.next_look();
+            self.timers.insert((lease.timer, id));
+        }
+        (due, None)
+    }
+}
+
+impl Lessor {
+    /// A lessor that does not lead yet.
+    pub fn new(election_timeout: Duration) -> Self {
+        Self {
+            election_timeout,
+            reign: Mutex::new(None),
+            told: Mutex::default(),
+            rearm: Notify::new(),
+            queued: Notify::new(),
+            ended: Notify::new(),
+            unapplied: Mutex::default(),
+            renewed: counter!("etcd_debugging_lease_renewed_total"),
+        }
+    }
+
+    /// Prepares to lead `term`: from now on what is [applied](Self::effects) is taken in. Call it when the first entry of
+    /// the term is applied, so that no lease of an earlier term is missing.
+    pub fn prepare(&self, term: u64) {
+        *self.reign.lock() = Some(Reign {
+            term,
+            ..Reign::default()
+        });
+    }
+
+    /// For how long a lease may go without being renewed until the others are told.
+    fn patience(&self, ttl: Duration) -> Duration {
+        match ttl > 2 * self.election_timeout {
+            true => ttl * QUIET_PERCENT / 100,
+            // The next leader adds as much.
+            false => ttl + GRACE,
+        }
+    }
+
+    /// Takes in leases, each with its time to live: it gets that time from now on and an election timeout more, or what is
+    /// known to be left of it. Call it under the lock under which they were read, so that they are not revoked in between. Returns the id
+    /// of the last.
+    pub fn take_in(&self, leases: impl IntoIterator<Item = (i64, Duration)>) -> Option<i64> {
+        let mut reign = self.reign.lock();
+        let reign = reign.as_mut()?;
+        let told = self.told.lock();
+        let from = now() + self.election_timeout + GRACE;
+        let mut last = None;
+        for (id, ttl) in leases {
+            let deadline = match told.in_term_before.get(&id) {
+                _ if planted(Mutant::NoLeaseExtension) => now() + ttl / 2,
+                // Whoever could not renew it while nobody led has the time to do so.
+                Some(end) if !told.renewed.contains_key(&id) => (*end).clamp(from, from + ttl),
+                _ => from + ttl,
+            };
+            reign.grant(id, ttl, self.patience(ttl), deadline);
+            last = Some(id);
+        }
+        last
+    }
+
+    /// Begins to keep deadlines: every lease was taken in.
+    pub fn lead(&self) {
+        if let Some(reign) = self.reign.lock().as_mut() {
+            reign.complete = true;
+            let mut told = self.told.lock();
+            told.renewed.retain(|_, term| *term > reign.term);
+        }
+        self.rearm.notify_one();
+        self.ended.notify_waiters();
+    }
+
+    /// Forgets all deadlines: another member leads, or none.
+    pub fn follow(&self) {
+        *self.reign.lock() = None;
+        self.ended.notify_waiters();
+    }
+
+    /// Takes in what was applied. Called on every member, in apply order.
+    pub fn effects(&self, effects: &[Effect]) {
+        if !effects.iter().any(|effect| {
+            matches!(
+                effect,
+                Effect::LeaseGranted { .. }
+                    | Effect::LeaseRevoked { .. }
+                    | Effect::LeaseLeft { .. }
+                    | Effect::LeasesReplaced
+                    | Effect::AlarmsChanged
+                    | Effect::TermBegun
+            )
+        }) {
+            return;
+        }
+        let now = now();
+        let mut reign = self.reign.lock();
+        let mut told = self.told.lock();
+        for effect in effects {
+            match *effect {
+                Effect::LeaseGranted { id, ttl } => {
+                    counter!("etcd_debugging_lease_granted_total").increment(1);
+                    histogram!("etcd_debugging_lease_ttl_total").record(ttl.as_secs_f64());
+                    if let Some(reign) = reign.as_mut() {
+                        reign.grant(id, ttl, self.patience(ttl), now + ttl + GRACE);
+                    }
+                }
+                Effect::LeaseRevoked { id } => {
+                    counter!("etcd_debugging_lease_revoked_total").increment(1);
+                    told.in_term.remove(&id);
+                    told.in_term_before.remove(&id);
+                    if let Some(reign) = reign.as_mut() {
+                        reign.revoke(id);
+                    }
+                }
+                Effect::LeaseLeft { id, left } => {
+                    match left {
+                        // Their clocks may run at slightly different rates.
+                        Some(left) => told.in_term.insert(id, now + left + left / 1000),
+                        None => told.in_term.remove(&id),
+                    };
+                    // The announcement was about an earlier lease with the same id.
+                    if let Some(reign) = reign.as_mut().filter(|_| left.is_some())
+                        && let Some(lease) = reign.leases.get_mut(&id)
+                        && !lease.is_quiet
+                        && lease.retracted_at == 0
+                    {
+                        lease.retracted_at = reign.announcements.push(id, None);
+                        self.queued.notify_one();
+                    }
+                }
+                Effect::TermBegun => told.in_term_before = std::mem::take(&mut told.in_term),
+                // A CORRUPT alarm voids the retractions that are committed while it is raised.
+                Effect::LeasesReplaced | Effect::AlarmsChanged => told.forget_announcements(),
+                _ => {}
+            }
+        }
+        drop((told, reign));
+        self.rearm.notify_one();
+        self.ended.notify_waiters();
+    }
+
+    /// Locks the index of committed entries that are not applied yet.
+    pub fn unapplied(&self) -> MutexGuard<'_, Unapplied> {
+        self.unapplied.lock()
+    }
+
+    /// Moves the deadline of a lease for a renewal that has just arrived. This promises the holder nothing yet.
+    pub fn extend(&self, id: i64) {
+        if self.reign.lock().as_mut().is_some_and(|r| r.extend(id)) {
+            self.queued.notify_one();
+        }
+    }
+
+    /// Renews a lease on the leader of `term` that has not taken in all leases yet, by making sure that the lease gets its full TTL
+    /// when it is taken in. `ttl` is `None` if the lease does not exist. Returns the same as [`renew`](Self::renew), or `None` if
+    /// all leases have been taken in.
+    pub fn renew_before_leading(&self, term: u64, id: i64, ttl: Option<Duration>) -> Option<i64> {
+        let mut reign = self.reign.lock();
+        if reign.as_ref().is_some_and(|r| r.complete && r.term >= term) {
+            return None;
+        }
+        let Some(ttl) = ttl else {
+            return Some(0);
+        };
+        self.told.lock().renewed.insert(id, term);
+        if let Some(lease) = reign.as_mut().and_then(|r| r.leases.get_mut(&id)) {
+            lease.extend();
+        }
+        Some(self.acknowledge(ttl))
+    }
+
+    /// Counts a renewal, and returns the TTL in seconds for its response.
+    pub fn acknowledge(&self, ttl: Duration) -> i64 {
+        self.renewed.increment(1);
+        // 0 would mean that the lease does not exist.
+        ttl.as_secs().max(1).cast_signed()
+    }
+
+    /// Gives a lease its full TTL again and returns the TTL in seconds, or 0 if the lease does not exist. Waits if the lease is
+    /// ending or was quiet. The caller first makes sure that every committed grant or end of the lease is applied, and
+    /// *afterwards* that this member still leads.
+    ///
+    /// # Errors
+    /// If this member does not lead.
+    pub async fn renew(&self, id: i64) -> Result<i64, NotLeading> {
+        loop {
+            let ended = self.ended.notified();
+            tokio::pin!(ended);
+            // Registered before looking, so that an end in between is not missed.
+            ended.as_mut().enable();
+            {
+                let mut reign = self.reign.lock();
+                let reign = reign.as_mut().filter(|reign| reign.complete);
+                let reign = reign.ok_or(NotLeading)?;
+                if reign.extend(id) {
+                    self.queued.notify_one();
+                }
+                let Some(lease) = reign.leases.get(&id) else {
+                    return Ok(10 * i64::from(planted(Mutant::KeepaliveAfterRevoke)));
+                };
+                if !lease.ending && reign.announcements.committed >= lease.retracted_at {
+                    return Ok(self.acknowledge(lease.ttl));
+                }
+            }
+            ended.await;
+        }
+    }
+
+    /// Returns once one of these leases, whose end was due, is gone: its id may be granted again at any moment, and the end
+    /// would be that of the new one.
+    pub async fn outdated(&self, ids: &[i64]) {
+        loop {
+            let ended = self.ended.notified();
+            tokio::pin!(ended);
+            ended.as_mut().enable();
+            let are_ending = self.reign.lock().as_ref().is_some_and(|reign| {
+                let is_ending = |id| reign.leases.get(id).is_some_and(|lease| lease.ending);
+                ids.iter().all(is_ending)
+            });
+            if !are_ending {
+                return;
+            }
+            ended.await;
+        }
+    }
+
+    /// The time a lease has left. `None` if there is no such lease.
+    ///
+    /// # Errors
+    /// If this member does not lead.
+    pub fn remaining(&self, id: i64) -> Result<Option<Duration>, NotLeading> {
+        let reign = self.reign.lock();
+        let reign = reign.as_ref().filter(|reign| reign.complete);
+        let reign = reign.ok_or(NotLeading)?;
+        let now = now() + GRACE;
+        Ok(reign
+            .leases
+            .get(&id)
+            .map(|lease| lease.deadline.saturating_duration_since(now)))
+    }
+
+    /// All leases, the one that ends first in front; `None` where this member does not lead.
+    pub fn by_deadline(&self) -> Option<Vec<i64>> {
+        let reign = self.reign.lock();
+        let mut leases: Vec<(Instant, i64)> = reign
+            .as_ref()
+            .filter(|reign| reign.complete)?
+            .leases
+            .iter()
+            .map(|(id, lease)| (lease.deadline, *id))
+            .collect();
+        drop(reign);
+        leases.sort_unstable();
+        Some(leases.into_iter().map(|(_, id)| id).collect())
+    }
+
+    /// Proposes expiries and announcements for as long as it is polled. A proposal has either `lease_ids`, and `propose` returns
+    /// once it is applied, or `left`, and `propose` returns once it is committed.
+    pub async fn run<P, F, E>(&self, propose: P)
+    where
+        P: Fn(Expire) -> F,
+        F: Future<Output = Result<(), E>>,
+    {
+        let succeeds = |expire| propose(expire).map(|result| result.is_ok());
+        futures_util::future::join(self.expire(&succeeds), self.announce(&succeeds)).await;
+    }
+
+    async fn expire<F: Future<Output = bool>>(&self, propose: impl Fn(Expire) -> F) {
+        loop {
+            let cutoff = now();
+            let has_expired = (self.reign.lock().as_ref()).is_some_and(|r| r.has_expired(cutoff));
+            if has_expired && !planted(Mutant::RenewalBehindApply) {
+                // A renewal that arrived in time may still be unread, because its thread was busy.
+                let limit = self.election_timeout * DRAIN_TIMEOUTS;
+                let _ = tokio::time::timeout(limit, core_thread::drain()).await;
+            }
+            let next = loop {
+                let (expire, next) = self.take_due(cutoff);
+                if let Some(expire) = expire {
+                    delay_expiry().await;
+                    if !propose(expire.clone()).await {
+                        tokio::time::sleep(RETRY).await;
+                    }
+                    self.retry(&expire);
+                }
+                if next.is_none_or(|at| at > cutoff) {
+                    break next;
+                }
+                tokio::task::yield_now().await;
+            };
+            match next {
+                // By the wall clock it may be time at any moment.
+                Some(_) if planted(Mutant::WallClockLeases) => tokio::time::sleep(RETRY).await,
+                Some(at) => tokio::select! {
+                    () = tokio::time::sleep_until(at) => {}
+                    () = self.rearm.notified() => {}
+                },
+                None => self.rearm.notified().await,
+            }
+        }
+    }
+
+    fn take_due(&self, cutoff: Instant) -> (Option<Expire>, Option<Instant>) {
+        let mut reign = self.reign.lock();
+        let Some(reign) = reign.as_mut().filter(|reign| reign.complete) else {
+            return (None, None);
+        };
+        let (due, next) = reign.take_due(cutoff, EXPIRE_BATCH_MAX);
+        if !reign.announcements.uncommitted.is_empty() {
+            self.queued.notify_one();
+        }
+        if due.lease_ids.is_empty() {
+            return (None, next);
+        }
+        let expired = due.lease_ids.len() as u64;
+        counter!("etcd_debugging_server_lease_expired_total").increment(expired);
+        (Some(due), next)
+    }
+
+    /// Schedules the leases again that a proposal failed to end.
+    fn retry(&self, proposed: &Expire) {
+        let mut reign = self.reign.lock();
+        let Some(reign) = reign.as_mut().filter(|reign| reign.term == proposed.term) else {
+            return;
+        };
+        for id in &proposed.lease_ids {
+            if let Some(lease) = reign.leases.get(id).filter(|lease| lease.ending) {
+                reign.timers.insert((lease.timer, *id));
+                self.rearm.notify_one();
+            }
+        }
+    }
+
+    /// Commits the queued announcements in order. Independent of expiries, which wait for the apply loop.
+    async fn announce<F: Future<Output = bool>>(&self, propose: impl Fn(Expire) -> F) {
+        loop {
+            let Some(batch) = self.next_announcements() else {
+                self.queued.notified().await;
+                continue;
+            };
+            if !propose(batch.clone()).await {
+                tokio::time::sleep(RETRY).await;
+                continue;
+            }
+            let count = batch.left.len();
+            if let Some(reign) = self.reign.lock().as_mut()
+                && reign.term == batch.term
+                && let queue = &mut reign.announcements
+                && queue.uncommitted.iter().take(count).eq(&batch.left)
+            {
+                queue.uncommitted.drain(..count);
+                queue.committed += count;
+            }
+            self.ended.notify_waiters();
+        }
+    }
+
+    fn next_announcements(&self) -> Option<Expire> {
+        let reign = self.reign.lock();
+        let reign = reign.as_ref()?;
+        let left = reign.announcements.uncommitted.iter();
+        let batch = Expire {
+            term: reign.term,
+            lease_ids: Vec::new(),
+            left: left.take(EXPIRE_BATCH_MAX).copied().collect(),
+        };
+        (!batch.left.is_empty()).then_some(batch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::{Cell, RefCell};
+    use std::convert::Infallible;
+
+    use super::*;
+
+    const ELECTION: Duration = Duration::from_secs(1);
+
+    fn seconds(ttl: i64) -> Duration {
+        Duration::from_secs(ttl.cast_unsigned())
+    }
+
+    fn granted(id: i64, ttl: i64) -> Vec<Effect> {
+        let ttl = seconds(ttl);
+        vec![Effect::LeaseGranted { id, ttl }]
+    }
+
+    /// What comes of a proposal when it is applied.
+    fn applied(expire: &Expire) -> Vec<Effect> {
+        let ended = expire.lease_ids.iter();
+        let ended = ended.map(|id| Effect::LeaseRevoked { id: *id });
+        let left = expire.left.iter().map(|left| Effect::LeaseLeft {
+            id: left.id,
+            left: left.ms.map(Duration::from_millis),
+        });
+        ended.chain(left).collect()
+    }
+
+    /// The member leads and finds `leases`.
+    fn lead(lessor: &Lessor, term: u64, leases: impl IntoIterator<Item = (i64, i64)>) {
+        lessor.prepare(term);
+        lessor.take_in(leases.into_iter().map(|(id, ttl)| (id, seconds(ttl))));
+        lessor.lead();
+    }
+
+    /// Runs the lessor, applying what it proposes, and returns when each lease ended.
+    async fn ends(lessor: &Lessor, until: Duration) -> Vec<(i64, Duration)> {
+        let start = Instant::now();
+        let ends = RefCell::new(Vec::new());
+        let run = lessor.run(|expire: Expire| {
+            lessor.effects(&applied(&expire));
+            let ended = expire.lease_ids.iter();
+            ends.borrow_mut()
+                .extend(ended.map(|id| (*id, start.elapsed())));
+            async { Ok::<_, Infallible>(()) }
+        });
+        assert!(tokio::time::timeout(until, run).await.is_err());
+        ends.into_inner()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_ends_within_a_second_after_its_time_and_never_before() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        for ttl in 2..20 {
+            lessor.effects(&granted(ttl, ttl));
+        }
+        let ends = ends(&lessor, Duration::from_secs(30)).await;
+        assert_eq!(ends.len(), 18);
+        for (ttl, after) in ends {
+            let ttl = seconds(ttl);
+            assert!(
+                after >= ttl && after <= ttl + Duration::from_secs(1),
+                "{ttl:?} took {after:?}"
+            );
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_may_be_shorter_than_a_second() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        let ttl = Duration::from_millis(500);
+        lessor.effects(&[Effect::LeaseGranted { id: 7, ttl }]);
+        tokio::time::advance(ttl / 2).await;
+        assert_eq!(lessor.renew(7).await, Ok(1));
+        let ends = ends(&lessor, seconds(5)).await;
+        assert!(ends[0].1 >= ttl && ends[0].1 < ttl + 2 * GRACE, "{ends:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewed_lease_lives_its_full_time_from_the_renewal() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        lessor.effects(&granted(7, 10));
+        tokio::time::advance(Duration::from_secs(9)).await;
+        assert_eq!(lessor.renew(7).await, Ok(10));
+        let ends = ends(&lessor, Duration::from_secs(30)).await;
+        assert!(ends[0].1 >= Duration::from_secs(10), "{ends:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_leader_gives_every_lease_its_full_time_and_an_election_timeout() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        lessor.effects(&granted(7, 5));
+        tokio::time::advance(Duration::from_secs(4)).await;
+        lead(&lessor, 2, [(7, 5)]);
+        let ends = ends(&lessor, Duration::from_secs(30)).await;
+        assert!(ends[0].1 >= Duration::from_secs(5) + ELECTION, "{ends:?}");
+    }
+
+    /// 7 is never renewed, and 8 late: shortly before the leader fails, but not before the other member could know.
+    #[tokio::test(start_paused = true)]
+    async fn what_a_lease_has_left_survives_a_change_of_leader_and_a_renewal_counts() {
+        let [leader, next] = [(); 2].map(|()| Lessor::new(ELECTION));
+        let both = |effects: &[Effect]| [&leader, &next].map(|lessor| lessor.effects(effects));
+        both(&[Effect::TermBegun]);
+        lead(&leader, 1, []);
+        both(&granted(7, 100));
+        both(&granted(8, 100));
+        let entries = Cell::new(0);
+        let run = leader.run(|expire: Expire| {
+            entries.set(entries.get() + 1);
+            both(&applied(&expire));
+            async { Ok::<_, Infallible>(()) }
+        });
+        let renew = async {
+            tokio::time::sleep(seconds(80)).await;
+            assert_eq!(leader.renew(8).await, Ok(100));
+        };
+        tokio::select! {
+            () = run => {}
+            () = renew => {}
+        }
+        assert_eq!(entries.get(), 2);
+        both(&[Effect::TermBegun]);
+        lead(&next, 2, [(7, 100), (8, 100)]);
+        let ends = ends(&next, seconds(300)).await;
+        let [(7, first), (8, second)] = ends[..] else {
+            panic!("{ends:?}");
+        };
+        assert!(first >= seconds(20) && first < seconds(22), "{first:?}");
+        assert!(second >= seconds(100), "{second:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_before_the_new_leader_has_caught_up_overrides_an_announcement() {
+        let lessor = Lessor::new(ELECTION);
+        let left = Some(seconds(1));
+        assert_eq!(
+            lessor.renew_before_leading(2, 7, Some(seconds(100))),
+            Some(100)
+        );
+        lessor.effects(&[7, 8].map(|id| Effect::LeaseLeft { id, left }));
+        lessor.effects(&[Effect::TermBegun]);
+        lead(&lessor, 2, [(7, 100), (8, 100)]);
+        assert!(lessor.remaining(7).unwrap() >= Some(seconds(100)));
+        assert!(lessor.remaining(8).unwrap() < Some(seconds(2)));
+        assert_eq!(lessor.renew_before_leading(2, 7, Some(seconds(100))), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_quiet_lease_is_not_renewed_before_the_retraction_is_committed() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, [(7, 100)]);
+        let has_quorum = Cell::new(true);
+        let run = lessor.run(|_| std::future::ready(has_quorum.get().then_some(()).ok_or(())));
+        let renew = async {
+            tokio::time::sleep(seconds(80)).await;
+            has_quorum.set(false);
+            let renewal = || tokio::time::timeout(seconds(5), lessor.renew(7));
+            assert!(renewal().await.is_err());
+            assert!(renewal().await.is_err());
+            has_quorum.set(true);
+            assert_eq!(renewal().await, Ok(Ok(100)));
+        };
+        tokio::select! {
+            () = run => {}
+            () = renew => {}
+        }
+    }
+
+    /// One that was never told of anything, as those of earlier releases.
+    #[tokio::test(start_paused = true)]
+    async fn what_was_told_before_the_last_leader_does_not_count() {
+        let lessor = Lessor::new(ELECTION);
+        lessor.effects(&granted(7, 100));
+        let left = Some(seconds(1));
+        lessor.effects(&[Effect::LeaseLeft { id: 7, left }]);
+        lessor.effects(&[Effect::TermBegun]);
+        lessor.effects(&[Effect::TermBegun]);
+        lead(&lessor, 3, [(7, 100)]);
+        assert!(lessor.remaining(7).unwrap() >= Some(seconds(100)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_that_is_renewed_in_time_costs_no_entry() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        lessor.effects(&granted(7, 30));
+        let run = lessor.run(|expire: Expire| async move { Err::<(), _>(expire) });
+        let renew = async {
+            for _ in 0..20 {
+                tokio::time::sleep(seconds(10)).await;
+                assert_eq!(lessor.renew(7).await, Ok(30));
+            }
+            assert!(!lessor.reign.lock().as_ref().unwrap().leases[&7].is_quiet);
+        };
+        tokio::select! {
+            () = run => {}
+            () = renew => {}
+        }
+    }
+
+    #[tokio::test]
+    async fn a_renewal_that_waits_for_a_blocked_thread_saves_its_lease() {
+        let threads = crate::api::transport::Threads::start(1).unwrap();
+        let lessor = std::sync::Arc::new(Lessor::new(ELECTION));
+        lead(&lessor, 1, []);
+        let ttl = Duration::from_millis(1);
+        lessor.effects(&[Effect::LeaseGranted { id: 7, ttl }]);
+        let (unblock, blocked) = std::sync::mpsc::channel::<()>();
+        let its = std::sync::Arc::clone(&lessor);
+        let renewal = threads.runtimes().next().spawn(async move {
+            let _ = blocked.recv();
+            its.renew(7).await
+        });
+        assert_eq!(ends(&lessor, 3 * GRACE).await, []);
+        drop(unblock);
+        assert_eq!(renewal.await.unwrap(), Ok(1));
+        threads.stop();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn renewing_an_unknown_lease_answers_zero() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        assert_eq!(lessor.renew(1).await, Ok(0));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_renews_nothing() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, [(7, 5)]);
+        lessor.follow();
+        assert_eq!(lessor.renew(7).await, Err(NotLeading));
+        assert_eq!(lessor.remaining(7), Err(NotLeading));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_ends_nothing() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, [(7, 5)]);
+        lessor.follow();
+        assert_eq!(ends(&lessor, Duration::from_secs(60)).await, []);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_proposal_is_made_again() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 3, [(7, 2)]);
+        let attempts = Cell::new(0);
+        let run = lessor.run(|expire: Expire| {
+            assert_eq!((expire.term, &expire.lease_ids[..]), (3, &[7][..]));
+            attempts.set(attempts.get() + 1);
+            let failed = attempts.get() < 3;
+            if !failed {
+                lessor.effects(&[Effect::LeaseRevoked { id: 7 }]);
+            }
+            async move { if failed { Err("no quorum") } else { Ok(()) } }
+        });
+        let _ = tokio::time::timeout(Duration::from_secs(60), run).await;
+        assert_eq!(attempts.get(), 3);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_renewal_that_meets_the_end_of_its_lease_waits_for_it_and_answers_zero() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, [(7, 2)]);
+        let renewed = Cell::new(None);
+        let run = lessor.run(|_| async {
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            assert_eq!(renewed.get(), None);
+            lessor.effects(&[Effect::LeaseRevoked { id: 7 }]);
+            Ok::<_, Infallible>(())
+        });
+        let renew = async {
+            tokio::time::sleep(Duration::from_secs(2) + ELECTION + GRACE * 2).await;
+            renewed.set(Some(lessor.renew(7).await));
+        };
+        let _ =
+            tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(run, renew) }).await;
+        assert_eq!(renewed.get(), Some(Ok(0)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_id_granted_again_is_not_ended_by_the_timer_of_its_predecessor() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        lessor.effects(&granted(7, 5));
+        lessor.effects(&[Effect::LeaseRevoked { id: 7 }]);
+        lessor.effects(&granted(7, 20));
+        let ends = ends(&lessor, Duration::from_secs(40)).await;
+        assert_eq!(ends.len(), 1);
+        assert!(ends[0].1 >= Duration::from_secs(20), "{ends:?}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_that_is_revoked_while_others_are_still_taken_in_is_gone() {
+        let lessor = Lessor::new(ELECTION);
+        lessor.prepare(1);
+        lessor.take_in([(7, seconds(5))]);
+        assert_eq!(lessor.renew(7).await, Err(NotLeading));
+        lessor.effects(&[Effect::LeaseRevoked { id: 7 }]);
+        lessor.take_in([(8, seconds(5))]);
+        lessor.lead();
+        assert_eq!(lessor.renew(7).await, Ok(0));
+        assert_eq!(lessor.renew(8).await, Ok(5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn timers_of_revoked_leases_do_not_pile_up() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, []);
+        for id in 1..=50_000 {
+            lessor.effects(&granted(id, 3_600));
+            lessor.effects(&[Effect::LeaseRevoked { id }]);
+        }
+        assert_eq!(lessor.reign.lock().as_ref().unwrap().timers.len(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn renewals_of_a_hundred_thousand_leases_add_no_timers() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, (1..=100_000).map(|id| (id, 30)));
+        for _ in 0..3 {
+            for id in 1..=100_000 {
+                assert_eq!(lessor.renew(id).await, Ok(30));
+            }
+        }
+        assert_eq!(lessor.reign.lock().as_ref().unwrap().timers.len(), 100_000);
+        let ends = ends(&lessor, Duration::from_secs(33)).await;
+        assert_eq!(ends.len(), 100_000);
+    }
+}

@@ -1,0 +1,79 @@
+//! What planted bugs do where that takes more than a word.
+
+use std::io;
+use std::time::Duration;
+
+use baton_proto::log::Command;
+use baton_proto::log::command::Op;
+use baton_state_machine::{RowChange, State};
+use bytes::Bytes;
+use parking_lot::RwLock;
+use prost::Message;
+use tokio::time::{Instant, sleep};
+
+use super::{Mutant, by_wall_clock, planted};
+
+/// Returns the likely revision of a put that is the only pending proposal, so that it is acknowledged before it commits.
+pub fn guess_revision(
+    command: &Bytes,
+    pending: impl FnOnce() -> usize,
+    state: &RwLock<State>,
+) -> Option<i64> {
+    if !planted(Mutant::AckBeforeQuorum) {
+        return None;
+    }
+    let revision = state.read().revision();
+    let op = Command::decode(command.clone()).ok()?.op;
+    (pending() == 1 && matches!(op, Some(Op::Put(_)))).then_some(revision + 1)
+}
+
+/// Says that entries are durable before the log has them.
+pub fn ack_before_sync(done: &mut Box<dyn FnOnce(io::Result<()>) + Send>) {
+    if planted(Mutant::AckBeforeSync) {
+        std::mem::replace(done, Box::new(|_| {}))(Ok(()));
+    }
+}
+
+/// Makes a proposal that another member forwards before it is made.
+pub async fn apply_twice<F: Future>(propose: impl FnOnce() -> F) {
+    if planted(Mutant::AppliedTwice) {
+        propose().await;
+    }
+}
+
+/// Takes all events but the last out of a response, to be sent in one each.
+pub fn split_events(events: &mut Vec<Bytes>) -> impl Iterator<Item = Vec<Bytes>> {
+    let apart = match planted(Mutant::SplitEvents) {
+        true => events.len().saturating_sub(1),
+        false => 0,
+    };
+    events.drain(..apart).map(|event| vec![event])
+}
+
+/// The time that deadlines of leases are counted by.
+pub fn now() -> Instant {
+    match planted(Mutant::WallClockLeases) {
+        true => by_wall_clock(),
+        false => Instant::now(),
+    }
+}
+
+/// Before the end of leases is proposed.
+pub async fn delay_expiry() {
+    if planted(Mutant::LateExpiry) {
+        sleep(Duration::from_secs(20)).await;
+    }
+}
+
+/// Between looking who the members are and changing them.
+pub async fn look_away() {
+    if planted(Mutant::MembersOvertaken) {
+        sleep(Duration::from_millis(300)).await;
+    }
+}
+
+/// Takes the positions out of a batch, to be written ahead of it.
+pub fn positions_apart(batch: &mut Vec<RowChange>) -> Option<Vec<RowChange>> {
+    let is_position = |row: &mut RowChange| row.key.starts_with(b"server/");
+    planted(Mutant::AppliedApart).then(|| batch.extract_if(.., is_position).collect())
+}

@@ -1,0 +1,74 @@
+//! Who held what, and when.
+
+use baton_proto::etcdserverpb::RangeRequest;
+use baton_proto::log::{Caller, KeepHistory, StoredHold};
+use baton_proto::v1 as pb;
+use baton_state_machine::KeyRange;
+
+use super::Coordinator;
+use super::check_lock;
+use crate::rpc::error::RpcError;
+
+/// The most that are remembered.
+const COUNT_MAX: u32 = 100_000;
+/// Holds in an answer.
+const PAGE: usize = 1000;
+
+pub(crate) async fn keep(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::KeepHistoryRequest,
+) -> Result<(), RpcError> {
+    let count = request.count;
+    if count > COUNT_MAX {
+        return Err(RpcError::HistoryTooLong);
+    }
+    let history = KeepHistory { count };
+    coordinator.core.propose(caller, history).await?;
+    Ok(())
+}
+
+/// Whoever may read the line of a lock may know who held it.
+pub(crate) async fn read(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::HistoryRequest,
+) -> Result<pb::HistoryResponse, RpcError> {
+    let pb::HistoryRequest { lock, after } = request;
+    let keys = match lock.is_empty() {
+        true => KeyRange::all(),
+        false => KeyRange::directory(check_lock(lock.clone())?.as_bytes()),
+    };
+    let (key, range_end) = keys.bounds_on_wire();
+    let line = RangeRequest {
+        key,
+        range_end,
+        ..RangeRequest::default()
+    };
+    coordinator.core.read_barrier().await?;
+    let state = coordinator.core.state().read();
+    state.may_read(Some(caller), &line)?;
+    let is_asked_for = |hold: &StoredHold| lock.is_empty() || hold.lock == lock;
+    let holds = state.holds_after(after);
+    let holds = holds.filter(|(_, hold)| is_asked_for(hold)).take(PAGE);
+    Ok(pb::HistoryResponse {
+        holds: holds.map(|(number, hold)| past(number, hold)).collect(),
+        count: state.holds_kept(),
+    })
+}
+
+fn past(number: u64, hold: &StoredHold) -> pb::PastHold {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    pb::PastHold {
+        number,
+        lock: text(&hold.lock),
+        fencing_token: hold.fencing_token,
+        session: hold.session,
+        label: text(&hold.label),
+        value: text(&hold.value),
+        from_ms: hold.from.cast_signed(),
+        until_ms: hold.until.cast_signed(),
+        // Their numbers are the same.
+        end: hold.end,
+    }
+}

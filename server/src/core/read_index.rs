@@ -1,0 +1,250 @@
+//! Rounds to the leader that make reads linearizable, shared by all who ask meanwhile.
+
+use std::time::Duration;
+
+use baton_proto::log;
+use baton_proto::peer::{Purpose, ReadIndexRequest, call, reply};
+use futures_util::StreamExt;
+use futures_util::future::join;
+use futures_util::stream::FuturesUnordered;
+use metrics::counter;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
+
+use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::peer::Peers;
+use crate::raft::{Leadership, Raft};
+
+/// Pause before a round is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// Rounds under way at the same time: more would save little time where the leader is far away, and fill a slow link.
+const ROUNDS_MAX: u32 = 4;
+/// How long a round has to itself at least. Near the leader it ends before, and the next one serves all the more.
+const ROUND_MIN: Duration = Duration::from_millis(5);
+/// A round that takes longer counts as slow.
+const SLOW: Duration = Duration::from_millis(500);
+
+/// Why a linearizable read cannot be answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    /// No majority confirmed a leader in time.
+    #[error("request timed out")]
+    Timeout,
+    /// This member is stopping.
+    #[error("server stopped")]
+    Stopped,
+}
+
+enum Asked {
+    /// Wait until the read index is applied here.
+    Applied(oneshot::Sender<Result<(), ReadError>>),
+    /// Only confirm that this member leads.
+    Confirmed(oneshot::Sender<Result<(), ReadError>>),
+}
+
+impl Asked {
+    fn tx(&self) -> &oneshot::Sender<Result<(), ReadError>> {
+        match self {
+            Self::Applied(tx) | Self::Confirmed(tx) => tx,
+        }
+    }
+}
+
+/// Where rounds are asked for. Cheap to clone.
+#[derive(Clone)]
+pub struct ReadRounds {
+    reads: mpsc::UnboundedSender<Asked>,
+    /// Confirmations have rounds of their own, because a round for reads lasts until the read index is applied.
+    confirmations: mpsc::UnboundedSender<Asked>,
+}
+
+/// What the rounds need to know.
+pub struct Rounds {
+    /// This member.
+    pub member_id: u64,
+    /// Consensus here.
+    pub raft: Raft,
+    /// The way to a leader elsewhere.
+    pub peers: Peers,
+    /// Who leads.
+    pub leadership: watch::Receiver<Leadership>,
+    /// What is applied here.
+    pub applied: watch::Receiver<Option<log::LogId>>,
+    /// Time a leader on another member has to answer before it is asked again. It asks a majority first, which may be far away.
+    pub answer_time: Duration,
+}
+
+impl ReadRounds {
+    /// The handle, and the work to be run on the core's runtime.
+    pub fn new(rounds: Rounds) -> (Self, impl Future<Output = ()>) {
+        let (reads, read_queue) = mpsc::unbounded_channel();
+        let (confirmations, confirmation_queue) = mpsc::unbounded_channel();
+        let run = async move {
+            join(rounds.run(read_queue), rounds.run(confirmation_queue)).await;
+        };
+        let handle = Self {
+            reads,
+            confirmations,
+        };
+        (handle, run)
+    }
+
+    async fn ask(
+        queue: &mpsc::UnboundedSender<Asked>,
+        asked: impl FnOnce(oneshot::Sender<Result<(), ReadError>>) -> Asked,
+    ) -> Result<(), ReadError> {
+        let (tx, rx) = oneshot::channel();
+        let _ = queue.send(asked(tx));
+        rx.await.unwrap_or(Err(ReadError::Stopped))
+    }
+
+    /// Returns once everything committed before the call is applied here.
+    pub async fn applied(&self) -> Result<(), ReadError> {
+        Self::ask(&self.reads, Asked::Applied).await
+    }
+
+    /// Returns once a majority confirmed that this member leads.
+    pub async fn confirmed(&self) -> Result<(), ReadError> {
+        Self::ask(&self.confirmations, Asked::Confirmed).await
+    }
+}
+
+impl Rounds {
+    /// One round serves all who asked since the one before began. That may be under way still, but has a part of its time to
+    /// itself.
+    async fn run(&self, mut queue: mpsc::UnboundedReceiver<Asked>) {
+        let mut under_way = FuturesUnordered::new();
+        let (mut begun, mut took) = (Instant::now(), Duration::ZERO);
+        loop {
+            let is_idle = under_way.is_empty();
+            let next = async {
+                if !is_idle {
+                    let alone = (took / ROUNDS_MAX).max(ROUND_MIN);
+                    tokio::time::sleep_until(begun + alone).await;
+                }
+                let mut batch = Vec::new();
+                queue.recv_many(&mut batch, 4096).await;
+                batch
+            };
+            tokio::select! {
+                biased;
+                Some(time) = under_way.next() => took = time,
+                batch = next, if under_way.len() < ROUNDS_MAX as usize => {
+                    if batch.is_empty() {
+                        return;
+                    }
+                    begun = Instant::now();
+                    under_way.push(async {
+                        let begun = Instant::now();
+                        self.serve(batch).await;
+                        begun.elapsed()
+                    });
+                }
+            }
+        }
+    }
+
+    async fn serve(&self, mut batch: Vec<Asked>) {
+        let Some((read, here)) = self.round(&mut batch).await else {
+            return;
+        };
+        let mut waiting = Vec::new();
+        for asked in batch {
+            match asked {
+                Asked::Applied(tx) => waiting.push(tx),
+                Asked::Confirmed(tx) => {
+                    let _ = tx.send(if here {
+                        Ok(())
+                    } else {
+                        Err(ReadError::Timeout)
+                    });
+                }
+            }
+        }
+        if waiting.is_empty() {
+            return;
+        }
+        let mut applied = self.applied.clone();
+        let caught_up = applied.wait_for(|applied| {
+            planted(Mutant::ReadBeforeApply) || applied.is_some_and(|id| covers(id, read))
+        });
+        if caught_up.await.is_ok() {
+            for tx in waiting {
+                let _ = tx.send(Ok(()));
+            }
+        }
+    }
+
+    /// Asks until somebody answers or nobody waits any more: the read index with the term of its
+    /// entry, and whether it is this member's own.
+    async fn round(&self, batch: &mut Vec<Asked>) -> Option<(log::LogId, bool)> {
+        let mut leadership = self.leadership.clone();
+        let mut slow_at = Instant::now() + SLOW;
+        loop {
+            let leader = leadership.borrow_and_update().leader;
+            if leader == self.member_id {
+                if let Some(id) = self.raft.read_index(&self.peers, None).await {
+                    return Some((id, true));
+                }
+            } else if leader != 0 {
+                reach(Point::ReadIndexSend).await;
+                let term = self.raft.term().await.unwrap_or(0);
+                let question = call::Question::ReadIndex(ReadIndexRequest { term });
+                let call = self.peers.call(leader, Purpose::Calls, question);
+                let answer = tokio::select! {
+                    biased;
+                    answer = tokio::time::timeout(self.answer_time, call) => answer.ok(),
+                    // Whoever lost its power says nothing of it.
+                    _ = leadership.changed() => None,
+                };
+                if let Some(Ok(reply::Answer::ReadIndex(read))) = answer {
+                    reach(Point::ReadIndexReceive).await;
+                    let (term, index) = (read.term, read.index);
+                    return Some((log::LogId { term, index }, false));
+                }
+            }
+            if Instant::now() >= slow_at {
+                counter!("etcd_server_slow_read_indexes_total").increment(1);
+                slow_at = Instant::now() + SLOW;
+            }
+            // Everyone in the batch asked before this attempt; the next one serves them as well.
+            batch.retain(|asked| !asked.tx().is_closed());
+            if batch.is_empty() {
+                return None;
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+    }
+}
+
+/// Whether everything that was committed when a leader gave out the read index `read` is applied
+/// where `applied` is the last entry.
+///
+/// The read index may be that of the entry by which the leader opened its term, and that entry may be
+/// lost with its leader and never be applied anywhere. Whoever leads a later term has everything that was
+/// committed before in front of its own first entry.
+fn covers(applied: log::LogId, read: log::LogId) -> bool {
+    (applied.term, applied.index) >= (read.term, read.index)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn id(term: u64, index: u64) -> log::LogId {
+        log::LogId { term, index }
+    }
+
+    #[test]
+    fn a_read_does_not_wait_for_an_entry_that_was_lost_with_its_leader() {
+        let lost = id(2, 151);
+        assert!(!covers(id(1, 100), lost));
+        assert!(covers(id(3, 101), lost));
+    }
+
+    #[test]
+    fn a_read_waits_for_the_read_index_of_the_term() {
+        assert!(!covers(id(2, 150), id(2, 151)));
+        assert!(covers(id(2, 151), id(2, 151)));
+    }
+}

@@ -1,0 +1,162 @@
+//! Long reads of the state, in steps, so that applying never waits for one. (It waits for the conditions of a transaction.)
+
+use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
+use baton_proto::log::Caller;
+use baton_proto::mvccpb::KeyValue;
+use baton_state_machine::{ApplyError, HashKv, State};
+use bytes::Bytes;
+
+use crate::base::core_thread;
+use crate::core::{Core, REPLACING_PAUSE};
+use crate::watch::HistoryView;
+
+/// Keys visited under one hold of the state's lock.
+const STEP_KEYS: usize = 512;
+/// Values fetched before others have their turn. Each may have to come from a slow disk.
+const STEP_VALUES: usize = 16;
+/// Keys of a range that are visited at once when a read begins. After the next write, deleted keys have to be visited, too, and a
+/// queue may have millions of them.
+const FIRST_KEYS: usize = 2048;
+/// A read of more steps is finished, which includes sorting, off the RPC thread.
+const OFFLOAD_STEPS: usize = 16;
+/// Times the state may be replaced by a snapshot under a read before it is given up.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Why nothing was read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ScanError {
+    /// What was asked for cannot be had.
+    #[error(transparent)]
+    Refused(#[from] ApplyError),
+    /// The state store does not hold values that the index names.
+    #[error("the state store lacks values that the index lists")]
+    HistoryLost,
+}
+
+/// Runs a scan: begins it under the state's lock, pins what it reads, steps, and finishes it outside of
+/// the lock; all over again where the state was replaced meanwhile. Evaluates to the result, and the
+/// current revision when the scan began.
+macro_rules! scan {
+    ($core:expr, $begin:expr, $oldest:ident, $first:expr) => {{
+        let core: &Core = $core;
+        let history = core.history();
+        let mut attempts = 0;
+        loop {
+            let view = history.view();
+            let begun = {
+                let state = core.state().read();
+                $begin(&*state, &view).map(|mut scan| {
+                    let pin = core.pins().pin(scan.$oldest());
+                    let visited = scan.step(&state, $first);
+                    let generation = history.ring().generation();
+                    (scan, visited, state.revision(), pin, generation)
+                })
+            };
+            match begun {
+                Ok((mut scan, mut visited, revision, _pin, generation)) => {
+                    if !visited {
+                        core_thread::leave().await;
+                    }
+                    let mut steps = 0;
+                    while !visited {
+                        steps += 1;
+                        tokio::task::yield_now().await;
+                        visited = scan.step(&core.state().read(), STEP_KEYS);
+                    }
+                    if !scan.fetch(&view, 0) {
+                        core_thread::leave().await;
+                    }
+                    while !scan.fetch(&view, STEP_VALUES) {
+                        tokio::task::yield_now().await;
+                    }
+                    if steps > OFFLOAD_STEPS {
+                        core_thread::offload().await;
+                    }
+                    let found = scan.finish(&view);
+                    if !view.torn() && history.ring().generation() == generation {
+                        break Ok((found, revision));
+                    }
+                }
+                Err(refusal) if !view.torn() => break Err(ScanError::from(refusal)),
+                Err(_) => {}
+            }
+            attempts += 1;
+            // The state store is replaced a moment before the state is.
+            tokio::time::sleep(REPLACING_PAUSE).await;
+            if attempts == ATTEMPTS_MAX {
+                tracing::error!("the state store lacks values that the index lists");
+                break Err(ScanError::HistoryLost);
+            }
+        }
+    }};
+}
+
+/// Reads a range of this member's state, which `caller` must have the right to. The header is left to whoever asks, and gets
+/// the current revision for it.
+///
+/// # Errors
+/// The caller may not, or the revision is compacted or not reached.
+pub async fn range(
+    core: &Core,
+    caller: &Caller,
+    request: &RangeRequest,
+) -> Result<(RangeResponse, i64), ScanError> {
+    scan!(
+        core,
+        |state: &State, _: &HistoryView<'_>| {
+            core.is_still(caller)?;
+            state.may_read(Some(caller), request)?;
+            state.begin_range(request)
+        },
+        revision,
+        FIRST_KEYS
+    )
+}
+
+/// Reads a pair that this member needs for itself.
+///
+/// # Errors
+/// The state store lacks it.
+pub async fn pair(core: &Core, key: &Bytes) -> Result<Option<KeyValue>, ScanError> {
+    let request = RangeRequest {
+        key: key.clone(),
+        ..RangeRequest::default()
+    };
+    let begin = |state: &State, _: &HistoryView<'_>| state.begin_range(&request);
+    let found: Result<(RangeResponse, i64), ScanError> = scan!(core, begin, revision, FIRST_KEYS);
+    Ok(found?.0.kvs.pop())
+}
+
+/// Runs a transaction of ranges only on this member's state, all at one revision. Like [`range`] otherwise.
+///
+/// # Errors
+/// The caller may not, or a revision is compacted or not reached.
+pub async fn txn(
+    core: &Core,
+    caller: &Caller,
+    request: &TxnRequest,
+) -> Result<(TxnResponse, i64), ScanError> {
+    scan!(
+        core,
+        |state: &State, view: &HistoryView<'_>| {
+            core.is_still(caller)?;
+            state.may_read_txn(Some(caller), request)?;
+            state.begin_txn(request, view)
+        },
+        oldest,
+        FIRST_KEYS
+    )
+}
+
+/// Hashes this member's state up to `revision`, 0 meaning the current one.
+///
+/// # Errors
+/// The revision is compacted or not reached.
+pub async fn hash(core: &Core, revision: i64) -> Result<(HashKv, i64), ScanError> {
+    scan!(
+        core,
+        |state: &State, _: &HistoryView<'_>| state.begin_hash(revision),
+        oldest,
+        STEP_KEYS
+    )
+}

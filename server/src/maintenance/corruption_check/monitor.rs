@@ -1,0 +1,230 @@
+//! The checks that are on by default: running hashes every second, and full comparisons of the state store.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use baton_proto::log::{BeginStateHash, CompareState};
+use baton_proto::peer::{StateHashRequest, StateHashResponse, call, reply};
+use futures_util::future::join_all;
+use metrics::counter;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict};
+use crate::base::feature_level;
+use crate::config::DataChecks;
+use crate::core::Core;
+use crate::core::proposal::ITSELF;
+
+/// Interval between comparisons of the running hashes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a member may take to apply the entry whose running hash is requested.
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between periodic full comparisons, unless `--corrupt-check-time` sets one.
+const FULL_INTERVAL: Duration = Duration::from_secs(600);
+/// The default interval grows with the store, so that periodic comparisons take at most one part in this many of the time.
+const PERIODIC_SHARE: u32 = 100;
+/// The same limit for all full comparisons, however often members restart.
+const TRIGGERED_SHARE: u32 = 10;
+/// How much longer than the leader a member may take to compute its digest.
+const DIGEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The hash that a member is asked for.
+#[derive(Clone, Copy, Debug)]
+pub enum Kind {
+    /// See [`crate::storage::state_hash`].
+    Running,
+    /// See [`crate::storage::state_digest`].
+    Digest,
+}
+
+/// Responses by member ID.
+type Responses = BTreeMap<u64, StateHashResponse>;
+
+/// Returns this member's hash after the entry `index`, once it is applied. `None` if the member does not have that hash.
+pub async fn respond(core: &Core, kind: Kind, index: u64) -> Option<StateHashResponse> {
+    core.until_applied(index).await;
+    let generation = core.history().ring().generation();
+    let (hash, revision) = match kind {
+        Kind::Running if !core.state_hashes().is_comparable() => (None, 0),
+        Kind::Running => {
+            let checkpoint = core.state_hashes().at(index)?;
+            (Some(checkpoint.state.hash), checkpoint.revision)
+        }
+        Kind::Digest => {
+            let digest = core.shared.digests.at(index).await?;
+            (Some(digest.hash), digest.revision)
+        }
+    };
+    Some(StateHashResponse {
+        hash,
+        revision,
+        incarnation: core.seed().wrapping_add(generation),
+    })
+}
+
+/// Monitors the members during each term in which this one leads.
+pub(super) async fn run(checks: DataChecks, core: &Core) {
+    if !checks.is_automatic {
+        return;
+    }
+    let me = core.member_id();
+    let mut leadership = core.leadership();
+    loop {
+        let Ok(term) = (leadership.wait_for(|it| it.leader == me).await).map(|it| it.term) else {
+            return;
+        };
+        let (polled, latest) = watch::channel(Responses::new());
+        tokio::select! {
+            biased;
+            deposed = leadership.wait_for(|it| it.leader != me || it.term != term) => {
+                // Raft has stopped, and its last status names this member as the leader for good.
+                if deposed.is_err() {
+                    return;
+                }
+            }
+            () = poll_running_hashes(core, polled) => {}
+            () = compare_when_due(core, checks.interval, latest) => {}
+        }
+    }
+}
+
+async fn poll_running_hashes(core: &Core, polled: watch::Sender<Responses>) {
+    let mut enforcer = Enforcer::default();
+    loop {
+        sleep(POLL_INTERVAL).await;
+        let (members, voters) = verdict::members(core);
+        // An earlier release does not respond, and its absence could turn a majority into a tie.
+        let level = feature_level::of_cluster(&core.state().read());
+        if members.len() < 2 || level < feature_level::WITH_DIVERGENCE_CHECKS {
+            continue;
+        }
+        let index = core.shared.applied.borrow().map_or(0, |id| id.index);
+        let responses = ask_all(core, members, Kind::Running, index, POLL_TIMEOUT).await;
+        let comparison = Comparison {
+            fingerprints: fingerprints(&responses),
+            voters,
+        };
+        enforcer.enforce(core, &comparison).await;
+        polled.send_replace(responses);
+    }
+}
+
+/// Runs a full comparison when the interval is over, when a member has loaded a state that was not compared in this term, and
+/// when a member's running hash is not comparable.
+async fn compare_when_due(
+    core: &Core,
+    interval: Option<Duration>,
+    mut polled: watch::Receiver<Responses>,
+) {
+    let mut enforcer = Enforcer::default();
+    // The incarnation in which each member was last compared.
+    let mut compared = BTreeMap::<u64, u64>::new();
+    let mut due = Instant::now();
+    while polled.changed().await.is_ok() {
+        let present = polled.borrow_and_update().clone();
+        let restart_hash = present.values().any(|it| it.hash.is_none());
+        let is_new =
+            |(id, it): (&u64, &StateHashResponse)| compared.get(id) != Some(&it.incarnation);
+        if !restart_hash && !present.iter().any(is_new) && Instant::now() < due {
+            continue;
+        }
+        let Some((mut responses, took)) = collect_digests(core, &present, restart_hash).await
+        else {
+            continue;
+        };
+        // A member that has restarted since it computed its digest may already be repaired.
+        let is_stale = |id: &u64, it: &StateHashResponse| {
+            let latest = polled.borrow().get(id).copied();
+            latest.is_some_and(|latest| latest.incarnation != it.incarnation)
+        };
+        responses.retain(|id, it| !is_stale(id, it));
+        let comparison = Comparison {
+            fingerprints: fingerprints(&responses),
+            voters: verdict::members(core).1,
+        };
+        let verdict = enforcer.enforce(core, &comparison).await;
+        report(&verdict, responses.len(), took);
+        // Any other verdict is repeated until it is resolved, in case an alarm was lost or disarmed.
+        compared = match verdict {
+            Verdict::Consistent => responses
+                .iter()
+                .map(|(id, it)| (*id, it.incarnation))
+                .collect(),
+            _ => BTreeMap::new(),
+        };
+        due = Instant::now() + interval.unwrap_or(FULL_INTERVAL.max(took * PERIODIC_SHARE));
+        sleep(took * TRIGGERED_SHARE).await;
+        polled.mark_unchanged();
+    }
+}
+
+/// Starts a full comparison. Returns the digests of the `present` members and the time that this member's took.
+async fn collect_digests(
+    core: &Core,
+    present: &Responses,
+    restart_hash: bool,
+) -> Option<(Responses, Duration)> {
+    let compare = Some(CompareState { restart_hash });
+    core.propose(ITSELF, BeginStateHash { compare })
+        .await
+        .ok()?;
+    let (index, started) = (core.shared.digests.latest_index(), Instant::now());
+    respond(core, Kind::Digest, index).await;
+    let took = started.elapsed();
+    let members = present.keys().copied().collect();
+    let responses = ask_all(core, members, Kind::Digest, index, took + DIGEST_TIMEOUT).await;
+    Some((responses, took))
+}
+
+fn report(verdict: &Verdict, members: usize, took: Duration) {
+    let result = match verdict {
+        Verdict::Consistent => "consistent",
+        Verdict::Inconclusive => "inconclusive",
+        Verdict::Diverged(_) | Verdict::NoMajority => "diverged",
+    };
+    counter!("baton_full_comparisons_total", "result" => result).increment(1);
+    tracing::info!(
+        result,
+        members,
+        ?took,
+        "finished a full comparison of the members"
+    );
+}
+
+/// Omits the members that do not respond within `limit`.
+async fn ask_all(
+    core: &Core,
+    members: Vec<u64>,
+    kind: Kind,
+    index: u64,
+    limit: Duration,
+) -> Responses {
+    let responses = members.into_iter().map(|member| async move {
+        let response = timeout(limit, ask(core, member, kind, index)).await;
+        Some((member, response.ok()??))
+    });
+    join_all(responses).await.into_iter().flatten().collect()
+}
+
+async fn ask(core: &Core, member: u64, kind: Kind, index: u64) -> Option<StateHashResponse> {
+    if member == core.member_id() {
+        return respond(core, kind, index).await;
+    }
+    let question = match kind {
+        Kind::Running => call::Question::RunningHash(StateHashRequest { index }),
+        Kind::Digest => call::Question::StateDigest(StateHashRequest { index }),
+    };
+    match core.ask(member, question).await {
+        Ok(reply::Answer::StateHash(response)) => Some(response),
+        _ => None,
+    }
+}
+
+fn fingerprints(responses: &Responses) -> BTreeMap<u64, Fingerprint> {
+    let fingerprint = |(id, it): (&u64, &StateHashResponse)| {
+        let (hash, revision) = (it.hash?, it.revision);
+        Some((*id, Fingerprint { hash, revision }))
+    };
+    responses.iter().filter_map(fingerprint).collect()
+}

@@ -1,0 +1,113 @@
+//! Writing the state store anew where a compaction leaves little of it.
+//!
+//! To remove a million rows one by one, and to merge the files they were in, keeps the store busy for many seconds. Copying the
+//! few rows that are left takes it a moment, and gives the disk space back.
+
+use std::time::Duration;
+
+use baton_state_machine::{CompactCursor, RowChange, State, rows_before};
+
+use super::reclaimer::{is_mostly_unused, members_before};
+use crate::core::Core;
+use crate::core::admission::Admission;
+use crate::storage::Needed;
+use crate::storage::compactor::Compactor;
+
+/// With more left, rows are removed one by one: a copy takes some ten seconds for each gigabyte.
+const LEFT_BYTES_MAX: u64 = 1 << 30;
+/// The same, for the keys of these rows are listed in memory.
+const LEFT_ROWS_MAX: usize = 2_000_000;
+/// Members take turns, because syncs of the log wait for the disk meanwhile: the others then answer as fast as ever. Each waits so
+/// long for every member before it,
+const TURN: Duration = Duration::from_secs(2);
+/// and as long again for each time that so much is left.
+const TURN_BYTES: u64 = 64 << 20;
+/// Keys whose rows are listed under one hold of the state's lock.
+const KEYS_AT_A_TIME: usize = 1000;
+
+/// Has the state store keep only what a compaction at `revision` leaves, where that is little and before anything is removed from
+/// the state. Returns the generation of the state in which nothing needs to be removed from the store any more.
+pub async fn write_anew(
+    core: &Core,
+    compactor: &Compactor,
+    admission: &Admission,
+    revision: i64,
+) -> Option<u64> {
+    // The quota counts what the state has, and that has to wait here.
+    if admission.is_nearly_full() {
+        return None;
+    }
+    let _one = core.rewriting()?;
+    let generation = core.history().ring().generation();
+    let before = core.disk_bytes();
+    let left = guess_left(core, revision);
+    if !is_mostly_unused(before, left) {
+        return None;
+    }
+    for _ in 0..members_before(core) * (1 + (left / TURN_BYTES) as u32) {
+        if compactor.rest(TURN).await {
+            break;
+        }
+        if admission.is_nearly_full() {
+            return None;
+        }
+    }
+    let needed = find_left(core, revision).await?;
+    match core.keep_rows(needed, generation).await {
+        Ok(()) => {
+            tracing::info!(before, after = core.disk_bytes(), "gave disk space back");
+            Some(generation)
+        }
+        Err(error) => {
+            tracing::warn!(%error, "cannot write the state anew, so rows are removed one by one");
+            None
+        }
+    }
+}
+
+/// Removes rows from the state store that are gone from the state, unless that is still the one that was `written_anew`. Call it
+/// under the state's write lock.
+pub fn remove(core: &Core, rows: Vec<RowChange>, written_anew: Option<u64>) {
+    if written_anew != Some(core.history().ring().generation()) {
+        core.remove_rows(rows);
+    }
+}
+
+/// About how many bytes a compaction at `revision` leaves, by the mean row.
+fn guess_left(core: &Core, revision: i64) -> u64 {
+    let state = core.state().read();
+    left_besides(&state, revision) + mean_row(&state) * state.key_count() as u64
+}
+
+/// The same without the rows below `revision`.
+fn left_besides(state: &State, revision: i64) -> u64 {
+    let later = u64::try_from(state.revision() - revision).unwrap_or(0);
+    state.size_bytes() - state.changes_size().bytes + mean_row(state) * later
+}
+
+fn mean_row(state: &State) -> u64 {
+    let size = state.changes_size();
+    size.bytes / size.rows.max(1)
+}
+
+/// The rows that a compaction at `revision` leaves. `None` if they are too many, or the rest not worth the work.
+async fn find_left(core: &Core, revision: i64) -> Option<Needed> {
+    let (occupied, free) = (core.disk_bytes(), core.free_disk_bytes().ok()?);
+    let mut left = left_besides(&core.state().read(), revision);
+    let (mut cursor, mut keys) = (CompactCursor::new(), Vec::new());
+    while !cursor.is_done() {
+        left += core
+            .state()
+            .read()
+            .left_step(&mut cursor, KEYS_AT_A_TIME, revision, &mut keys);
+        let is_little = is_mostly_unused(occupied, left)
+            && left <= LEFT_BYTES_MAX.min(free / 2)
+            && keys.len() <= LEFT_ROWS_MAX;
+        if !is_little {
+            return None;
+        }
+        tokio::task::yield_now().await;
+    }
+    let behind = rows_before(revision);
+    Some(Needed { keys, behind })
+}

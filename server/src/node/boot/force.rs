@@ -1,0 +1,113 @@
+//! `--force-new-cluster`: turns the survivor of a cluster that has permanently lost quorum into a single-member cluster.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use baton_proto::log::command::Op;
+use baton_proto::log::{BumpRevision, Membership, Node, membership::Voters};
+use baton_snapshot::Safeguards;
+use prost::Message;
+
+use crate::base::clock::since_1970;
+use crate::config::Config;
+use crate::storage::DataDir;
+use crate::storage::restore::{append, command};
+use crate::storage::wal::{Log, Payload};
+
+/// The member that is starting.
+pub(super) struct Starting<'a> {
+    pub id: u64,
+    /// Peer URLs by member ID, as far as they are known before the log is applied.
+    pub members: &'a BTreeMap<u64, Vec<String>>,
+    /// Whether the member was added to a running cluster.
+    pub has_joined: bool,
+}
+
+/// Applies `--force-new-cluster` and its safeguards, unless the previous start already did.
+///
+/// Repeating them would remove the members that were added since, bump the counters again and revoke valid holds. Returns
+/// whether this start removed the other members.
+pub(super) async fn apply_once(
+    config: &Config,
+    data_dir: &DataDir,
+    log: &Log,
+    member: Starting<'_>,
+) -> io::Result<bool> {
+    let safeguards = Safeguards {
+        bump_revision: i64::try_from(config.force_new_cluster_bump).unwrap_or(i64::MAX),
+        bump_counters: config.force_new_cluster_bump_counters,
+        revoke_holds: config.force_new_cluster_revoke_holds,
+    };
+    let has_safeguards = safeguards != Safeguards::default();
+    if !config.force_new_cluster {
+        if has_safeguards {
+            tracing::warn!("ignoring the --force-new-cluster-* flags without --force-new-cluster");
+        }
+        data_dir.forget_forced_start()?;
+        return Ok(false);
+    }
+    // A member that lost `meta.json` may have a new ID, and has to be forced again.
+    let applied = data_dir
+        .forced_start()?
+        .filter(|_| data_dir.identity().is_some());
+    if applied.is_some_and(|applied| applied == safeguards || !has_safeguards) {
+        tracing::warn!(
+            "ignoring --force-new-cluster, which an earlier start already applied: remove the flag. To force a new cluster \
+             again, delete {} and restart",
+            data_dir.forced_start_file().display()
+        );
+        return Ok(false);
+    }
+    // An empty log normally bootstraps or joins as usual. A lone member may use it to continue a lost cluster's tokens.
+    let starts_alone = !member.has_joined && member.members.len() == 1;
+    let is_forced = log.state().last.is_some() || (has_safeguards && starts_alone);
+    if is_forced {
+        let peer_urls = member.members.get(&member.id).cloned();
+        let peer_urls = peer_urls.unwrap_or_else(|| config.advertised_peer_urls());
+        append(log, entries(member.id, peer_urls, safeguards)).await?;
+        report(safeguards);
+    }
+    data_dir.remember_forced_start(safeguards)?;
+    Ok(is_forced)
+}
+
+/// Returns entries that no quorum agreed to. As the only voter, the member commits them, along with its whole log.
+fn entries(member: u64, peer_urls: Vec<String>, safeguards: Safeguards) -> Vec<Payload> {
+    let joins = false;
+    let alone = Membership {
+        configs: vec![Voters { ids: vec![member] }],
+        nodes: [(member, Node { peer_urls, joins })].into(),
+    };
+    let bump = BumpRevision {
+        by: safeguards.bump_revision.cast_unsigned(),
+        mark_compacted: true,
+    };
+    let bump = (bump.by > 0).then_some(Op::BumpRevision(bump));
+    let invalidate = safeguards.invalidation().map(Op::Invalidate);
+    let now = u64::try_from(since_1970().as_millis()).unwrap_or(u64::MAX);
+    let mut entries = vec![Payload::Membership(alone.encode_to_vec().into())];
+    entries.extend(
+        bump.into_iter()
+            .chain(invalidate)
+            .map(|op| command(op, now)),
+    );
+    entries
+}
+
+fn report(safeguards: Safeguards) {
+    tracing::warn!(
+        bump_amount = safeguards.bump_revision,
+        bump_counters = safeguards.bump_counters,
+        revoke_holds = safeguards.revoke_holds,
+        "--force-new-cluster: this is now the only member of its cluster. Remove the flag before the next start, never start \
+         the other members with their old data, and add new members with `batonctl member add`"
+    );
+    let flags = [
+        "--force-new-cluster-bump-amount 1000000000",
+        "--force-new-cluster-bump-counters 1000000000",
+        "--force-new-cluster-revoke-holds",
+    ];
+    for warning in safeguards.warnings("before clients connect, force it again", flags) {
+        tracing::warn!("--force-new-cluster: {warning}");
+    }
+}

@@ -1,0 +1,454 @@
+//! From a configuration to a running member: whose data this is, the log, the state, the peer port.
+
+mod callers;
+mod discovery;
+mod first_start;
+mod force;
+mod registry;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_state_machine::{State, Table, ValuesKept};
+use tokio::runtime::Handle;
+
+use crate::api::grpc::{Guarded, Routes};
+use crate::api::http::{Handler, Paths};
+use crate::api::transport::{
+    ConnectionLimits, Handlers, Listener, Protocols, Runtimes, Server, Slots, bind,
+};
+use crate::apply::apply_thread::ApplyThread;
+use crate::base::feature_level;
+use crate::config::{self, Config};
+use crate::core::{Core, Identity};
+use crate::node::{Node, NodeOptions, Parts, recovery};
+use crate::peer::{self, GrpcNet};
+use crate::raft::RaftOptions;
+use crate::storage::restore::{self, RestoreError};
+use crate::storage::wal::{Driver, Log, LogOptions, OpenError};
+use crate::storage::{
+    self, DataDir, DataDirError, FAILED_DISK_HELP, FjallStore, LOST_MEMBER_HELP, LOST_STATE_HELP,
+    StateError, StateStore,
+};
+use crate::telemetry::metrics::Calls;
+use crate::tls::Tls;
+use first_start::Place;
+
+/// What is refused by name, above the time an election may take.
+const REQUEST_TIME: Duration = Duration::from_secs(5);
+
+/// Why a member does not start. Each says what to do.
+#[derive(Debug, thiserror::Error)]
+pub enum BootError {
+    /// The configuration contradicts itself.
+    #[error(transparent)]
+    Config(#[from] config::Refusal),
+    /// The members of the cluster were not found.
+    #[error("cannot find the members of the cluster: {0}")]
+    NotFound(String),
+    /// Certificates, keys or revocation lists for members cannot be used.
+    #[error("TLS between members: {0}")]
+    Tls(String),
+    /// The data directory is another's, or cannot be used.
+    #[error(transparent)]
+    DataDir(#[from] DataDirError),
+    /// A backup waits in the data directory, and cannot be used.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    /// The log is damaged or gone.
+    #[error("cannot open the log in {path}: {source}")]
+    Log {
+        /// Its directory.
+        path: String,
+        /// What is wrong.
+        source: OpenError,
+    },
+    /// The applied state cannot be opened, and that is not because it is damaged.
+    #[error("cannot open the applied state: {0}")]
+    State(#[source] StateError),
+    /// The applied state is damaged, and neither log nor another member can replace it.
+    #[error(
+        "{0}, and the log no longer reaches back to its beginning. Nothing was changed. {help}",
+        help = LOST_STATE_HELP
+    )]
+    CannotRebuild(#[source] StateError),
+    /// Only the log is left of the member's data, and not all of that.
+    #[error(
+        "the log is there, but not the data directory, and the log no longer reaches back to its beginning. {help}",
+        help = LOST_STATE_HELP
+    )]
+    LogWithoutState,
+    /// The running cluster does not know this member.
+    #[error(
+        "cluster {cluster:x} has no member with the peer URLs {urls}: add it first, with `batonctl member add {name} \
+         --peer-urls={urls}`"
+    )]
+    NotAdded {
+        /// The cluster.
+        cluster: u64,
+        /// Name of this member.
+        name: String,
+        /// Where it is reached.
+        urls: String,
+    },
+    /// The others know this member, which has no data.
+    #[error(
+        "data directory {path} is empty, but member {member:x} has already served in this cluster. It may have voted \
+         and acknowledged writes that it no longer knows of, so it must not go on under its id. {help}",
+        help = LOST_MEMBER_HELP
+    )]
+    DataLost {
+        /// The data directory.
+        path: String,
+        /// This member.
+        member: u64,
+    },
+    /// The peer port is taken.
+    #[error(transparent)]
+    Listen(io::Error),
+    /// Log and state do not fit, or the state could not be rebuilt.
+    #[error("cannot start: {0}")]
+    Start(#[source] io::Error),
+}
+
+/// A member that runs, and the lock on its data.
+pub struct Member {
+    /// The member.
+    pub node: Node,
+    /// How it was started.
+    pub options: NodeOptions,
+    /// Bound, so that other members already queue up.
+    peer_listeners: Vec<Listener>,
+    peer_tls: Option<Arc<Tls>>,
+    _data_dir: Arc<DataDir>,
+}
+
+impl Member {
+    /// Lets other members in, in the runtime of the core. The port also answers plain HTTP.
+    ///
+    /// # Errors
+    /// A listener cannot be registered with the runtime.
+    pub fn serve_peers(&mut self, http: Handler, calls: Calls, slots: Slots) -> io::Result<Server> {
+        let service = peer::serve(self.node.acceptor().clone().into_accept());
+        let handlers = Handlers {
+            routes: Guarded::open(Routes::new(peer::NOT_FOR_CLIENTS).with(service)),
+            calls,
+            http,
+            slow_call: None,
+            slots,
+            tls: self.peer_tls.clone(),
+        };
+        let listeners = std::mem::take(&mut self.peer_listeners);
+        let listeners = listeners
+            .into_iter()
+            .map(|listener| (listener, Protocols::All(Paths::Peer)));
+        let runtimes = Runtimes::one(Handle::current());
+        Server::start(
+            listeners.collect(),
+            &handlers,
+            &ConnectionLimits::of_members(),
+            &runtimes,
+        )
+    }
+
+    /// Stops the member; see [`Node::stop`].
+    pub async fn stop(self) {
+        self.node.stop().await;
+    }
+}
+
+/// Starts the member that `config` describes, in the runtime of the core.
+///
+/// Handshakes with other members are made in the runtime `background`, and whatever else would hold up the core. `fatal` is
+/// called when the member can no longer keep its promises; the process must end then.
+///
+/// # Errors
+/// See [`BootError`].
+pub async fn start(
+    config: &Config,
+    background: &Handle,
+    fatal: Arc<dyn Fn(String) + Send + Sync>,
+) -> Result<Member, BootError> {
+    let load = |settings| Tls::load_for_members(settings, background.clone());
+    let peer_tls = config.peer_tls.as_ref().map(load).transpose();
+    let peer_tls = peer_tls.map_err(BootError::Tls)?;
+    let net = GrpcNet::new(config.election_timeout, peer_tls.clone());
+    let wal_dir = config.wal_dir.as_deref();
+    restore::take_in(&config.data_dir, wal_dir).await?;
+    // Before anything is written, so that a start that is refused leaves nothing behind.
+    let first = match storage::read_identity(&config.data_dir)? {
+        None => Some(first_start::place(config, &net, peer_tls.as_ref()).await?),
+        Some(_) => None,
+    };
+    let mut data_dir = DataDir::open(&config.data_dir)?;
+    let found = data_dir.identity();
+    match wal_dir {
+        Some(wal_dir) if found.is_none() && config.force_new_cluster => {
+            data_dir.take_over_log(wal_dir)?;
+        }
+        Some(wal_dir) => data_dir.keep_log_in(wal_dir)?,
+        None => {}
+    }
+    let Place {
+        identity,
+        mut members,
+        has_joined,
+    } = match (found, first) {
+        (None, Some(first)) => first,
+        (None, None) => first_start::of_new_cluster(&config.bootstrap()?),
+        (Some(identity), _) => Place {
+            identity,
+            members: known_members(config, &data_dir, identity),
+            has_joined: data_dir.has_joined(),
+        },
+    };
+    if let Some(tls) = &peer_tls {
+        tls.make_certificate().map_err(BootError::Tls)?;
+        tokio::spawn(Arc::clone(tls).watch());
+    }
+    // Only now, so that members of a new cluster that start together do not wait for each other above.
+    let listen = &config.addresses.listen_peers;
+    let peer_listeners = bind(listen, false).map_err(BootError::Listen)?;
+
+    let on_fatal = Arc::clone(&fatal);
+    let options = LogOptions {
+        create: found.is_none(),
+        on_fatal: Box::new(move |error| {
+            on_fatal(format!("the log failed: {error}. {FAILED_DISK_HELP}"))
+        }),
+        ..LogOptions::default()
+    };
+    // Beside the log, for reading them back takes a while where there is much.
+    let state = found.map(|_| read_state(data_dir.path().to_owned(), config.values, background));
+    let log = Log::open(data_dir.log_disk(), options, Driver::Thread);
+    let state = match state {
+        Some(state) => Some(
+            state
+                .await
+                .map_err(|e| BootError::Start(io::Error::other(e)))?,
+        ),
+        None => None,
+    };
+    let log = log.map_err(|source| BootError::Log {
+        path: data_dir.path().join("member/log").display().to_string(),
+        source,
+    })?;
+    if found.is_some() && !has_joined && log.state().last.is_none() {
+        // The first start was cut short before it formed a cluster, so the flags still count.
+        let place = first_start::of_new_cluster(&discovery::bootstrap(config).await?);
+        data_dir.check(place.identity)?;
+        members = place.members;
+    }
+    let can_rebuild = members.len() > 1 || log.state().purged.is_none();
+    let state = state.unwrap_or_else(|| Ok((data_dir.open_state()?, None)));
+    let (store, loaded) = usable(state, &data_dir, can_rebuild)?;
+    let store = Arc::new(store);
+    if found.is_none() && log.state().purged.is_some() {
+        let (applied, _) =
+            storage::read_position(|key| store.get(Table::Meta, key)).map_err(BootError::Start)?;
+        applied.ok_or(BootError::LogWithoutState)?;
+    }
+    let starting = force::Starting {
+        id: identity.member_id,
+        members: &members,
+        has_joined,
+    };
+    let forced = force::apply_once(config, &data_dir, &log, starting).await;
+    if forced.map_err(BootError::Start)? {
+        // Otherwise a member that has diverged would wait for the lost members' state.
+        members.retain(|id, _| *id == identity.member_id);
+    }
+    if found.is_none() && !config.force_new_cluster {
+        refuse_data_of_another(&*store, identity.member_id).map_err(BootError::Start)?;
+    }
+    // The log exists before the directory is anyone's: a claimed directory without one has lost it.
+    match has_joined {
+        true => data_dir.claim_joined(identity)?,
+        false => data_dir.claim(identity)?,
+    }
+
+    #[allow(clippy::disallowed_methods)] // The one draw that is not replayed.
+    let options = NodeOptions {
+        has_joined,
+        salvage_dir: Some(config.data_dir.join("diverged")),
+        ..self::options(config, identity, members, rand::random())
+    };
+    let parts = Parts {
+        log,
+        store,
+        loaded,
+        net: Arc::new(net),
+        drive: {
+            let fatal = Arc::clone(&fatal);
+            Box::new(move |work| drive_flusher(work, &*fatal))
+        },
+        background: background.clone(),
+        apply_thread: Some(ApplyThread::beside(config.rpc_threads).map_err(BootError::Start)?),
+        fatal,
+    };
+    let node = Node::start(options.clone(), parts)
+        .await
+        .map_err(BootError::Start)?;
+    // A member only starts with a state that is complete, or that its log completes.
+    if let Err(error) = data_dir.forget_state_set_aside() {
+        tracing::warn!(%error, "cannot remove the damaged state");
+    }
+    let data_dir = Arc::new(data_dir);
+    tokio::spawn(remember_members(Arc::clone(&data_dir), node.core().clone()));
+    Ok(Member {
+        node,
+        options,
+        peer_listeners,
+        peer_tls,
+        _data_dir: data_dir,
+    })
+}
+
+/// Whose data it is was lost, and the flags make it somebody who was never a member: it would wait for others for ever.
+fn refuse_data_of_another(store: &dyn StateStore, member: u64) -> io::Result<()> {
+    let (_, stored) = storage::read_position(|key| store.get(Table::Meta, key))?;
+    let nodes = stored.membership.unwrap_or_default().nodes;
+    if nodes.is_empty() || nodes.contains_key(&member) {
+        return Ok(());
+    }
+    let members = nodes
+        .iter()
+        .map(|(id, node)| format!("{id:x} at {}", node.peer_urls.join(",")));
+    Err(io::Error::other(format!(
+        "member/meta.json is missing, and by its flags this is member {member:x}, whom the data do not know. They know {}. \
+         Start it with the --initial-cluster, --initial-advertise-peer-urls and --initial-cluster-token of its first start, or \
+         restore the file from a copy. A member without others can go on once with --force-new-cluster",
+        members.collect::<Vec<_>>().join("; ")
+    )))
+}
+
+/// What a member is told at its start, of the members with these peer URLs. All its chance comes from `seed`.
+pub fn options(
+    config: &Config,
+    identity: storage::Identity,
+    members: BTreeMap<u64, Vec<String>>,
+    seed: u64,
+) -> NodeOptions {
+    let urls = config.addresses.advertise_clients.iter();
+    NodeOptions {
+        identity: Identity {
+            member_id: identity.member_id,
+            cluster_id: identity.cluster_id,
+            request_timeout: REQUEST_TIME + 2 * config.election_timeout,
+            election_timeout: config.election_timeout,
+            request_bytes_max: config.max_request_bytes,
+            member_rules: config.member_rules,
+        },
+        name: config.name.clone(),
+        client_urls: urls.map(|url| url.as_str().to_owned()).collect(),
+        version: feature_level::published(config::ETCD_VERSION),
+        members,
+        has_joined: false,
+        warning_apply_duration: config.warning_apply_duration,
+        values: config.values,
+        raft: RaftOptions {
+            heartbeat_interval: config.heartbeat_interval,
+            election_timeout: config.election_timeout,
+            snapshot_count: config.snapshot_count,
+            catchup_entries: config.snapshot_catchup_entries,
+            seed,
+        },
+        auth: config.auth.clone(),
+        salvage_dir: None,
+    }
+}
+
+/// The other members as they were known last, for one that has to ask them for its state. Where they were not written down
+/// yet, the flags of the first start tell.
+fn known_members(
+    config: &Config,
+    data_dir: &DataDir,
+    found: storage::Identity,
+) -> BTreeMap<u64, Vec<String>> {
+    match data_dir.members() {
+        Ok(Some(members)) => return members,
+        Ok(None) => {}
+        Err(error) => tracing::warn!(%error, "cannot read the list of members"),
+    }
+    match config.bootstrap().as_ref().map(first_start::of_new_cluster) {
+        // The id of a restored cluster is not made of the flags alone.
+        Ok(place) if place.identity.member_id == found.member_id => place.members,
+        Ok(_) | Err(_) => BTreeMap::new(),
+    }
+}
+
+/// Writes down who the members are whenever that changes.
+#[allow(clippy::disallowed_methods, reason = "the disk may take its time")]
+async fn remember_members(data_dir: Arc<DataDir>, core: Core) {
+    let mut members = core.peer_urls();
+    loop {
+        let now = members.borrow_and_update().clone();
+        let data_dir = Arc::clone(&data_dir);
+        let written = tokio::task::spawn_blocking(move || data_dir.remember_members(&now)).await;
+        if let Ok(Err(error)) = written {
+            tracing::warn!(%error, "cannot save the list of members");
+        }
+        if members.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The state store, and what was read of it already.
+type Opened = (FjallStore, Option<io::Result<State>>);
+
+/// Opens the state of a member that has served, and reads it.
+#[allow(clippy::disallowed_methods, reason = "reading blocks")]
+fn read_state(
+    data_dir: PathBuf,
+    values: ValuesKept,
+    background: &Handle,
+) -> tokio::task::JoinHandle<Result<Opened, StateError>> {
+    let runtime = background.clone();
+    background.spawn_blocking(move || {
+        let store = storage::open_state(&data_dir)?;
+        let loaded = runtime.block_on(recovery::load(&store, values));
+        Ok((store, Some(loaded)))
+    })
+}
+
+/// A damaged state is set aside if it can be rebuilt, from the log or from another member. Otherwise it
+/// stays as it is: it may be the last copy.
+fn usable(
+    opened: Result<Opened, StateError>,
+    data_dir: &DataDir,
+    can_rebuild: bool,
+) -> Result<Opened, BootError> {
+    match opened {
+        Ok(opened) => Ok(opened),
+        Err(error @ StateError::Damaged { .. }) if !can_rebuild => {
+            Err(BootError::CannotRebuild(error))
+        }
+        Err(error @ StateError::Damaged { .. }) => {
+            tracing::warn!(%error, "the applied state is damaged; rebuilding it");
+            data_dir.set_state_aside().map_err(BootError::Start)?;
+            let store = data_dir.open_state().map_err(BootError::State)?;
+            Ok((store, None))
+        }
+        Err(error) => Err(BootError::State(error)),
+    }
+}
+
+/// The state store's writes block, so they have a thread.
+#[allow(clippy::disallowed_methods, reason = "the real driver of the flusher")]
+fn drive_flusher(work: crate::storage::flusher::Work, fatal: &(dyn Fn(String) + Send + Sync)) {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build();
+    let spawned = runtime.and_then(|runtime| {
+        std::thread::Builder::new()
+            .name("flush".into())
+            .spawn(move || runtime.block_on(work.run()))
+    });
+    if let Err(error) = spawned {
+        fatal(format!("cannot start the state flusher: {error}"));
+    }
+}

@@ -1,0 +1,540 @@
+//! Puts a member together, starts its parts in order and stops them in reverse.
+//!
+//! Everything here runs on the runtime it is started in, the core's: consensus, applying, peer traffic,
+//! the lessor's clock. Only the log's writer and the state flusher are driven elsewhere, and many entries
+//! are applied there; in simulation not even that.
+
+pub mod boot;
+mod leadership;
+pub mod peer_handler;
+pub mod process;
+pub(crate) mod recovery;
+#[cfg(tokio_unstable)]
+pub mod sim;
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::time::Duration;
+
+use baton_proto::etcdserverpb::alarm_request::AlarmAction;
+use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
+use baton_proto::log::{Publish, StoredMembership};
+use baton_state_machine::{Effect, State, Table, ValuesKept};
+use parking_lot::{Mutex, RwLock};
+use tokio::runtime::Handle;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+use crate::api::v2;
+use crate::apply::apply_loop::{ApplyLoop, ApplyTimes, OnEffects};
+use crate::apply::apply_thread::ApplyThread;
+use crate::apply::lessor::{LeaseView, Lessor};
+use crate::apply::pending_proposals::Waiters;
+use crate::auth::{Auth, AuthOptions};
+use crate::base::chaos::{Mutant, planted};
+use crate::core::proposal::ITSELF;
+use crate::core::read_index::{ReadRounds, Rounds};
+use crate::core::{Core, Identity, Leadership, Shared};
+use crate::node::peer_handler::Acceptor;
+use crate::peer::{PeerNet, Peers};
+use crate::raft::{self, Raft, RaftOptions};
+use crate::storage::flusher::{self, Flusher};
+use crate::storage::state_hash::{self, StateHashes};
+use crate::storage::wal::Log;
+use crate::storage::{FAILED_DISK_HELP, STATE_HASH_KEY, StateStore};
+use crate::telemetry::metrics::RequestTimes;
+use crate::watch::ring::RingLimits;
+use crate::watch::{History, Ring, WatchHub};
+use recovery::Recovered;
+
+/// How long a stopping member waits for proposals that are under way.
+const DRAIN_TIME: Duration = Duration::from_millis(500);
+/// How long it may take to leave the next start less to replay: more than that would take longer.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
+
+/// Pause between two looks for such proposals.
+const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+/// Looks without one after which there will be no more.
+const QUIET_LOOKS: u32 = 4;
+
+/// How long a follower may take to become the leader when it is asked to.
+const HANDOVER_TIME: Duration = Duration::from_millis(400);
+/// How many followers are asked.
+const HANDOVERS_MAX: usize = 2;
+
+/// What is left to a member that was removed.
+pub const REMOVED_MEMBER_HELP: &str = "this member was removed from the cluster for good. To let this machine take part again, \
+     add it as a new member with `batonctl member add NAME --peer-urls=URL`, and start it with an empty data directory";
+
+/// What a member is told at its start.
+#[derive(Clone, Debug)]
+pub struct NodeOptions {
+    /// Ids and limits.
+    pub identity: Identity,
+    /// Name of this member.
+    pub name: String,
+    /// Where clients reach it.
+    pub client_urls: Vec<String>,
+    /// Its own version, published to the others.
+    pub version: String,
+    /// The members and their peer URLs, as far as they are known before the log is read.
+    pub members: BTreeMap<u64, Vec<String>>,
+    /// It came to a running cluster, and must not begin one of its own.
+    pub has_joined: bool,
+    /// Changes that take longer to apply are logged.
+    pub warning_apply_duration: Duration,
+    /// The values that are kept in memory.
+    pub values: ValuesKept,
+    /// Times and sizes of consensus.
+    pub raft: RaftOptions,
+    /// How users are known.
+    pub auth: AuthOptions,
+    /// Where the state of a diverged member is saved before it is replaced. `None` in simulation.
+    pub salvage_dir: Option<PathBuf>,
+}
+
+/// What a member stands on: the seams.
+pub struct Parts {
+    /// The durable log.
+    pub log: Log,
+    /// The applied state on disk.
+    pub store: Arc<dyn StateStore>,
+    /// What was read of it already.
+    pub loaded: Option<io::Result<State>>,
+    /// The way to other members.
+    pub net: Arc<dyn PeerNet>,
+    /// Drives the flusher: a thread of its own, in simulation a task.
+    pub drive: Box<dyn FnOnce(flusher::Work) + Send>,
+    /// Where work runs that would hold up the core.
+    pub background: Handle,
+    /// Where entries are applied that take long; in simulation there is none.
+    pub apply_thread: Option<ApplyThread>,
+    /// The store failed, or consensus did: the process must end.
+    pub fatal: Arc<dyn Fn(String) + Send + Sync>,
+}
+
+/// A running member.
+pub struct Node {
+    core: Core,
+    lessor: Arc<Lessor>,
+    auth: Arc<Auth>,
+    v2_watchers: Arc<v2::Watchers>,
+    acceptor: Acceptor,
+    tasks: Vec<JoinHandle<()>>,
+}
+
+impl Node {
+    /// Starts a member and returns at once; [`serve_ready`](Self::serve_ready) tells when it can serve.
+    ///
+    /// # Errors
+    /// If log and state contradict each other, or the state cannot be rebuilt.
+    pub async fn start(options: NodeOptions, parts: Parts) -> io::Result<Self> {
+        let Parts {
+            log,
+            store,
+            loaded,
+            net,
+            drive,
+            background,
+            apply_thread,
+            fatal,
+        } = parts;
+        let identity = options.identity.clone();
+        let (me, seed) = (identity.member_id, options.raft.seed);
+        let peers = Peers::new(
+            net,
+            identity.cluster_id,
+            me,
+            seed,
+            identity.election_timeout,
+        );
+        for (id, urls) in &options.members {
+            peers.set_urls(*id, urls.clone());
+        }
+        let recovered = recovery::recover(&options, &peers, &log, &*store, loaded).await?;
+        if recovered.membership.removed.contains(&me) && !planted(Mutant::RemovedVotes) {
+            return Err(io::Error::other(REMOVED_MEMBER_HELP));
+        }
+        // Addresses of members that were added since are in the membership.
+        let membership = recovered.membership.membership.iter();
+        for (id, node) in membership.flat_map(|m| &m.nodes) {
+            peers.set_urls(*id, node.peer_urls.clone());
+        }
+
+        let lessor = Arc::new(Lessor::new(identity.election_timeout));
+        let (compactor, compacted) = watch::channel(0_i64);
+        let auth = Arc::new(Auth::new(&options.auth, &recovered.state));
+        let v2_watchers = Arc::<v2::Watchers>::default();
+        let apply_loop = apply_loop(
+            &options,
+            recovered,
+            &store,
+            drive,
+            apply_thread,
+            &fatal,
+            |state, members| {
+                let effects = effects(
+                    state,
+                    members,
+                    Arc::clone(&lessor),
+                    peers.clone(),
+                    compactor,
+                    Arc::clone(&auth),
+                );
+                let v2_watchers = Arc::clone(&v2_watchers);
+                Box::new(move |changed: &[Effect]| {
+                    effects(changed);
+                    v2_watchers.effects(changed);
+                })
+            },
+        )?;
+        let apply_loop = Arc::new(apply_loop);
+        let raft = Raft::start(
+            me,
+            options.raft,
+            log,
+            Arc::clone(&apply_loop),
+            peers.clone(),
+            Arc::clone(&fatal),
+        )
+        .await?;
+        let keep_time = raft.clone().keep_time(peers.clone());
+        let (core, leadership, run_rounds) = core(
+            identity,
+            Arc::clone(&auth),
+            apply_loop,
+            store,
+            raft.clone(),
+            peers.clone(),
+            compacted,
+        );
+        let compute_digests = background.spawn({
+            let (digests, fatal) = (Arc::clone(&core.shared.digests), Arc::clone(&fatal));
+            async move {
+                let error = digests.run().await;
+                fatal(format!(
+                    "the state store is damaged: {error}. Restart the member to rebuild it"
+                ));
+            }
+        });
+        let acceptor = Acceptor::new(core.clone(), Arc::clone(&lessor), background, seed ^ 0xacce);
+        let watch_leadership =
+            leadership::watch(core.clone(), Arc::clone(&lessor), leadership, fatal);
+        let node = Self {
+            tasks: vec![
+                compute_digests,
+                tokio::spawn(run_rounds),
+                tokio::spawn(raft::seeded(seed ^ 0xc10c, keep_time)),
+                tokio::spawn(watch_leadership),
+                tokio::spawn(leadership::run_lessor(core.clone(), Arc::clone(&lessor))),
+                tokio::spawn(core.clone().give_votes()),
+                tokio::spawn(peers.be_reached(acceptor.clone().into_accept())),
+            ],
+            core,
+            lessor,
+            auth,
+            v2_watchers,
+            acceptor,
+        };
+        if !options.has_joined {
+            raft.initialize(options.members).await?;
+        } else if planted(Mutant::JoinerFounds) {
+            raft.initialize(BTreeMap::from([(me, Vec::new())])).await?;
+        }
+        Ok(node)
+    }
+
+    /// What services hold.
+    pub fn core(&self) -> &Core {
+        &self.core
+    }
+
+    /// What it knows of users beyond the state.
+    pub fn auth(&self) -> &Arc<Auth> {
+        &self.auth
+    }
+
+    /// The leader's clock for leases.
+    pub fn lessor(&self) -> &Arc<Lessor> {
+        &self.lessor
+    }
+
+    /// Who waits for changes of the keys of etcd's v2 API.
+    pub fn v2_watchers(&self) -> &Arc<v2::Watchers> {
+        &self.v2_watchers
+    }
+
+    /// Takes the streams other members open.
+    pub fn acceptor(&self) -> &Acceptor {
+        &self.acceptor
+    }
+
+    /// Returns once a leader is known, everything applied before a restart is applied again, and this
+    /// member has published its name and client URLs.
+    pub async fn serve_ready(&self, options: &NodeOptions) {
+        let core = &self.core;
+        core.shared.raft.recovered().await;
+        core.has_vote().await;
+        loop {
+            let published = {
+                let state = core.state().read();
+                let me = core.member_id();
+                state.members().get(&me).is_some_and(|m| {
+                    m.name == options.name && m.client_ur_ls == options.client_urls
+                }) && state.member_version(me) == Some(&options.version)
+            };
+            if published && core.read_barrier().await.is_ok() {
+                break;
+            }
+            let publish = Publish {
+                member_id: core.member_id(),
+                name: options.name.clone(),
+                client_urls: options.client_urls.clone(),
+                version: options.version.clone(),
+            };
+            if let Err(error) = core.propose(ITSELF, publish).await {
+                tracing::warn!(%error, "cannot publish this member yet; trying again");
+            }
+        }
+        self.clear_difference().await;
+        core.shared.ready.send_replace(true);
+    }
+
+    /// Clears the alarm of a member that had diverged and was resynchronized at this start.
+    async fn clear_difference(&self) {
+        let core = &self.core;
+        let member_id = core.member_id();
+        let cleared = AlarmRequest {
+            action: AlarmAction::Deactivate.into(),
+            member_id,
+            alarm: AlarmType::Corrupt.into(),
+        };
+        while core.state().read().differs(member_id) && !*core.differs().borrow() {
+            match core.propose(ITSELF, cleared).await {
+                Ok(_) => tracing::info!("this member is consistent with the majority again"),
+                Err(error) => tracing::warn!(%error, "cannot clear the CORRUPT alarm; retrying"),
+            }
+        }
+    }
+
+    /// Hands leadership over if this member has it and another can take it.
+    pub async fn hand_over(&self) {
+        let core = &self.core;
+        // A successor may be leaving too, without having said so yet; then the next one is asked.
+        for _ in 0..HANDOVERS_MAX {
+            let Some(to) = core.successor().filter(|_| core.is_leader()) else {
+                break;
+            };
+            match tokio::time::timeout(HANDOVER_TIME, core.transfer_leader(to)).await {
+                Ok(Ok(next)) => tracing::info!(to = format!("{next:x}"), "handed leadership over"),
+                Ok(Err(_)) | Err(_) => {
+                    tracing::warn!(to = format!("{to:x}"), "could not hand leadership over");
+                }
+            }
+        }
+    }
+
+    /// Stops every part. Let a leader [hand over](Self::hand_over) first, or the others elect nobody until they miss it.
+    pub async fn stop(self) {
+        let core = &self.core;
+        // What clients still wait for here is decided by the new leader in a moment.
+        let decided = async {
+            // A call may make its next proposal in a moment.
+            let mut quiet_for = 0;
+            while quiet_for < QUIET_LOOKS {
+                tokio::time::sleep(LOOK_INTERVAL).await;
+                quiet_for = match core.proposals_pending() {
+                    0 => quiet_for + 1,
+                    _ => 0,
+                };
+            }
+            // Reads are answered in the order in which they came.
+            let _ = core.read_barrier().await;
+        };
+        let _ = tokio::time::timeout(DRAIN_TIME, decided).await;
+        core.end_proposals();
+        core.shared.raft.shutdown().await;
+        // What is queued for the state store becomes durable, so that a restart has little to replay.
+        let _ = core.shared.flusher.snapshot().await;
+        let settled = core.shared.flusher.settle();
+        if !matches!(tokio::time::timeout(SETTLE_TIME, settled).await, Ok(Ok(()))) {
+            tracing::debug!(
+                "the state store did not settle in time: the next start has more to replay"
+            );
+        }
+        for task in self.tasks {
+            task.abort();
+        }
+    }
+
+    /// Ends every part at once, as a crash would. What was not synced may be lost.
+    pub async fn kill(self) {
+        for task in &self.tasks {
+            task.abort();
+        }
+        self.core.end_proposals();
+        self.core.shared.raft.shutdown().await;
+    }
+}
+
+/// Applies entries to the recovered state, from the one behind it on.
+fn apply_loop(
+    options: &NodeOptions,
+    recovered: Recovered,
+    store: &Arc<dyn StateStore>,
+    drive: Box<dyn FnOnce(flusher::Work) + Send>,
+    thread: Option<ApplyThread>,
+    fatal: &Arc<dyn Fn(String) + Send + Sync>,
+    effects: impl FnOnce(Arc<RwLock<State>>, Arc<Mutex<StoredMembership>>) -> OnEffects,
+) -> io::Result<ApplyLoop> {
+    let Recovered {
+        state,
+        applied,
+        membership,
+    } = recovered;
+    let revision = state.revision();
+    let hashes = StateHashes::new();
+    if let Some(applied) = applied {
+        let stored = state_hash::decode(store.get(Table::Meta, STATE_HASH_KEY)?, applied);
+        let stored = stored.inspect_err(|error| {
+            tracing::error!(
+                %error,
+                "this member has installed an inconsistent snapshot and may have diverged. A full comparison will decide \
+                 once all members run this release"
+            );
+        });
+        hashes.resume(stored.ok().flatten(), revision);
+    }
+    let lease_view = Arc::new(LeaseView::new(&state));
+    let state = Arc::new(RwLock::new(state));
+    let membership = Arc::new(Mutex::new(membership));
+    let ring = Arc::new(Ring::new(revision, RingLimits::default()));
+    let rows = Arc::clone(store);
+    let read_row = move |key: &[u8]| rows.get(Table::Rev, key);
+    let (written, fatal) = (Arc::clone(&ring), Arc::clone(fatal));
+    let hooks = flusher::Hooks {
+        written: Box::new(move |revision| written.flushed_to(revision)),
+        failed: Box::new(move |error| {
+            fatal(format!(
+                "the state store failed: {error}. {FAILED_DISK_HELP}"
+            ))
+        }),
+    };
+    let (flusher, work) = Flusher::new(Arc::clone(store), hooks);
+    drive(work);
+    Ok(ApplyLoop {
+        member_id: options.identity.member_id,
+        effects: effects(Arc::clone(&state), Arc::clone(&membership)),
+        state,
+        lease_view,
+        hub: WatchHub::new(Arc::clone(&ring), revision),
+        history: Arc::new(History::new(ring, Box::new(read_row))),
+        wakes: Arc::default(),
+        waiters: Arc::new(Waiters::new(options.raft.seed << 24)),
+        flusher,
+        store: Arc::clone(store),
+        hashes: Arc::new(hashes),
+        digests: Arc::default(),
+        salvage_dir: options.salvage_dir.clone(),
+        diverged: watch::Sender::new(false),
+        applied: watch::Sender::new(applied),
+        membership,
+        times: ApplyTimes::new().warn_above(options.warning_apply_duration),
+        values: options.values,
+        thread,
+    })
+}
+
+/// What services hold, through what it is told who leads, and the work of reading.
+fn core(
+    identity: Identity,
+    auth: Arc<Auth>,
+    apply_loop: Arc<ApplyLoop>,
+    store: Arc<dyn StateStore>,
+    raft: Raft,
+    peers: Peers,
+    compacted: watch::Receiver<i64>,
+) -> (Core, watch::Sender<Leadership>, impl Future<Output = ()>) {
+    let (told, leadership) = watch::channel(Leadership {
+        term: 0,
+        leader: 0,
+        since: Instant::now(),
+    });
+    let applied = apply_loop.applied.subscribe();
+    let (rounds, run_rounds) = ReadRounds::new(Rounds {
+        member_id: identity.member_id,
+        raft: raft.clone(),
+        peers: peers.clone(),
+        leadership: leadership.clone(),
+        applied: applied.clone(),
+        answer_time: 2 * identity.election_timeout,
+    });
+    let shared = Shared {
+        identity,
+        // What the apply loop writes, the services read.
+        state: apply_loop.state.clone(),
+        lease_view: apply_loop.lease_view.clone(),
+        history: apply_loop.history.clone(),
+        hub: apply_loop.hub.clone(),
+        wakes: apply_loop.wakes.clone(),
+        waiters: apply_loop.waiters.clone(),
+        hashes: apply_loop.hashes.clone(),
+        auth,
+        pins: Arc::default(),
+        digests: apply_loop.digests.clone(),
+        differs: apply_loop.diverged.subscribe(),
+        flusher: apply_loop.flusher.clone(),
+        rewriting: Arc::default(),
+        applied,
+        membership: apply_loop.membership.clone(),
+        raft,
+        peers,
+        store,
+        leadership,
+        committed: AtomicU64::new(0),
+        rounds,
+        stopping: watch::Sender::new(false),
+        ready: watch::Sender::new(false),
+        compacted,
+        request_times: RequestTimes::default(),
+    };
+    let shared = Arc::new(shared);
+    (Core { shared }, told, run_rounds)
+}
+
+/// Tells the parts that act on changes of the state.
+fn effects(
+    state: Arc<RwLock<State>>,
+    members: Arc<Mutex<StoredMembership>>,
+    lessor: Arc<Lessor>,
+    peers: Peers,
+    compactor: watch::Sender<i64>,
+    auth: Arc<Auth>,
+) -> OnEffects {
+    Box::new(move |effects| {
+        lessor.effects(effects);
+        auth.effects(effects, &state);
+        for effect in effects {
+            match effect {
+                Effect::Compacted { revision } => {
+                    compactor.send_replace(*revision);
+                }
+                Effect::MembersChanged => {
+                    for (id, member) in state.read().members() {
+                        peers.set_urls(*id, member.peer_ur_ls.clone());
+                    }
+                    for id in &members.lock().removed {
+                        if !planted(Mutant::RemovedVotes) {
+                            peers.forget(*id);
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+    })
+}

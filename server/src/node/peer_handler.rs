@@ -1,0 +1,484 @@
+//! Answers the streams other members open.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use baton_proto::peer::{
+    Call, ChangeMembersRequest, Frame, Hello, LeaseRemainingResponse, LeaseRenewResponse,
+    MembersResponse, ProposeResponse, Purpose, ReadIndexResponse, Refused, Reply, SettleResponse,
+    TookPartResponse, call, frame, refused, reply,
+};
+use futures_util::StreamExt;
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::sync::{RwLock, mpsc, oneshot};
+
+use crate::apply::lessor::Lessor;
+use crate::base::chaos::{Mutant, Point, apply_twice, planted, reach};
+use crate::base::core_thread::patient;
+use crate::base::log_throttle::Told;
+use crate::core::{Core, Shared};
+use crate::maintenance::corruption_check::{kv_hash, monitor};
+use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
+use crate::raft::{self, Asker, NotChanged, Proposed};
+use crate::storage::LOST_MEMBER_HELP;
+
+/// How long whoever asks for the members waits for a majority. It does not wait for an answer for much longer.
+const BARRIER_TIME: Duration = Duration::from_secs(1);
+
+/// Takes streams for the member `core` is.
+#[derive(Clone)]
+pub struct Acceptor {
+    core: Core,
+    lessor: Arc<Lessor>,
+    runtime: Handle,
+    /// For what would hold up the core.
+    background: Handle,
+    seeds: Arc<AtomicU64>,
+    members: Arc<Mutex<BTreeMap<u64, Arc<Member>>>>,
+}
+
+/// Another member in one start of its process.
+struct Member {
+    id: u64,
+    start: u64,
+    /// Streams before this one propose nothing any more. Read-locked while something is proposed.
+    settled: RwLock<u64>,
+}
+
+impl Acceptor {
+    /// Must be called within the runtime that is to carry the traffic.
+    pub fn new(core: Core, lessor: Arc<Lessor>, background: Handle, seed: u64) -> Self {
+        Self {
+            core,
+            lessor,
+            runtime: Handle::current(),
+            background,
+            seeds: Arc::new(AtomicU64::new(seed)),
+            members: Arc::default(),
+        }
+    }
+
+    /// As the network wants it.
+    pub fn into_accept(self) -> Accept {
+        // A member that is refused comes again and again.
+        let told = Told::default();
+        Arc::new(move |hello, stream| {
+            let accepted = self.accept(hello, stream);
+            match &accepted {
+                Ok(()) => {}
+                Err(_) if !told.is_news(hello.from) => {}
+                Err(refusal) if refusal.kind() == REMOVED => tracing::info!(
+                    from = format!("{:x}", hello.from),
+                    "told a member that it was removed from the cluster"
+                ),
+                Err(refusal) => tracing::warn!(
+                    from = format!("{:x}", hello.from),
+                    %refusal,
+                    "refused a member's stream"
+                ),
+            }
+            accepted
+        })
+    }
+
+    /// Begins to serve a stream.
+    ///
+    /// # Errors
+    /// If it is meant for another cluster or member, speaks another protocol, or comes from a member that was removed.
+    pub fn accept(&self, hello: Hello, stream: PeerStream) -> io::Result<()> {
+        // Whatever is noted with a time has it from this member's clock. Simulated callers have others.
+        let _context = self.runtime.enter();
+        if (hello.cluster_id, hello.from, hello.to) == (0, 0, 0) {
+            self.runtime
+                .spawn(patient(self.clone().introduce_members(stream)));
+            return Ok(());
+        }
+        let refused = |why: String| Err(io::Error::other(why));
+        if hello.cluster_id != self.core.cluster_id() {
+            return refused(format!(
+                "cluster ID mismatch: this member belongs to cluster {:x}, the caller to {:x}. Members belong together if they first \
+                 started with the same --initial-cluster and --initial-cluster-token, or were restored from the same snapshot \
+                 with the same options: begin anew that way with whichever does not belong here",
+                self.core.cluster_id(),
+                hello.cluster_id
+            ));
+        }
+        if self.is_from_an_earlier_life(hello.from) && !planted(Mutant::JoinerFounds) {
+            let why = format!(
+                "member {:x} runs in this cluster, in which this one knows nobody but itself: it has lost its data and begun \
+                 anew, or was given an older copy of them. What was written to it since then is not in the cluster, and it \
+                 must not go on. {LOST_MEMBER_HELP}",
+                hello.from
+            );
+            self.core.shared.raft.fail(why);
+            return refused("this member has lost its data".to_owned());
+        }
+        let is_passed_on = hello.through == self.core.member_id() && !hello.passed_on;
+        if hello.to != self.core.member_id() && !is_passed_on {
+            self.stop_if_succeeded(hello.to);
+            return refused(format!(
+                "member ID mismatch: this is member {:x}, the caller wants {:x}",
+                self.core.member_id(),
+                hello.to
+            ));
+        }
+        let (lowest, highest) = PROTOCOL_VERSIONS;
+        if hello.version_max < lowest || hello.version_min > highest {
+            return refused(format!(
+                "peer protocol mismatch: this member speaks {lowest} to {highest}, the caller {} to {}",
+                hello.version_min, hello.version_max
+            ));
+        }
+        if self.core.was_removed(hello.from) && !planted(Mutant::RemovedVotes) {
+            return Err(io::Error::new(
+                REMOVED,
+                "the member was removed from the cluster",
+            ));
+        }
+        let peers = &self.core.shared.peers;
+        if is_passed_on {
+            self.runtime.spawn(peers.clone().pass_on(hello, stream));
+            return Ok(());
+        }
+        if hello.passed_on {
+            peers.cannot_connect(hello.from);
+        }
+        let this = self.clone();
+        let seed = self.seed();
+        match hello.purpose() {
+            Purpose::Offer => peers.offered(&hello, stream),
+            Purpose::Calls | Purpose::Renewals | Purpose::Heartbeats => {
+                let member = self.member(&hello);
+                self.runtime
+                    .spawn(this.answer_calls(stream, member, hello.serial));
+            }
+            Purpose::Append => {
+                let appends = async move {
+                    let Shared { raft, peers, .. } = &*this.core.shared;
+                    let peers = peers.clone();
+                    let appends = stream.rx.inspect(move |_| peers.append_received());
+                    raft.append_stream(appends, stream.tx).await;
+                };
+                self.runtime.spawn(raft::seeded(seed, appends));
+            }
+            Purpose::Snapshot => {
+                self.runtime
+                    .spawn(raft::seeded(seed, this.snapshot(hello.from, stream)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whoever comes to a cluster of one hears of it only when that one knows it.
+    fn is_from_an_earlier_life(&self, from: u64) -> bool {
+        let current = self.core.shared.membership.lock();
+        let nodes = current.membership.as_ref().map(|current| &current.nodes);
+        nodes.is_some_and(|nodes| {
+            nodes.len() == 1
+                && nodes.contains_key(&self.core.member_id())
+                && !nodes.contains_key(&from)
+                && !current.removed.contains(&from)
+        })
+    }
+
+    /// Stops a member that waits for a new cluster to be formed, and has been replaced in the one that there is: by `successor`,
+    /// which others look for here.
+    fn stop_if_succeeded(&self, successor: u64) {
+        let Shared { raft, peers, .. } = &*self.core.shared;
+        let state = self.core.state().try_read();
+        let waits = state.is_some_and(|state| state.members().is_empty())
+            && raft.voters().contains(&self.core.member_id());
+        if waits && !peers.members().borrow().contains_key(&successor) {
+            raft.fail(format!(
+                "the cluster runs already, and looks for member {successor:x} here. This one waits in vain for the members that \
+                 it was first started with. Remove its data directory, which has no data yet, and start it with \
+                 --initial-cluster-state=existing"
+            ));
+        }
+    }
+
+    fn seed(&self) -> u64 {
+        self.seeds.fetch_add(1, Ordering::Relaxed)
+    }
+
+    fn member(&self, hello: &Hello) -> Arc<Member> {
+        let mut members = self.members.lock();
+        let known = members.get(&hello.from).filter(|m| m.start == hello.start);
+        if let Some(member) = known {
+            return Arc::clone(member);
+        }
+        let member = Arc::new(Member {
+            id: hello.from,
+            start: hello.start,
+            settled: RwLock::new(0),
+        });
+        members.insert(hello.from, Arc::clone(&member));
+        member
+    }
+
+    /// Tells who the members are, to somebody who knows nothing yet.
+    async fn introduce_members(self, mut stream: PeerStream) {
+        while let Some(Frame {
+            kind: Some(frame::Kind::Call(call)),
+        }) = stream.rx.next().await
+        {
+            let answer = match call.question {
+                // As of now, for whoever was added a moment ago looks for itself. Without a majority, as known here: nothing,
+                // where the cluster is just being formed.
+                Some(call::Question::Members(_)) => {
+                    let is_formed = !self.core.state().read().members().is_empty();
+                    let may_be_old = is_formed && {
+                        let barrier = self.core.read_barrier();
+                        let passed = tokio::time::timeout(BARRIER_TIME, barrier).await;
+                        !matches!(passed, Ok(Ok(())))
+                    };
+                    let state = self.core.state().read();
+                    reply::Answer::Members(MembersResponse {
+                        cluster_id: self.core.cluster_id(),
+                        members: state.members().values().cloned().collect(),
+                        may_be_old,
+                    })
+                }
+                _ => refuse(refused::Reason::Invalid, "only members may ask"),
+            };
+            let reply = Reply {
+                id: call.id,
+                answer: Some(answer),
+            };
+            let kind = Some(frame::Kind::Reply(reply));
+            if stream.tx.send(Frame { kind }).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn answer_calls(self, mut stream: PeerStream, member: Arc<Member>, serial: u64) {
+        while let Some(frame) = stream.rx.next().await {
+            let Some(frame::Kind::Call(call)) = frame.kind else {
+                return;
+            };
+            let this = self.clone();
+            let tx = stream.tx.clone();
+            let member = Arc::clone(&member);
+            let seed = self.seed();
+            // Each on its own: a vote waits for the disk, a proposal for a majority.
+            self.runtime.spawn(raft::seeded(
+                seed,
+                this.answer_call(call, tx, member, serial),
+            ));
+        }
+    }
+
+    async fn answer_call(
+        self,
+        call: Call,
+        tx: mpsc::Sender<Frame>,
+        member: Arc<Member>,
+        serial: u64,
+    ) {
+        let id = call.id;
+        let asker = |term| Asker {
+            id: member.id,
+            term,
+        };
+        let answer = match &call.question {
+            // Most are proposals. What takes more room than they do is boxed.
+            Some(call::Question::Propose(_)) => self.propose(call, &member, serial).await,
+            Some(call::Question::ReadIndex(read)) => {
+                Box::pin(self.read_index(asker(read.term))).await
+            }
+            Some(call::Question::Settle(settle)) => {
+                let mut settled = member.settled.write().await;
+                *settled = serial.max(*settled);
+                drop(settled);
+                match Box::pin(self.core.shared.raft.last_proposed(settle.term)).await {
+                    Some(index) => reply::Answer::Settle(SettleResponse { index }),
+                    None => not_leader(),
+                }
+            }
+            Some(call::Question::LeaseRenew(renew)) => {
+                let (id, asker) = (renew.id, asker(renew.term));
+                Box::pin(self.renew(id, asker)).await
+            }
+            Some(call::Question::LeaseRemaining(remaining)) => {
+                let id = remaining.id;
+                self.remaining(id).await
+            }
+            Some(call::Question::DataHash(asked)) => self.data_hash(asked.revision).await,
+            Some(call::Question::RunningHash(asked)) => {
+                Box::pin(self.state_hash(monitor::Kind::Running, asked.index)).await
+            }
+            Some(call::Question::StateDigest(asked)) => {
+                Box::pin(self.state_hash(monitor::Kind::Digest, asked.index)).await
+            }
+            Some(call::Question::TookPart(asked)) => {
+                patient(async { self.took_part(asked.member_id) }).await
+            }
+            Some(call::Question::ChangeMembers(request)) => {
+                match Box::pin(patient(self.change_members(request))).await {
+                    Some(answer) => answer,
+                    // Another member leads by now, which tells the caller that the outcome is not known.
+                    None => return,
+                }
+            }
+            _ => Box::pin(self.consensus(&call)).await,
+        };
+        let reply = Reply {
+            id,
+            answer: Some(answer),
+        };
+        let kind = Some(frame::Kind::Reply(reply));
+        let _ = tx.send(Frame { kind }).await;
+    }
+
+    async fn consensus(&self, call: &Call) -> reply::Answer {
+        let reply = self.core.shared.raft.answer(call).await;
+        reply
+            .and_then(|reply| reply.answer)
+            .unwrap_or_else(|| refuse(refused::Reason::Invalid, "the question has no answer here"))
+    }
+
+    async fn read_index(&self, asker: Asker) -> reply::Answer {
+        let shared = &self.core.shared;
+        let index = shared.raft.read_index(&shared.peers, Some(asker)).await;
+        reach(Point::ReadIndexAnswer).await;
+        match index {
+            Some(id) => reply::Answer::ReadIndex(ReadIndexResponse {
+                index: id.index,
+                term: id.term,
+            }),
+            None => not_leader(),
+        }
+    }
+
+    async fn propose(&self, call: Call, member: &Member, serial: u64) -> reply::Answer {
+        let Some(call::Question::Propose(request)) = call.question else {
+            return not_leader();
+        };
+        let (tx, rx) = oneshot::channel();
+        let done = move |proposed| {
+            let _ = tx.send(proposed);
+        };
+        reach(Point::ForwardReceive).await;
+        // The proposer waited for its own store. The leader's own proposals, the ends of leases among them, wait for this one,
+        // and would wait as long as others pass them.
+        self.core.room_to_propose().await;
+        let raft = &self.core.shared.raft;
+        let settled = member.settled.read().await;
+        if serial < *settled {
+            return not_leader();
+        }
+        apply_twice(|| raft.propose(request.command.clone(), request.term, |_| {})).await;
+        if raft
+            .propose(request.command, request.term, done)
+            .await
+            .is_err()
+        {
+            return not_leader();
+        }
+        drop(settled);
+        match rx.await {
+            Ok(Proposed::Refused) => not_leader(),
+            // The proposer sees the outcome in its own log.
+            Ok(Proposed::Applied | Proposed::Discarded) | Err(_) => {
+                reply::Answer::Propose(ProposeResponse {})
+            }
+        }
+    }
+
+    /// `None` where the outcome is not known.
+    async fn change_members(&self, request: &ChangeMembersRequest) -> Option<reply::Answer> {
+        let change = request.change.as_ref().and_then(|c| c.kind.as_ref());
+        let Some(change) = change else {
+            let unknown = "this release does not know the change";
+            return Some(refuse(refused::Reason::Invalid, unknown));
+        };
+        match self.core.change_members_here(request.term, change).await {
+            Ok(answer) => Some(reply::Answer::ChangeMembers(answer)),
+            Err(NotChanged::Unknown) => None,
+            Err(NotChanged::NotLeader | NotChanged::Overtaken) => Some(not_leader()),
+        }
+    }
+
+    /// A member publishes itself before it serves its first client.
+    fn took_part(&self, member_id: u64) -> reply::Answer {
+        let state = self.core.state().read();
+        let member = state.members().get(&member_id);
+        reply::Answer::TookPart(TookPartResponse {
+            took_part: member.is_some_and(|member| !member.name.is_empty()),
+        })
+    }
+
+    async fn data_hash(&self, revision: i64) -> reply::Answer {
+        let core = self.core.clone();
+        let hashed = self
+            .background
+            .spawn(patient(async move { kv_hash::hash(&core, revision).await }));
+        match hashed.await {
+            Ok(Ok(hash)) => reply::Answer::DataHash(hash),
+            Ok(Err(error)) => refuse(refused::Reason::Unavailable, &error.to_string()),
+            Err(_) => refuse(refused::Reason::Unavailable, "this member is stopping"),
+        }
+    }
+
+    async fn state_hash(&self, kind: monitor::Kind, index: u64) -> reply::Answer {
+        match monitor::respond(&self.core, kind, index).await {
+            Some(response) => reply::Answer::StateHash(response),
+            None => refuse(refused::Reason::Unavailable, "no hash for this entry"),
+        }
+    }
+
+    async fn renew(&self, id: i64, asker: Asker) -> reply::Answer {
+        match self.core.renew_here(&self.lessor, id, Some(asker)).await {
+            Some(ttl) => reply::Answer::LeaseRenew(LeaseRenewResponse { ttl }),
+            None => not_leader(),
+        }
+    }
+
+    async fn remaining(&self, id: i64) -> reply::Answer {
+        match self.core.remaining_here(&self.lessor, id).await {
+            Some(remaining) => reply::Answer::LeaseRemaining(LeaseRemainingResponse {
+                found: remaining.is_some(),
+                remaining: remaining.map_or(0, |left| left.as_secs().cast_signed()),
+            }),
+            None => not_leader(),
+        }
+    }
+
+    async fn snapshot(self, from: u64, mut stream: PeerStream) {
+        let Some(first) = stream.rx.next().await else {
+            return;
+        };
+        let shared = &self.core.shared;
+        if let Some(frame::Kind::FetchSnapshot(_)) = first.kind {
+            if *shared.differs.borrow() {
+                return;
+            }
+            if let Err(error) = raft::send_state(&shared.flusher, &stream.tx).await {
+                tracing::warn!(%error, "a member asked for a snapshot and did not get it");
+            }
+            return;
+        }
+        let rx = futures_util::stream::once(std::future::ready(first)).chain(stream.rx);
+        let transfer = Transfer::begin(Direction::Receive, from);
+        if shared.raft.receive_snapshot(rx.boxed(), stream.tx).await {
+            transfer.end();
+        }
+    }
+}
+
+fn refuse(reason: refused::Reason, detail: &str) -> reply::Answer {
+    reply::Answer::Refused(Refused {
+        reason: reason.into(),
+        leader: 0,
+        detail: detail.to_owned(),
+    })
+}
+
+fn not_leader() -> reply::Answer {
+    refuse(refused::Reason::NotLeader, "this member does not lead")
+}

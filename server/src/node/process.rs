@@ -1,0 +1,546 @@
+//! The server's process: reads its configuration, starts the parts, waits to be told to stop.
+
+use std::convert::Infallible;
+use std::error::Error;
+use std::io::{self, Write};
+use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt;
+use std::path::Path;
+use std::process::{Command, ExitCode};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::watch;
+use tower::service_fn;
+use tower::util::BoxCloneSyncService;
+
+use super::boot;
+use crate::api::gateway::{self, Gateway};
+use crate::api::grpc::Services;
+use crate::api::http::{Http, Paths, Probe};
+use crate::api::transport::{
+    ConnectionLimits, Handlers, Listener, Protocols, Server, Slots, Threads, answer_grpc, bind,
+};
+use crate::api::ui;
+use crate::api::v2::{self, V2};
+use crate::base::core_thread::patient;
+use crate::config::{self, Action, BATON_VERSION, Config, ETCD_VERSION, Refusal, Url};
+use crate::core::Core;
+use crate::maintenance::corruption_check::kv_hash;
+use crate::node::REMOVED_MEMBER_HELP;
+use crate::rpc::Limits;
+use crate::telemetry::logging::{self, Logging};
+use crate::telemetry::metrics::{Calls, Metrics, UPKEEP_INTERVAL, tell_features};
+use crate::tls::Tls;
+
+/// How often memory that was freed is given back.
+const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The command line could not be read.
+const EXIT_USAGE: u8 = 2;
+
+/// What the program `batond` does, from its arguments to its exit code. `built` is how it was built, in the last lines of its
+/// version.
+pub fn main(built: &str) -> ExitCode {
+    let args: Result<Vec<String>, _> = std::env::args_os()
+        .skip(1)
+        .map(std::ffi::OsString::into_string)
+        .collect();
+    let Ok(args) = args else {
+        return refuse_usage("an argument is not valid UTF-8");
+    };
+    if args.first().is_some_and(|arg| arg == "inspect") {
+        return inspect(&args[1..]);
+    }
+    let env: Vec<(String, String)> = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect();
+    match config::load(&args, &env) {
+        Ok(Action::Print(text)) => print(&text),
+        Ok(Action::Version(text)) => print(&(text + built)),
+        Ok(Action::Serve(config)) => serve(&config),
+        Err(Refusal {
+            message,
+            is_usage: true,
+        }) => refuse_usage(&message),
+        Err(refusal) => {
+            // Nothing says how to log yet: as by default.
+            match logging::start(&config::Log::default()) {
+                Ok(logging) => fail(&logging, &refusal),
+                Err(error) => refuse_usage(&format!("{refusal} (and cannot log: {error})")),
+            }
+        }
+    }
+}
+
+fn print(text: &str) -> ExitCode {
+    match io::stdout().write_all(text.as_bytes()) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(_) => ExitCode::FAILURE,
+    }
+}
+
+fn refuse_usage(message: &str) -> ExitCode {
+    let _ = writeln!(io::stderr(), "{message}\n{}", config::usage());
+    ExitCode::from(EXIT_USAGE)
+}
+
+fn fail(logging: &Logging, error: &dyn Error) -> ExitCode {
+    tracing::error!(%error, "cannot start");
+    logging.flush();
+    ExitCode::FAILURE
+}
+
+/// `batond inspect <data-dir> [--entries]`; fails if something in it cannot be read.
+fn inspect(args: &[String]) -> ExitCode {
+    let (flags, dirs): (Vec<&str>, Vec<&str>) = args
+        .iter()
+        .map(String::as_str)
+        .partition(|arg| arg.starts_with('-'));
+    let shows_entries = match flags[..] {
+        [] => Some(false),
+        ["--entries" | "-entries"] => Some(true),
+        _ => None,
+    };
+    let (Some(shows_entries), [dir]) = (shows_entries, &dirs[..]) else {
+        return refuse_usage("inspect takes a data directory, and --entries to show entries too");
+    };
+    let found = crate::storage::inspect(Path::new(dir), shows_entries);
+    let printed = print(&format!("{found:#}\n"));
+    let is_damaged = ["identity", "log", "state"].map(|part| !found[part]["error"].is_null());
+    if is_damaged.contains(&true) {
+        return ExitCode::FAILURE;
+    }
+    printed
+}
+
+/// Runs a member until it is told to stop.
+fn serve(config: &Config) -> ExitCode {
+    let logging = match logging::start(&config.log) {
+        Ok(logging) => logging,
+        Err(error) => return refuse_usage(&error.to_string()),
+    };
+    abort_on_panic();
+    #[cfg(feature = "chaos")]
+    if let Err(error) = crate::base::chaos::start() {
+        return refuse_usage(&error);
+    }
+    for warning in &config.warnings {
+        tracing::warn!("{warning}");
+    }
+    log_config(config);
+    let runtime = match tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+    {
+        Ok(runtime) => runtime,
+        Err(error) => return fail(&logging, &error),
+    };
+    let result = runtime.block_on(run(config, &logging));
+    // What still waits on something waits in vain.
+    runtime.shutdown_background();
+    match result {
+        Ok(Exit::Stop) => {
+            tracing::info!("stopped");
+            logging.flush();
+            ExitCode::SUCCESS
+        }
+        Ok(Exit::Restart) => {
+            logging.flush();
+            fail(&logging, &restart())
+        }
+        Err(error) => fail(&logging, &*error),
+    }
+}
+
+/// Next step of the process once the member has stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Exit {
+    Stop,
+    /// The member has diverged, and resynchronizes when it starts.
+    Restart,
+}
+
+impl Exit {
+    /// Lets a signal that arrived during the shutdown cancel a restart.
+    fn unless(self, stop_asked: &watch::Receiver<bool>) -> Self {
+        if *stop_asked.borrow() {
+            Self::Stop
+        } else {
+            self
+        }
+    }
+}
+
+/// Replaces this process with a new run of the same program, so that no supervisor is needed. Returns only on failure.
+fn restart() -> io::Error {
+    // The link in /proc still works after an upgrade has replaced the file, but would rename the process to "exe".
+    let program = std::env::current_exe().ok().filter(|path| path.exists());
+    let mut args = std::env::args_os();
+    Command::new(program.unwrap_or_else(|| "/proc/self/exe".into()))
+        .arg0(args.next().unwrap_or_default())
+        .args(args)
+        .exec()
+}
+
+/// Aborts the process on any panic, also in builds that unwind. A task that unwinds would leave the state half changed behind
+/// a lock that is not poisoned.
+fn abort_on_panic() {
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::abort();
+    }));
+}
+
+fn log_config(config: &Config) {
+    let list = |urls: &[Url]| urls.iter().map(Url::as_str).collect::<Vec<_>>().join(",");
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    tracing::info!(
+        "etcd-version" = ETCD_VERSION,
+        "baton-version" = BATON_VERSION,
+        name = config.name,
+        "data-dir" = %config.data_dir.display(),
+        "heartbeat-interval-ms" = millis(config.heartbeat_interval),
+        "election-timeout-ms" = millis(config.election_timeout),
+        "snapshot-count" = config.snapshot_count,
+        "snapshot-catchup-entries" = config.snapshot_catchup_entries,
+        "listen-peer-urls" = list(&config.addresses.listen_peers),
+        "listen-client-urls" = list(&config.addresses.listen_clients),
+        "listen-metrics-urls" = list(&config.addresses.listen_metrics),
+        "advertise-client-urls" = list(&config.addresses.advertise_clients),
+        "initial-advertise-peer-urls" = list(&config.addresses.advertise_peers),
+        "initial-cluster-token" = config.first_start.token,
+        "quota-backend-bytes" = config.quota_backend_bytes,
+        "rpc-threads" = config.rpc_threads,
+        "value-cache-bytes" = config.values.long_bytes,
+        "starting a member"
+    );
+}
+
+async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>> {
+    let metrics = Metrics::install()?;
+    tell_features(&config.features);
+    let slots = Slots::prepare(config.rpc_threads)?;
+    let threads = Threads::start(config.rpc_threads)?;
+    let mut stop_asked = listen_to_signals(&threads, logging);
+    let tls = config.client_tls.as_ref().map(Tls::load).transpose()?;
+    let clients = bind_clients(config)?;
+    let monitors = bind(&config.addresses.listen_metrics, config.socket_reuse_port)?;
+
+    // A start may wait for other members for as long as it takes.
+    let mut member = tokio::select! {
+        started = boot::start(config, threads.runtimes().next(), fatal(logging)) => started?,
+        _ = stop_asked.wait_for(|asked| *asked) => return Ok(Exit::Stop),
+    };
+    let core = member.node.core().clone();
+    let mut removed = core.removed();
+    let mut differs = core.differs();
+    let calls = Calls::new(config.extensive_metrics);
+    let node = &member.node;
+    let (lessor, auth) = (Arc::clone(node.lessor()), Arc::clone(node.auth()));
+    let limits = Limits::of(config);
+    let services = Services::new(core.clone(), lessor, auth, limits);
+    let routes = services.routes();
+    let slow_call = config.warning_unary_request_duration;
+    let mut http = Http::new(
+        Probe::of(core.clone(), services.guard(), config.quota_backend_bytes),
+        metrics.clone(),
+        config.cors.clone(),
+        config.host_whitelist.clone(),
+    );
+    if config.enable_gateway {
+        let (routes, calls) = (routes.clone(), calls.clone());
+        let calls = service_fn(move |request| {
+            let (routes, calls) = (routes.clone(), calls.clone());
+            async move {
+                let answer = answer_grpc(routes, &calls, slow_call, request).await;
+                Ok(answer.map(tonic::body::Body::new))
+            }
+        });
+        let calls = BoxCloneSyncService::new(calls);
+        let calls_max = config.max_concurrent_streams;
+        let pages = Gateway::new(calls, limits.message_bytes_max(), calls_max).into_pages();
+        for prefix in gateway::PREFIXES {
+            http.add(prefix, Arc::clone(&pages));
+        }
+        if config.enable_ui {
+            let core = core.clone();
+            let members = move || core.state().read().members().values().cloned().collect();
+            http.add(ui::PREFIX, ui::into_pages(Box::new(members)));
+        }
+    }
+    let v2_watchers = Arc::clone(node.v2_watchers());
+    if config.enable_v2 {
+        let v2 = V2::new(
+            core.clone(),
+            services.guard(),
+            Arc::clone(node.auth()),
+            Arc::clone(&v2_watchers),
+            config.quota_backend_bytes,
+        );
+        http.add(v2::PREFIX, v2.into_pages());
+    }
+    let http = http.into_handler();
+    let peers = member.serve_peers(http.clone(), calls.clone(), slots.clone())?;
+    let background = threads.runtimes().next();
+    if let Some(tls) = &tls {
+        tls.make_certificate()?;
+        background.spawn(Arc::clone(tls).watch());
+    }
+    background.spawn(upkeep(metrics));
+    background.spawn(give_back_memory());
+    background.spawn(count_leader_changes(core.clone()));
+    background.spawn(patient(v2::expire(core, v2_watchers)));
+
+    background.spawn(patient(async move { services.run().await }));
+
+    let handlers = Handlers {
+        routes,
+        calls,
+        http,
+        slow_call,
+        slots,
+        tls,
+    };
+    let limits = ConnectionLimits::of_clients(config);
+    let monitors = monitors
+        .into_iter()
+        .map(|listener| (listener, Protocols::Http(Paths::Monitoring)));
+    let monitors = Server::start(monitors.collect(), &handlers, &limits, threads.runtimes())?;
+
+    let ready = async {
+        member.node.serve_ready(&member.options).await;
+        if config.data_checks.at_start {
+            let core = member.node.core().clone();
+            let _ = background
+                .spawn(patient(kv_hash::check_at_start(core)))
+                .await;
+        }
+    };
+    tokio::select! {
+        biased;
+        exit = end(&mut stop_asked, &mut removed, &mut differs) => {
+            member.node.hand_over().await;
+            member.stop().await;
+            return Ok(exit.unless(&stop_asked));
+        }
+        () = patient(ready) => {}
+    }
+    tracing::info!("ready to serve client requests");
+    for (listener, protocols) in &clients {
+        log_listener(listener, *protocols)?;
+    }
+    let runtimes = threads.runtimes().and_core(Handle::current());
+    let clients = Server::start(clients, &handlers, &limits, &runtimes)?;
+    notify_supervisor("READY=1");
+
+    let exit = end(&mut stop_asked, &mut removed, &mut differs).await;
+    match exit {
+        Exit::Stop => notify_supervisor("STOPPING=1"),
+        Exit::Restart => clients.turn_away(),
+    }
+    // Clients are served until another member leads and can take their requests. What they have begun is finished.
+    member.node.hand_over().await;
+    clients.turn_away();
+    member.stop().await;
+    clients.stop().await;
+    monitors.stop().await;
+    threads.stop();
+    // Other members keep their streams open for good: nothing to wait for.
+    drop(peers);
+    Ok(exit.unless(&stop_asked))
+}
+
+/// Returns once the member is told to stop, was removed from the cluster, or has diverged.
+async fn end(
+    stop_asked: &mut watch::Receiver<bool>,
+    removed: &mut watch::Receiver<bool>,
+    differs: &mut watch::Receiver<bool>,
+) -> Exit {
+    tokio::select! {
+        _ = stop_asked.wait_for(|asked| *asked) => Exit::Stop,
+        Ok(_) = removed.wait_for(|removed| *removed) => {
+            tracing::warn!("stopping: {REMOVED_MEMBER_HELP}");
+            Exit::Stop
+        }
+        Ok(_) = differs.wait_for(|differs| *differs) => {
+            tracing::error!(
+                "found data inconsistency with peers: this member has diverged from the majority, and restarts to \
+                 resynchronize. If this happens again, its disk or memory may be failing: replace the machine, then the \
+                 member with `batonctl member replace NAME`"
+            );
+            Exit::Restart
+        }
+    }
+}
+
+/// Whatever the member can no longer keep its promises for.
+fn fatal(logging: &Logging) -> Arc<dyn Fn(String) + Send + Sync> {
+    let logging = logging.clone();
+    Arc::new(move |error| {
+        tracing::error!(error, "cannot go on");
+        logging.flush();
+        std::process::exit(1);
+    })
+}
+
+/// Becomes true at the first SIGTERM or SIGINT; the second ends the process at once.
+///
+/// On a thread of its own, so that it works even if the core hangs.
+fn listen_to_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bool> {
+    let (asked, stop_asked) = watch::channel(false);
+    let logging = logging.clone();
+    threads.runtimes().next().spawn(async move {
+        let (mut terminate, mut interrupt) = match (
+            signal(SignalKind::terminate()),
+            signal(SignalKind::interrupt()),
+        ) {
+            (Ok(terminate), Ok(interrupt)) => (terminate, interrupt),
+            (Err(error), _) | (_, Err(error)) => {
+                tracing::warn!(%error, "cannot listen for signals");
+                return;
+            }
+        };
+        loop {
+            let name = tokio::select! {
+                _ = terminate.recv() => "SIGTERM",
+                _ = interrupt.recv() => "SIGINT",
+            };
+            if asked.send_replace(true) {
+                tracing::warn!(signal = name, "received a second signal; exiting at once");
+                logging.flush();
+                std::process::exit(1);
+            }
+            tracing::info!(signal = name, "received signal; shutting down");
+        }
+    });
+    stop_asked
+}
+
+/// With listeners for HTTP of its own, the others are for gRPC alone.
+fn bind_clients(config: &Config) -> io::Result<Vec<(Listener, Protocols)>> {
+    let clients = bind(&config.addresses.listen_clients, config.socket_reuse_port)?;
+    let pages = bind(&config.addresses.listen_http, config.socket_reuse_port)?;
+    let of_clients = if pages.is_empty() {
+        Protocols::All(Paths::Client)
+    } else {
+        Protocols::Grpc
+    };
+    let clients = clients.into_iter().map(|listener| (listener, of_clients));
+    let pages = pages
+        .into_iter()
+        .map(|listener| (listener, Protocols::Http(Paths::Client)));
+    Ok(clients.chain(pages).collect())
+}
+
+fn log_listener(listener: &Listener, protocols: Protocols) -> io::Result<()> {
+    let traffic = match protocols {
+        Protocols::All(_) => "grpc+http",
+        Protocols::Grpc => "grpc",
+        Protocols::Http(_) => "http",
+    };
+    let address = listener.address()?;
+    if listener.is_plain {
+        tracing::info!(
+            traffic,
+            address,
+            "serving client traffic insecurely; this is strongly discouraged!"
+        );
+    }
+    if listener.is_encrypted {
+        tracing::info!(traffic, address, "serving client traffic securely");
+    }
+    Ok(())
+}
+
+/// Tells the service manager, if there is one.
+fn notify_supervisor(state: &str) {
+    let Some(path) = std::env::var_os("NOTIFY_SOCKET") else {
+        return;
+    };
+    let sent = UnixDatagram::unbound()
+        .and_then(|socket| send_to(&socket, path.as_encoded_bytes(), state.as_bytes()));
+    if let Err(error) = sent {
+        tracing::warn!(%error, "cannot notify the service manager");
+    }
+}
+
+/// A path that begins with `@` is a name outside of the file system.
+fn send_to(socket: &UnixDatagram, path: &[u8], bytes: &[u8]) -> io::Result<usize> {
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::ffi::OsStrExt;
+    use std::os::unix::net::SocketAddr;
+
+    let address = match path.strip_prefix(b"@") {
+        Some(name) => SocketAddr::from_abstract_name(name)?,
+        None => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(path))?,
+    };
+    socket.send_to_addr(bytes, &address)
+}
+
+async fn upkeep(metrics: Metrics) -> Infallible {
+    let mut tick = tokio::time::interval(UPKEEP_INTERVAL);
+    loop {
+        tick.tick().await;
+        metrics.upkeep();
+    }
+}
+
+/// Has memory that was freed go back to the system.
+///
+/// The allocator does that when much is allocated, and when a thread ends. A member that has read a million keys at its start, or
+/// has nothing more to do, would keep all that it ever took.
+async fn give_back_memory() -> Infallible {
+    loop {
+        tokio::time::sleep(MEMORY_INTERVAL).await;
+        #[allow(clippy::disallowed_methods, reason = "the real process, not simulated")]
+        let thread = std::thread::Builder::new()
+            .name("memory".to_owned())
+            .spawn(|| drop(std::hint::black_box(Box::new(0_u64))));
+        if let Err(error) = thread {
+            tracing::debug!(%error, "cannot give back memory");
+        }
+    }
+}
+
+async fn count_leader_changes(core: Core) {
+    let mut leadership = core.leadership();
+    let mut last = 0;
+    loop {
+        let leader = leadership.borrow_and_update().leader;
+        if leader != 0 && leader != last {
+            metrics::counter!("etcd_server_leader_changes_seen_total").increment(1);
+        }
+        last = leader;
+        if leadership.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::process::ExitStatusExt;
+
+    use super::*;
+
+    #[test]
+    fn a_panic_aborts_the_process_even_if_it_is_caught() {
+        const IS_CHILD: &str = "PANIC_TEST_CHILD";
+        if std::env::var_os(IS_CHILD).is_some() {
+            abort_on_panic();
+            drop(std::panic::catch_unwind(|| panic!("in a task")));
+            return;
+        }
+        let child = Command::new("sh")
+            .args(["-c", r#"ulimit -c 0; exec "$0" a_panic_aborts_the_process"#])
+            .arg(std::env::current_exe().unwrap())
+            .env(IS_CHILD, "1")
+            .output();
+        let abort = rustix::process::Signal::ABORT.as_raw();
+        assert_eq!(child.unwrap().status.signal(), Some(abort));
+    }
+}

@@ -1,0 +1,216 @@
+//! A simulated member: put together as `boot.rs` does it, on disks in memory and a simulated network, with tasks in place of
+//! threads.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use baton_state_machine::ValuesKept;
+use futures_util::FutureExt;
+use rand::rngs::SmallRng;
+use rand::{Rng, SeedableRng};
+use tokio::runtime::{Builder, Handle, RngSeed, Runtime};
+use tokio::sync::watch;
+
+use super::SimNet;
+use crate::config::Config;
+use crate::node::boot;
+use crate::node::{Node, NodeOptions, Parts};
+use crate::raft::seeded;
+use crate::storage::wal::{Driver, Log, LogOptions};
+use crate::storage::{Identity, MemStore, SimDisk};
+
+/// The cluster of all simulated members.
+pub const CLUSTER_ID: u64 = 0xba70;
+/// Length of a segment of the log: small, so that runs of seconds come to the end of some.
+const SEGMENT_BYTES: u64 = 64 << 10;
+/// How long a sync takes, in microseconds.
+const SYNC_US: Range<u64> = 50..4000;
+
+/// A runtime whose time stands still while anything has something to do.
+///
+/// # Panics
+/// The system refuses even what such a runtime needs.
+pub fn runtime(seed: u64) -> Runtime {
+    Builder::new_current_thread()
+        .enable_time()
+        .start_paused(true)
+        .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
+        .build()
+        .expect("a runtime without input and output needs nothing of the system")
+}
+
+/// The disks of a member, which outlive its processes. Clones are the same disks.
+#[derive(Clone)]
+pub struct Disks {
+    /// What the log lies on.
+    pub log: SimDisk,
+    /// The applied state.
+    pub state: MemStore,
+    trouble: watch::Sender<Trouble>,
+    held_up: Arc<AtomicU64>,
+    syncs: Arc<AtomicU64>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Trouble {
+    slower_by: Duration,
+    hangs: bool,
+    flusher_hangs: bool,
+}
+
+impl Disks {
+    /// Empty disks.
+    pub fn new(seed: u64) -> Self {
+        Self {
+            log: SimDisk::new(seed),
+            state: MemStore::new(),
+            trouble: watch::Sender::default(),
+            held_up: Arc::default(),
+            syncs: Arc::default(),
+        }
+    }
+
+    /// From now on every sync of the log takes so much longer.
+    pub fn slow_down(&self, by: Duration) {
+        self.trouble.send_modify(|trouble| trouble.slower_by = by);
+    }
+
+    /// Nothing is synced or stored any more, or all of it again.
+    pub fn hang(&self, hangs: bool) {
+        self.trouble.send_modify(|trouble| trouble.hangs = hangs);
+    }
+
+    /// Stops or resumes the flusher, which also applies heavy entries. The log keeps working.
+    pub fn hang_flusher(&self, hangs: bool) {
+        self.trouble.send_modify(|t| t.flusher_hangs = hangs);
+    }
+
+    /// How many syncs of the log took longer for either.
+    pub fn held_up(&self) -> u64 {
+        self.held_up.load(Ordering::Relaxed)
+    }
+
+    /// How often the log was synced.
+    pub fn syncs(&self) -> u64 {
+        self.syncs.load(Ordering::Relaxed)
+    }
+
+    /// What could be lost if the power failed: changes on the log's disk, and batches of rows.
+    pub fn unsynced(&self) -> usize {
+        self.log.unsynced() + self.state.unsynced()
+    }
+
+    /// The power fails. Of the unsynced batches of rows, `kept` gets their number and says how many are left.
+    pub fn lose_power(&self, kept: impl FnOnce(usize) -> usize) {
+        self.log.crash();
+        self.state.crash(kept(self.state.unsynced()));
+    }
+
+    /// Everything on them is removed, for good.
+    pub fn wipe(&self) {
+        self.log.wipe();
+        self.state.wipe();
+    }
+
+    /// The process ends, and has no effect any more. What it wrote stays.
+    pub fn abandon(&self) {
+        self.log.abandon();
+        self.state.abandon();
+    }
+
+    async fn sync(self, takes: Duration) {
+        self.syncs.fetch_add(1, Ordering::Relaxed);
+        let slower_by = self.trouble.borrow().slower_by;
+        tokio::time::sleep(takes + slower_by).await;
+        if !slower_by.is_zero() || self.trouble.borrow().hangs {
+            self.held_up.fetch_add(1, Ordering::Relaxed);
+        }
+        self.drive(std::future::ready(()), |t| t.hangs).await;
+    }
+
+    /// Does `work`, except while it `hangs`.
+    async fn drive(self, work: impl Future<Output = ()>, hangs: fn(&Trouble) -> bool) {
+        let mut work = std::pin::pin!(work);
+        let mut trouble = self.trouble.subscribe();
+        loop {
+            // The sender is `self`.
+            let _ = trouble.wait_for(|trouble| !hangs(trouble)).await;
+            tokio::select! {
+                biased;
+                _ = trouble.changed() => {}
+                () = &mut work => return,
+            }
+        }
+    }
+}
+
+/// What member `id` of as many as `members` is told at its start.
+pub fn options(config: &Config, id: u64, members: u64, seed: u64) -> NodeOptions {
+    let url = |id| format!("http://m{id}:2380");
+    let identity = Identity {
+        cluster_id: CLUSTER_ID,
+        member_id: id,
+    };
+    let members: BTreeMap<_, _> = (1..=members).map(|id| (id, vec![url(id)])).collect();
+    NodeOptions {
+        name: format!("m{id}"),
+        client_urls: vec![url(id)],
+        // Little is written, and some of it has to be read back.
+        values: ValuesKept {
+            long_bytes: 2 << 10,
+            short: 0,
+        },
+        ..boot::options(config, identity, members, seed)
+    }
+}
+
+/// Starts a member in the runtime that this is called in. All chance is drawn from the seed of its options; `fatal` is told
+/// why it cannot go on.
+///
+/// # Errors
+/// Its log or its state cannot be read.
+pub async fn start(
+    options: &NodeOptions,
+    disks: &Disks,
+    net: &SimNet,
+    fatal: Arc<dyn Fn(String) + Send + Sync>,
+) -> io::Result<(Node, Log)> {
+    let (id, seed) = (options.identity.member_id, options.raft.seed);
+    let (log_disk, store) = (disks.log.attach(), disks.state.attach());
+    net.join(id);
+    let mut chance = SmallRng::seed_from_u64(seed);
+    let syncing = disks.clone();
+    let driver = Driver::Task {
+        sync: Box::new(move || {
+            let takes = Duration::from_micros(chance.random_range(SYNC_US));
+            syncing.clone().sync(takes).boxed()
+        }),
+    };
+    let on_fatal = Arc::clone(&fatal);
+    let log_options = LogOptions {
+        segment_bytes: SEGMENT_BYTES,
+        on_fatal: Box::new(move |error| on_fatal(format!("the log failed: {error}"))),
+        ..LogOptions::default()
+    };
+    let log = Log::open(log_disk, log_options, driver).map_err(io::Error::other)?;
+    let storing = disks.clone();
+    let parts = Parts {
+        log: log.clone(),
+        store: Arc::new(store),
+        loaded: None,
+        net: Arc::new(net.clone()),
+        drive: Box::new(|work| {
+            tokio::spawn(storing.drive(work.run(), |t| t.hangs || t.flusher_hangs));
+        }),
+        background: Handle::current(),
+        apply_thread: None,
+        fatal,
+    };
+    let node = seeded(seed, Node::start(options.clone(), parts)).await?;
+    net.serve(id, node.acceptor().clone().into_accept());
+    Ok((node, log))
+}

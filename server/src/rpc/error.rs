@@ -1,0 +1,641 @@
+//! The one table from what can go wrong to what the client is told.
+//!
+//! Clients match errors by their text and decide by the code whether to retry: both are API.
+
+use std::sync::Arc;
+
+use baton_proto::peer::MemberRefusal;
+use baton_state_machine::{ApplyError, NotHeld};
+use tonic::{Code, Status};
+
+use crate::auth::PasswordError;
+use crate::core::admission::NoSpace;
+use crate::core::scan::ScanError;
+use crate::core::{MembersError, ProposeError, ReadError};
+
+/// Every error an RPC of this server answers with.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum RpcError {
+    // What was asked makes no sense.
+    KeyNotProvided,
+    KeyNotFound,
+    ValueProvided,
+    LeaseProvided,
+    TooManyOps,
+    DuplicateKey,
+    InvalidSortOption,
+    InvalidClientApiVersion,
+    RequestTooLarge,
+    LeaseTtlTooLarge,
+    LeaderNotProvided,
+    MalformedFencingToken,
+    MalformedRequestId,
+    RetryReadsHistory,
+    TtlTooShort,
+    TimeLimitTooShort,
+    HistoryTooLong,
+    NothingToHold,
+    NoElection,
+    InvalidName,
+    ReservedName(Arc<str>),
+    InvalidQueue,
+    InvalidPriority,
+    InvalidPrefix,
+    InvalidSemaphore,
+    InvalidSegment,
+    InvalidLimit,
+    NoAddress,
+    UnfitOption,
+    TooMuchToFollow,
+    InvalidGroup,
+    DelayInGroup,
+    RangeStreamSorted,
+    RangeStreamFiltered,
+    DowngradeFormat,
+    DowngradeTarget,
+    UnknownMethod,
+    // It does not fit what is stored.
+    Compacted,
+    FutureRevision,
+    LeaseNotFound,
+    LeaseExists,
+    NoSpace,
+    Corrupt,
+    MutexExpired,
+    ElectionExpired,
+    ElectionNotLeader,
+    ElectionNoLeader,
+    HeldByAnother,
+    NoFreeJob,
+    /// The same call has come again, and is answered there.
+    SentAgain,
+    JobNotHeld,
+    NotHeld(Arc<NotHeld>),
+    GuardLocksOut,
+    GuardNotFound,
+    InLineAlready,
+    Circle(Arc<str>),
+    StoredNumber,
+    CounterOverflow,
+    LatchCount,
+    TooManyPermits,
+    StoredLimit,
+    TokenNotFound,
+    NotLeadersToken,
+    NoSuccessor,
+    RetryDiffers,
+    AnswerTooLong,
+    QueueFull,
+    // It was asked of the wrong member.
+    NotLeader,
+    NotForLearner,
+    BadLeaderTransferee,
+    // The members cannot be changed so.
+    MemberUrlsInvalid,
+    MemberNotFound,
+    MemberExists,
+    PeerUrlExists,
+    NotEnoughStarted,
+    UnhealthyCluster,
+    TooManyLearners,
+    NotALearner,
+    LearnerNotReady,
+    // It may be worth trying again.
+    NoLeader,
+    Stopped,
+    TooManyRequests,
+    Timeout,
+    TimeoutLeaderFailed,
+    TimeoutConnectionLost,
+    TimeoutLeaderTransfer,
+    /// The state store lost rows, or the state was replaced under the request too often.
+    HistoryLost,
+    /// The log has an entry this version cannot read.
+    MalformedEntry,
+    /// The state store failed while giving back space.
+    ReclaimFailed,
+    /// The state store failed while a backup was made.
+    BackupFailed,
+    MembersTooOld,
+    ClusterVersionUnknown,
+    DowngradeNotEnabled,
+    // The caller is nobody, or may not.
+    InvalidAuthToken,
+    AuthFailed,
+    NoPasswordUser,
+    PasswordTooLong,
+    UserEmpty,
+    UserExists,
+    UserNotFound,
+    RoleEmpty,
+    RoleExists,
+    RoleNotFound,
+    RoleNotGranted,
+    PermissionNotGiven,
+    PermissionNotGranted,
+    PermissionDenied,
+    InvalidAuthManagement,
+    RootUserMissing,
+    RootRoleMissing,
+    AuthNotEnabled,
+    AuthRevisionOld,
+    VerifyOnly,
+    // A stream ends.
+    WatchCanceled,
+}
+
+impl RpcError {
+    /// Code and text on the wire; in short where the text depends on what was asked.
+    pub fn wire(&self) -> (Code, &'static str) {
+        use Code::{
+            Aborted, AlreadyExists, Cancelled, DataLoss, FailedPrecondition, Internal,
+            InvalidArgument, NotFound, OutOfRange, PermissionDenied, ResourceExhausted,
+            Unauthenticated, Unavailable, Unimplemented, Unknown,
+        };
+        match self {
+            Self::KeyNotProvided => (InvalidArgument, "etcdserver: key is not provided"),
+            Self::KeyNotFound => (InvalidArgument, "etcdserver: key not found"),
+            Self::ValueProvided => (InvalidArgument, "etcdserver: value is provided"),
+            Self::LeaseProvided => (InvalidArgument, "etcdserver: lease is provided"),
+            Self::TooManyOps => (
+                InvalidArgument,
+                "etcdserver: too many operations in txn request",
+            ),
+            Self::DuplicateKey => (
+                InvalidArgument,
+                "etcdserver: duplicate key given in txn request",
+            ),
+            Self::InvalidSortOption => (InvalidArgument, "etcdserver: invalid sort option"),
+            Self::InvalidClientApiVersion => {
+                (InvalidArgument, "etcdserver: invalid client api version")
+            }
+            Self::RequestTooLarge => (InvalidArgument, "etcdserver: request is too large"),
+            Self::LeaseTtlTooLarge => (OutOfRange, "etcdserver: too large lease TTL"),
+            Self::LeaderNotProvided => (Unknown, "\"leader\" field must be provided"),
+            Self::MalformedFencingToken => (
+                InvalidArgument,
+                "baton: the metadata baton-fencing-token is not a positive decimal number; \
+                 give the token of the Lock response, or leave it out",
+            ),
+            Self::MalformedRequestId => (
+                InvalidArgument,
+                "baton: the metadata baton-request-id has from 1 to 64 bytes, such as a UUID",
+            ),
+            Self::RetryReadsHistory => (
+                InvalidArgument,
+                "baton: a transaction with a baton-request-id cannot read older revisions: read them by another request",
+            ),
+            Self::TtlTooShort => (
+                InvalidArgument,
+                "baton: this ttl_ms is shorter than three heartbeats of the leader (--heartbeat-interval): one late renewal would \
+                 end the hold",
+            ),
+            Self::TimeLimitTooShort => (
+                InvalidArgument,
+                "baton: this time_limit_ms is shorter than three heartbeats of the leader (--heartbeat-interval): the jobs could be \
+                 free again before anybody can extend it",
+            ),
+            Self::HistoryTooLong => (
+                InvalidArgument,
+                "baton: at most 100000 holds are remembered",
+            ),
+            Self::NothingToHold => (
+                InvalidArgument,
+                "baton: say what to hold: name a `lock`, `semaphore`, `election`, `queue`, `service` or `group`",
+            ),
+            Self::NoElection => (
+                InvalidArgument,
+                "baton: name an `election`: only a leadership can be handed over",
+            ),
+            Self::InvalidName => (
+                InvalidArgument,
+                "baton: a name is missing, or ends with a slash",
+            ),
+            Self::ReservedName(_) => (
+                InvalidArgument,
+                "baton: names under baton.recipes/ are reserved",
+            ),
+            Self::InvalidQueue => (
+                InvalidArgument,
+                "baton: the name of the queue is missing, or has a slash in it",
+            ),
+            Self::InvalidPriority => (
+                InvalidArgument,
+                "baton: a priority is a number from 0 to 65535",
+            ),
+            Self::InvalidPrefix => (
+                InvalidArgument,
+                "baton: the prefix of a guard has from 1 to 4096 bytes, and so has the name of its lock",
+            ),
+            Self::InvalidSemaphore => (
+                InvalidArgument,
+                "baton: the name of the semaphore is missing, or has a slash in it",
+            ),
+            Self::InvalidSegment => (
+                InvalidArgument,
+                "baton: a name is missing, or has a slash in it",
+            ),
+            Self::InvalidLimit => (
+                InvalidArgument,
+                "baton: a semaphore without permits would let nobody in: give it one or more",
+            ),
+            Self::NoAddress => (
+                InvalidArgument,
+                "baton: an instance needs an address, such as 10.0.0.7:8080",
+            ),
+            Self::UnfitOption => (
+                InvalidArgument,
+                "baton: `read` and `also` are for locks, `permits` and `limit` for semaphores, `priority` is for elections, \
+                 `instance` for services and `member` for groups, which have no `time_limit_ms`",
+            ),
+            Self::TooMuchToFollow => (
+                InvalidArgument,
+                "baton: more than 1000 keys or 1 MiB are under this prefix; use a watch",
+            ),
+            Self::InvalidGroup => (
+                InvalidArgument,
+                "baton: the name of a group has no slash in it",
+            ),
+            Self::DelayInGroup => (
+                InvalidArgument,
+                "baton: a job of a group begins when the one before it is done: leave out the group or the delay",
+            ),
+            Self::RangeStreamSorted => (
+                Unimplemented,
+                "RangeStream does not support custom sort orders",
+            ),
+            Self::RangeStreamFiltered => (
+                Unimplemented,
+                "RangeStream does not support revision filters",
+            ),
+            Self::DowngradeFormat => (
+                InvalidArgument,
+                "etcdserver: wrong downgrade target version format",
+            ),
+            Self::DowngradeTarget => (
+                InvalidArgument,
+                "etcdserver: invalid downgrade target version",
+            ),
+            Self::UnknownMethod => (Unknown, "etcdserver: unknown method"),
+            Self::Compacted => (
+                OutOfRange,
+                "etcdserver: mvcc: required revision has been compacted",
+            ),
+            Self::FutureRevision => (
+                OutOfRange,
+                "etcdserver: mvcc: required revision is a future revision",
+            ),
+            Self::LeaseNotFound => (NotFound, "etcdserver: requested lease not found"),
+            Self::LeaseExists => (FailedPrecondition, "etcdserver: lease already exists"),
+            Self::NoSpace => (
+                ResourceExhausted,
+                "etcdserver: mvcc: database space exceeded",
+            ),
+            Self::Corrupt => (DataLoss, "etcdserver: corrupt cluster"),
+            Self::MutexExpired => (Unknown, "mutex: session is expired"),
+            Self::ElectionExpired => (Unknown, "election: session is expired"),
+            Self::ElectionNotLeader => (Unknown, "election: not leader"),
+            Self::ElectionNoLeader => (Unknown, "election: no leader"),
+            Self::HeldByAnother => (Aborted, "baton: somebody else holds it"),
+            Self::NoFreeJob => (Aborted, "baton: no job is free"),
+            Self::SentAgain => (
+                Aborted,
+                "baton: this request was sent again, and is answered there",
+            ),
+            Self::JobNotHeld => (
+                FailedPrecondition,
+                "baton: nobody holds this job with this fencing token: it was acknowledged, or is free again, or somebody \
+                 else has it",
+            ),
+            Self::NotHeld(_) => (
+                FailedPrecondition,
+                "baton: a guard asks for a lock that this request does not hold",
+            ),
+            Self::GuardLocksOut => (
+                FailedPrecondition,
+                "baton: nobody could obtain the lock of this guard any more: its own keys, which begin with its name and a slash, \
+                 would need it. Give the lock another name, such as locks/NAME",
+            ),
+            Self::RetryDiffers => (
+                FailedPrecondition,
+                "baton: another request had this baton-request-id: give each request its own",
+            ),
+            Self::AnswerTooLong => (
+                AlreadyExists,
+                "baton: this request took effect when it was first sent; its answer was too long to be remembered",
+            ),
+            Self::GuardNotFound => (NotFound, "baton: there is no guard for this prefix"),
+            Self::InLineAlready => (
+                FailedPrecondition,
+                "baton: this session already holds one of these locks, or waits for it",
+            ),
+            Self::Circle(_) => (Aborted, "baton: this session would wait for itself"),
+            Self::StoredNumber => (
+                FailedPrecondition,
+                "baton: somebody else wrote this key, and no number",
+            ),
+            Self::CounterOverflow => (OutOfRange, "baton: this would make the counter overflow"),
+            Self::LatchCount => (
+                FailedPrecondition,
+                "baton: nobody has said to how many this latch counts, or it was another number: give all the same, or reset it",
+            ),
+            Self::TooManyPermits => (
+                FailedPrecondition,
+                "baton: the semaphore has fewer permits than that: ask for fewer, or raise its limit",
+            ),
+            Self::StoredLimit => (
+                FailedPrecondition,
+                "baton: the stored limit of the semaphore is no number: set it anew",
+            ),
+            Self::TokenNotFound => (
+                FailedPrecondition,
+                "baton: nobody has this fencing token any more",
+            ),
+            Self::NotLeadersToken => (FailedPrecondition, "election: not leader"),
+            Self::NoSuccessor => (
+                FailedPrecondition,
+                "baton: there is no such candidate with a priority, or others stand in line before it",
+            ),
+            Self::QueueFull => (
+                ResourceExhausted,
+                "baton: the queue has no room for this: it may have no more jobs than the capacity that the request names",
+            ),
+            Self::NotLeader => (FailedPrecondition, "etcdserver: not leader"),
+            Self::NotForLearner => (
+                FailedPrecondition,
+                "etcdserver: rpc not supported for learner",
+            ),
+            Self::BadLeaderTransferee => (FailedPrecondition, "etcdserver: bad leader transferee"),
+            Self::MemberUrlsInvalid => {
+                (InvalidArgument, "etcdserver: given member URLs are invalid")
+            }
+            Self::MemberNotFound => (NotFound, "etcdserver: member not found"),
+            Self::MemberExists => (FailedPrecondition, "etcdserver: member ID already exist"),
+            Self::PeerUrlExists => (FailedPrecondition, "etcdserver: Peer URLs already exists"),
+            // etcd declares FailedPrecondition and sends Unknown; clients know it by its text.
+            Self::NotEnoughStarted => (
+                Unknown,
+                "etcdserver: re-configuration failed due to not enough started members",
+            ),
+            Self::UnhealthyCluster => (Unavailable, "etcdserver: unhealthy cluster"),
+            Self::TooManyLearners => (
+                FailedPrecondition,
+                "etcdserver: too many learner members in cluster",
+            ),
+            Self::NotALearner => (
+                FailedPrecondition,
+                "etcdserver: can only promote a learner member",
+            ),
+            Self::LearnerNotReady => (
+                FailedPrecondition,
+                "etcdserver: can only promote a learner member which is in sync with leader",
+            ),
+            Self::NoLeader => (Unavailable, "etcdserver: no leader"),
+            Self::Stopped => (Unavailable, "etcdserver: server stopped"),
+            // etcd declares ResourceExhausted and sends Unknown; clients know it by its text.
+            Self::TooManyRequests => (Unknown, "etcdserver: too many requests"),
+            Self::Timeout => (Unavailable, "etcdserver: request timed out"),
+            Self::TimeoutLeaderFailed => (
+                Unavailable,
+                "etcdserver: request timed out, possibly due to previous leader failure",
+            ),
+            Self::TimeoutConnectionLost => (
+                Unavailable,
+                "etcdserver: request timed out, possibly due to connection lost",
+            ),
+            Self::TimeoutLeaderTransfer => (
+                Unknown,
+                "etcdserver: request timed out, leader transfer took too long",
+            ),
+            Self::HistoryLost => (
+                Unavailable,
+                "baton: this member cannot read part of its history; try another member",
+            ),
+            Self::MalformedEntry => (
+                Internal,
+                "baton: the log entry of this request cannot be decoded",
+            ),
+            Self::ReclaimFailed => (
+                Internal,
+                "baton: the state store failed while defragmenting; see the member's log",
+            ),
+            Self::BackupFailed => (
+                Internal,
+                "baton: the state cannot be read for a backup; see the member's log",
+            ),
+            Self::MembersTooOld => (
+                FailedPrecondition,
+                "baton: a member of the cluster has not started yet, or is of a release that does not know this; \
+                 start and upgrade all members first",
+            ),
+            Self::ClusterVersionUnknown => (
+                FailedPrecondition,
+                "etcdserver: cluster version not found during downgrade",
+            ),
+            Self::DowngradeNotEnabled => (
+                Unimplemented,
+                "baton: a downgrade needs no preparation: restart the members one at a time with the older release. A \
+                 member that does not know everything in its data exits and says so",
+            ),
+            Self::InvalidAuthToken => (Unauthenticated, "etcdserver: invalid auth token"),
+            Self::AuthFailed => (
+                InvalidArgument,
+                "etcdserver: authentication failed, invalid user ID or password",
+            ),
+            Self::NoPasswordUser => (
+                Unknown,
+                "auth: authentication failed, password was given for no password user",
+            ),
+            Self::PasswordTooLong => (
+                InvalidArgument,
+                "baton: the password is longer than 72 bytes, the limit of bcrypt",
+            ),
+            Self::UserEmpty => (InvalidArgument, "etcdserver: user name is empty"),
+            Self::UserExists => (FailedPrecondition, "etcdserver: user name already exists"),
+            Self::UserNotFound => (FailedPrecondition, "etcdserver: user name not found"),
+            Self::RoleEmpty => (InvalidArgument, "etcdserver: role name is empty"),
+            Self::RoleExists => (FailedPrecondition, "etcdserver: role name already exists"),
+            Self::RoleNotFound => (FailedPrecondition, "etcdserver: role name not found"),
+            Self::RoleNotGranted => (
+                FailedPrecondition,
+                "etcdserver: role is not granted to the user",
+            ),
+            Self::PermissionNotGiven => (InvalidArgument, "etcdserver: permission not given"),
+            Self::PermissionNotGranted => (
+                FailedPrecondition,
+                "etcdserver: permission is not granted to the role",
+            ),
+            Self::PermissionDenied => (PermissionDenied, "etcdserver: permission denied"),
+            Self::InvalidAuthManagement => (InvalidArgument, "etcdserver: invalid auth management"),
+            Self::RootUserMissing => (FailedPrecondition, "etcdserver: root user does not exist"),
+            Self::RootRoleMissing => (
+                FailedPrecondition,
+                "etcdserver: root user does not have root role",
+            ),
+            Self::AuthNotEnabled => (
+                FailedPrecondition,
+                "etcdserver: authentication is not enabled",
+            ),
+            Self::AuthRevisionOld => (InvalidArgument, "etcdserver: revision of auth store is old"),
+            Self::VerifyOnly => (
+                Unknown,
+                "auth: token signing attempted with verify-only key",
+            ),
+            Self::WatchCanceled => (Cancelled, "etcdserver: watch canceled"),
+        }
+    }
+
+    /// As the lock and the election service answer it: in etcd every refusal of an operation beneath
+    /// them loses its code on the way. What is worth trying again keeps it.
+    pub fn beneath(self) -> Status {
+        let status = Status::from(self);
+        match status.code() {
+            Code::Unavailable => status,
+            _ => Status::unknown(status.message()),
+        }
+    }
+}
+
+impl From<RpcError> for Status {
+    fn from(error: RpcError) -> Self {
+        let (code, text) = error.wire();
+        match error {
+            RpcError::NotHeld(why) => Self::new(code, explained(&why)),
+            RpcError::Circle(circle) => Self::new(code, format!("{text}: {circle}")),
+            RpcError::ReservedName(name) => {
+                Self::new(code, format!("{text}: choose another name than {name:?}"))
+            }
+            _ => Self::new(code, text),
+        }
+    }
+}
+
+/// Says who holds the lock of a guard, and what to do.
+fn explained(why: &NotHeld) -> String {
+    let text = |bytes: &[u8]| format!("{:?}", String::from_utf8_lossy(bytes));
+    let given = match &why.given[..] {
+        [] => "This request shows no hold of it".to_owned(),
+        [token] => format!("The fencing token {token} is not that of its holder"),
+        tokens => format!("None of the fencing tokens {tokens:?} is that of its holder"),
+    };
+    let holder = match &why.holder {
+        Some(holder) => format!(
+            "; {} holds it, with the token {}",
+            text(&holder.key),
+            holder.fencing_token
+        ),
+        None if why.is_free => "; nobody holds it".to_owned(),
+        None => String::new(),
+    };
+    format!(
+        "baton: to write under {}, hold the lock {}. {given}{holder}. Obtain the lock, then send its token as metadata \
+         baton-fencing-token, or compare the create revision of its key in the transaction that writes",
+        text(&why.prefix),
+        text(&why.lock)
+    )
+}
+
+impl From<ApplyError> for RpcError {
+    fn from(error: ApplyError) -> Self {
+        match error {
+            ApplyError::KeyNotFound => Self::KeyNotFound,
+            ApplyError::Compacted => Self::Compacted,
+            ApplyError::FutureRevision => Self::FutureRevision,
+            ApplyError::LeaseNotFound => Self::LeaseNotFound,
+            ApplyError::LeaseExists => Self::LeaseExists,
+            ApplyError::NoSpace => Self::NoSpace,
+            ApplyError::Corrupt => Self::Corrupt,
+            ApplyError::Malformed => Self::MalformedEntry,
+            ApplyError::UserEmpty => Self::UserEmpty,
+            ApplyError::UserExists => Self::UserExists,
+            ApplyError::UserNotFound => Self::UserNotFound,
+            ApplyError::RoleEmpty => Self::RoleEmpty,
+            ApplyError::RoleExists => Self::RoleExists,
+            ApplyError::RoleNotFound => Self::RoleNotFound,
+            ApplyError::RoleNotGranted => Self::RoleNotGranted,
+            ApplyError::PermissionNotGiven => Self::PermissionNotGiven,
+            ApplyError::PermissionNotGranted => Self::PermissionNotGranted,
+            ApplyError::PermissionDenied => Self::PermissionDenied,
+            ApplyError::InvalidAuthManagement => Self::InvalidAuthManagement,
+            ApplyError::RootUserMissing => Self::RootUserMissing,
+            ApplyError::RootRoleMissing => Self::RootRoleMissing,
+            ApplyError::AuthNotEnabled => Self::AuthNotEnabled,
+            ApplyError::AuthRevisionOld => Self::AuthRevisionOld,
+            ApplyError::NotHeld(why) => Self::NotHeld(why),
+            ApplyError::GuardLocksOut => Self::GuardLocksOut,
+            ApplyError::GuardNotFound => Self::GuardNotFound,
+            ApplyError::RetryDiffers => Self::RetryDiffers,
+            ApplyError::AnswerTooLong => Self::AnswerTooLong,
+        }
+    }
+}
+
+impl From<ScanError> for RpcError {
+    fn from(error: ScanError) -> Self {
+        match error {
+            ScanError::Refused(error) => error.into(),
+            ScanError::HistoryLost => Self::HistoryLost,
+        }
+    }
+}
+
+impl From<ProposeError> for RpcError {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::Refused(error) => error.into(),
+            ProposeError::TooManyRequests => Self::TooManyRequests,
+            ProposeError::TooLarge => Self::RequestTooLarge,
+            ProposeError::MembersTooOld => Self::MembersTooOld,
+            // Only that of a proposal nobody waits for.
+            ProposeError::Timeout | ProposeError::Superseded => Self::Timeout,
+            ProposeError::TimeoutLeaderFailed => Self::TimeoutLeaderFailed,
+            ProposeError::TimeoutConnectionLost => Self::TimeoutConnectionLost,
+            ProposeError::Stopped => Self::Stopped,
+        }
+    }
+}
+
+impl From<MembersError> for RpcError {
+    fn from(error: MembersError) -> Self {
+        match error {
+            MembersError::Failed(error) => error.into(),
+            MembersError::Refused(refusal) => match refusal {
+                // None is no error.
+                MemberRefusal::None | MemberRefusal::NotFound => Self::MemberNotFound,
+                MemberRefusal::IdExists => Self::MemberExists,
+                MemberRefusal::UrlExists => Self::PeerUrlExists,
+                MemberRefusal::NotEnoughStarted => Self::NotEnoughStarted,
+                MemberRefusal::Unhealthy => Self::UnhealthyCluster,
+                MemberRefusal::TooManyLearners => Self::TooManyLearners,
+                MemberRefusal::NotALearner => Self::NotALearner,
+                MemberRefusal::NotInSync => Self::LearnerNotReady,
+                MemberRefusal::MembersTooOld => Self::MembersTooOld,
+            },
+        }
+    }
+}
+
+impl From<ReadError> for RpcError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::Timeout => Self::Timeout,
+            ReadError::Stopped => Self::Stopped,
+        }
+    }
+}
+
+impl From<PasswordError> for RpcError {
+    fn from(error: PasswordError) -> Self {
+        match error {
+            PasswordError::TooLong => Self::PasswordTooLong,
+            PasswordError::Busy => Self::TooManyRequests,
+        }
+    }
+}
+
+impl From<NoSpace> for RpcError {
+    fn from(NoSpace: NoSpace) -> Self {
+        Self::NoSpace
+    }
+}

@@ -1,0 +1,193 @@
+//! Grants, renews and inspects leases on behalf of a client. Followers forward renewals to the leader.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use baton_proto::etcdserverpb as pb;
+use baton_proto::log::{Caller, GrantLease};
+use baton_proto::peer::{LeaseRemainingRequest, LeaseRenewRequest, call, reply};
+use baton_state_machine::Access;
+use tonic::Status;
+
+use super::error::RpcError;
+use super::{Context, header};
+use crate::base::core_thread;
+use crate::core::ProposeError;
+use crate::core::admission::lease_cost;
+
+/// Pause before the leader is asked again.
+const RETRY: Duration = Duration::from_millis(50);
+
+/// Where ids come from for leases that were given none.
+#[derive(Debug)]
+pub(crate) struct Ids {
+    drawn: AtomicU64,
+    seed: u64,
+}
+
+impl Ids {
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            drawn: AtomicU64::new(0),
+            seed,
+        }
+    }
+
+    /// A positive id that no other lease is likely to have.
+    pub(crate) fn draw(&self) -> i64 {
+        loop {
+            let drawn = self.drawn.fetch_add(1, Ordering::Relaxed);
+            // A one-way function, so that a client cannot derive other clients' lease ids from its own.
+            let input = [self.seed.to_be_bytes(), drawn.to_be_bytes()];
+            let digest = ring::digest::digest(&ring::digest::SHA256, input.as_flattened());
+            let id = digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+            let id = u64::from_be_bytes(*id) & i64::MAX.cast_unsigned();
+            if id != 0 {
+                return id.cast_signed();
+            }
+        }
+    }
+}
+
+impl Context {
+    /// Grants a lease of at least the shortest time to live, under an id of its own where it has none.
+    pub(crate) async fn grant(
+        &self,
+        caller: &Caller,
+        mut request: pb::LeaseGrantRequest,
+    ) -> Result<pb::LeaseGrantResponse, RpcError> {
+        request.ttl = request.ttl.max(self.limits.min_lease_ttl);
+        if request.id == 0 {
+            request.id = self.lease_ids.draw();
+        }
+        self.write(caller, request).await
+    }
+
+    /// Grants a lease that this member is to renew. Gives its id and its time to live.
+    pub(crate) async fn grant_for_hold(
+        &self,
+        caller: &Caller,
+        ttl_ms: u32,
+    ) -> Result<(i64, Duration), RpcError> {
+        let ttl = Duration::from_millis(ttl_ms.into());
+        if ttl < self.limits.min_hold_ttl {
+            return Err(RpcError::TtlTooShort);
+        }
+        let seconds = i64::from(ttl_ms.div_ceil(1000));
+        if !ttl_ms.is_multiple_of(1000) || seconds < self.limits.min_lease_ttl {
+            let id = self.lease_ids.draw();
+            self.admission.space(lease_cost()).await?;
+            self.admission.backlog()?;
+            match self.core.propose(caller, GrantLease { id, ttl_ms }).await {
+                // All members know leases of whole seconds.
+                Err(ProposeError::MembersTooOld) => {}
+                granted => return Ok(granted.map(|_| (id, ttl))?),
+            }
+        }
+        let grant = pb::LeaseGrantRequest {
+            id: 0,
+            ttl: seconds,
+        };
+        let granted = self.grant(caller, grant).await?;
+        let ttl = Duration::from_secs(granted.ttl.cast_unsigned());
+        Ok((granted.id, ttl))
+    }
+
+    /// Renews a lease, here or at the leader, and goes on trying while leadership changes.
+    pub(crate) async fn renew(&self, id: i64) -> Result<i64, RpcError> {
+        let attempts = async {
+            loop {
+                if self.core.is_leader() {
+                    if let Some(ttl) = self.core.renew_here(&self.lessor, id, None).await {
+                        return ttl;
+                    }
+                } else if let Some(ttl) = Box::pin(self.renew_at_leader(id)).await {
+                    return ttl;
+                }
+                tokio::time::sleep(RETRY).await;
+            }
+        };
+        self.within_request_timeout(attempts).await
+    }
+
+    async fn renew_at_leader(&self, id: i64) -> Option<i64> {
+        let term = self.core.term().await;
+        let question = call::Question::LeaseRenew(LeaseRenewRequest { id, term });
+        match self.core.ask_leader(question).await {
+            Ok(reply::Answer::LeaseRenew(answer)) => Some(answer.ttl),
+            _ => None,
+        }
+    }
+
+    /// The seconds a lease has left by the leader's clock, `None` where there is no such lease.
+    pub(crate) async fn remaining(&self, id: i64) -> Result<Option<i64>, RpcError> {
+        let attempts = async {
+            loop {
+                if self.core.is_leader() {
+                    let remaining = self.core.remaining_here(&self.lessor, id).await;
+                    if let Some(remaining) = remaining {
+                        return remaining.map(|left| left.as_secs().cast_signed());
+                    }
+                } else {
+                    let question = call::Question::LeaseRemaining(LeaseRemainingRequest { id });
+                    if let Ok(reply::Answer::LeaseRemaining(answer)) =
+                        self.core.ask_leader(question).await
+                    {
+                        return answer.found.then_some(answer.remaining);
+                    }
+                }
+                tokio::time::sleep(RETRY).await;
+            }
+        };
+        self.within_request_timeout(attempts).await
+    }
+
+    async fn within_request_timeout<T>(
+        &self,
+        attempts: impl Future<Output = T>,
+    ) -> Result<T, RpcError> {
+        let mut stopping = self.core.stopping();
+        let timeout = self.core.identity().request_timeout;
+        tokio::select! {
+            result = tokio::time::timeout(timeout, attempts) => {
+                result.map_err(|_| RpcError::Timeout)
+            }
+            _ = stopping.wait_for(|stopping| *stopping) => Err(RpcError::Stopped),
+        }
+    }
+
+    /// Access to all keys of a lease, where it matters who asks.
+    pub(crate) fn check_lease(
+        &self,
+        caller: &Caller,
+        access: Access,
+        id: i64,
+    ) -> Result<(), RpcError> {
+        if self.auth.is_enabled() {
+            self.core.lease_view().authorize(caller, access, id)?;
+        }
+        Ok(())
+    }
+
+    /// Must not wait for the state's lock: see [`core_thread`].
+    pub(crate) async fn keep_alive(
+        self: Arc<Self>,
+        caller: Arc<Caller>,
+        request: pb::LeaseKeepAliveRequest,
+    ) -> Result<pb::LeaseKeepAliveResponse, Status> {
+        if self.auth.is_enabled() {
+            let keys = self.core.lease_view().keys_to_authorize(request.id);
+            core_thread::leave_to_visit(keys).await;
+        }
+        self.check_lease(&caller, Access::Write, request.id)?;
+        // Before the renewal: what the lease is renewed against may be newer, never older.
+        let header = header::without_waiting(&self.core);
+        let ttl = self.renew(request.id).await?;
+        Ok(pb::LeaseKeepAliveResponse {
+            header: Some(header),
+            id: request.id,
+            ttl,
+        })
+    }
+}

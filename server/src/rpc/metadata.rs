@@ -1,0 +1,237 @@
+//! What is checked before a request is looked at: the member's role and the request's metadata.
+
+use std::future::pending;
+use std::time::Duration;
+
+use baton_proto::log::Caller;
+use bytes::Bytes;
+use tokio::sync::watch;
+use tonic::Request;
+use tonic::metadata::MetadataMap;
+
+use super::Context;
+use super::error::RpcError;
+use crate::core::{Core, Leadership};
+
+/// The key by which a client asks not to be served by a member that knows no leader.
+const REQUIRE_LEADER: &str = "hasleader";
+/// The key by which a client tells its version.
+pub const CLIENT_API_VERSION: &str = "client-api-version";
+/// Metadata of an answer that names the create revision of the key it is held by, and of a request that is made by this hold:
+/// an unlock means only this one, and guards ask for it.
+pub(crate) const FENCING_TOKEN: &str = "baton-fencing-token";
+/// Metadata of a write that may be sent again: its name.
+const REQUEST_ID: &str = "baton-request-id";
+/// Longest such name.
+const REQUEST_ID_BYTES_MAX: usize = 64;
+
+/// The kind of an RPC, as far as its admission depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Call {
+    /// One request, one response.
+    Unary,
+    /// The same, and a learner answers it too.
+    UnaryOnLearner,
+    /// A stream.
+    Stream,
+    /// The same, and a learner serves it too.
+    StreamOnLearner,
+}
+
+/// Admits a request and tells who asks, or tells why not: role, then client version, then leader.
+///
+/// # Errors
+/// A learner does not serve it, the version is not text, or a leader is required and not known.
+pub fn admit<T>(core: &Core, request: &Request<T>, call: Call) -> Result<Caller, RpcError> {
+    let metadata = request.metadata();
+    let status = core.raft_status();
+    let is_for_learner = matches!(call, Call::UnaryOnLearner | Call::StreamOnLearner);
+    if status.is_learner && !is_for_learner {
+        return Err(RpcError::NotForLearner);
+    }
+    let version = metadata.get(CLIENT_API_VERSION);
+    if version.is_some_and(|version| str::from_utf8(version.as_encoded_bytes()).is_err()) {
+        return Err(RpcError::InvalidClientApiVersion);
+    }
+    if requires_leader(metadata) && status.leader == 0 {
+        return Err(RpcError::NoLeader);
+    }
+    let caller = request.extensions().get::<Caller>();
+    Ok(Caller {
+        fencing_tokens: fencing_tokens(metadata)?,
+        ..caller.cloned().unwrap_or_default()
+    })
+}
+
+/// The name of a write that may be sent again; empty if it has none.
+///
+/// # Errors
+/// It is empty or too long.
+pub(crate) fn request_id(metadata: &MetadataMap) -> Result<Bytes, RpcError> {
+    let Some(id) = metadata.get(REQUEST_ID) else {
+        return Ok(Bytes::new());
+    };
+    match id.as_encoded_bytes() {
+        id if id.is_empty() || id.len() > REQUEST_ID_BYTES_MAX => Err(RpcError::MalformedRequestId),
+        id => Ok(Bytes::copy_from_slice(id)),
+    }
+}
+
+/// By which holds a client writes, as it says.
+fn fencing_tokens(metadata: &MetadataMap) -> Result<Vec<i64>, RpcError> {
+    let mut tokens = Vec::new();
+    for value in metadata.get_all(FENCING_TOKEN).iter() {
+        let text = value.to_str().unwrap_or_default();
+        for token in text.split(',') {
+            let token = token.trim().parse().ok().filter(|token| *token > 0);
+            tokens.push(token.ok_or(RpcError::MalformedFencingToken)?);
+        }
+    }
+    Ok(tokens)
+}
+
+impl Context {
+    /// Admits a request with one response, which learners don't serve. See [`admit`].
+    pub(crate) fn admit<T>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
+        admit(&self.core, request, Call::Unary)
+    }
+}
+
+/// The deadline of a call, in the words of gRPC: a number and a letter for its unit.
+pub fn parse_timeout(text: &str) -> Option<Duration> {
+    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    // The protocol allows eight digits.
+    if number.is_empty() || number.len() > 8 || !number.bytes().all(|b| b.is_ascii_digit()) {
+        return None;
+    }
+    let number: u64 = number.parse().ok()?;
+    match unit {
+        "H" => Some(Duration::from_secs(number * 3600)),
+        "M" => Some(Duration::from_secs(number * 60)),
+        "S" => Some(Duration::from_secs(number)),
+        "m" => Some(Duration::from_millis(number)),
+        "u" => Some(Duration::from_micros(number)),
+        "n" => Some(Duration::from_nanos(number)),
+        _ => None,
+    }
+}
+
+/// The client would rather be disconnected than served by a member without a leader.
+pub fn requires_leader(metadata: &MetadataMap) -> bool {
+    metadata
+        .get(REQUIRE_LEADER)
+        .is_some_and(|value| value.as_encoded_bytes() == b"true")
+}
+
+/// Returns why an open stream has to end: no leader for three election timeouts where one is
+/// required, or the server stops.
+pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
+    let election_timeout = core.identity().election_timeout;
+    let leadership = core.leadership();
+    let leader_lost = async {
+        if requires_leader {
+            leader_lost(leadership, election_timeout * 3).await;
+        } else {
+            pending::<()>().await;
+        }
+    };
+    let mut stopping = core.stopping();
+    tokio::select! {
+        _ = stopping.wait_for(|stopping| *stopping) => RpcError::Stopped,
+        () = leader_lost => RpcError::NoLeader,
+    }
+}
+
+/// Returns when there has been no leader for `patience` without interruption.
+async fn leader_lost(mut leadership: watch::Receiver<Leadership>, patience: Duration) {
+    loop {
+        if leadership.wait_for(|l| l.leader == 0).await.is_err() {
+            return;
+        }
+        let back = leadership.wait_for(|l| l.leader != 0);
+        if tokio::time::timeout(patience, back).await.is_err() {
+            return;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    fn led_by(leader: u64) -> Leadership {
+        Leadership {
+            term: 1,
+            leader,
+            since: Instant::now(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_that_comes_back_in_time_keeps_streams_open() {
+        let (tx, rx) = watch::channel(led_by(1));
+        let lost = tokio::spawn(leader_lost(rx, Duration::from_secs(3)));
+        for _ in 0..5 {
+            tx.send_replace(led_by(0));
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            tx.send_replace(led_by(2));
+            tokio::time::sleep(Duration::from_secs(2)).await;
+        }
+        assert!(!lost.is_finished());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn streams_end_when_there_is_no_leader_for_long() {
+        let (tx, rx) = watch::channel(led_by(1));
+        let started = Instant::now();
+        tx.send_replace(led_by(0));
+        leader_lost(rx, Duration::from_secs(3)).await;
+        assert_eq!(started.elapsed(), Duration::from_secs(3));
+    }
+
+    #[test]
+    fn timeouts_are_read_in_every_unit() {
+        for (text, timeout) in [
+            ("1H", Some(Duration::from_secs(3600))),
+            ("2M", Some(Duration::from_secs(120))),
+            ("3S", Some(Duration::from_secs(3))),
+            ("99999999m", Some(Duration::from_millis(99_999_999))),
+            ("5u", Some(Duration::from_micros(5))),
+            ("6n", Some(Duration::from_nanos(6))),
+            ("", None),
+            ("S", None),
+            ("1", None),
+            ("1é", None),
+            ("123456789S", None),
+            ("-1S", None),
+        ] {
+            assert_eq!(parse_timeout(text), timeout, "{text}");
+        }
+    }
+
+    #[test]
+    fn fencing_tokens_are_positive_numbers() {
+        let mut metadata = MetadataMap::new();
+        assert_eq!(fencing_tokens(&metadata), Ok(vec![]));
+        metadata.append(FENCING_TOKEN, "17, 4".parse().unwrap());
+        metadata.append(FENCING_TOKEN, "33".parse().unwrap());
+        assert_eq!(fencing_tokens(&metadata), Ok(vec![17, 4, 33]));
+        for wrong in ["0", "-3", "0x1f", "", "5,"] {
+            metadata.insert(FENCING_TOKEN, wrong.parse().unwrap());
+            let refused = Err(RpcError::MalformedFencingToken);
+            assert_eq!(fencing_tokens(&metadata), refused, "{wrong:?}");
+        }
+    }
+
+    #[test]
+    fn only_the_word_true_asks_for_a_leader() {
+        let mut metadata = MetadataMap::new();
+        assert!(!requires_leader(&metadata));
+        metadata.insert("hasleader", "1".parse().unwrap());
+        assert!(!requires_leader(&metadata));
+        metadata.insert("hasleader", "true".parse().unwrap());
+        assert!(requires_leader(&metadata));
+    }
+}

@@ -1,0 +1,47 @@
+//! The steps that all client calls share: admission, validation, proposing, response headers and the error table.
+
+pub mod error;
+pub mod header;
+mod lease;
+mod limits;
+pub mod metadata;
+pub mod receipt;
+pub mod validate;
+pub mod write;
+
+use std::sync::Arc;
+
+pub(crate) use limits::FRAME_OVERHEAD_BYTES;
+pub use limits::Limits;
+
+use crate::apply::lessor::Lessor;
+use crate::auth::Auth;
+use crate::core::Core;
+use crate::core::admission::Admission;
+use crate::storage::compactor::Compactor;
+
+/// The parts of a member that a client call uses. Cloning is cheap.
+#[derive(Clone)]
+pub(crate) struct Context {
+    pub core: Core,
+    pub lessor: Arc<Lessor>,
+    pub auth: Arc<Auth>,
+    pub compactor: Arc<Compactor>,
+    pub admission: Admission,
+    pub limits: Limits,
+    pub lease_ids: Arc<lease::Ids>,
+}
+
+impl Context {
+    pub(crate) fn new(core: Core, lessor: Arc<Lessor>, auth: Arc<Auth>, limits: Limits) -> Self {
+        Self {
+            compactor: Arc::new(Compactor::new(limits.compaction_pace, core.pins().clone())),
+            admission: Admission::new(core.clone(), limits.quota_bytes),
+            lease_ids: Arc::new(lease::Ids::new(core.seed())),
+            core,
+            lessor,
+            auth,
+            limits,
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! The one way in which a client's request changes the state.
+
+use baton_proto::etcdserverpb as pb;
+use baton_proto::log::Caller;
+use prost::Message;
+
+use super::Context;
+use super::error::RpcError;
+use super::{Limits, header, validate};
+use crate::base::core_thread;
+use crate::core::admission::{lease_cost, put_cost, txn_cost};
+use crate::core::proposal::Proposal;
+
+/// A request that changes the state: what is asked of it before it is proposed.
+pub(crate) trait Write: Proposal<Response: Message> {
+    /// What it may add to the store, in bytes.
+    fn cost(&self) -> u64 {
+        0
+    }
+
+    /// Looks at its shape.
+    fn validate(&self, _: &Limits) -> Result<(), RpcError> {
+        Ok(())
+    }
+
+    /// Where its answer has the header.
+    fn header(response: &mut Self::Response) -> &mut Option<pb::ResponseHeader>;
+}
+
+impl Context {
+    /// Has a request applied, and answers it.
+    #[expect(
+        clippy::manual_async_fn,
+        reason = "an async fn reserves space for its arguments twice"
+    )]
+    pub(crate) fn write<W: Write>(
+        &self,
+        caller: &Caller,
+        request: W,
+    ) -> impl Future<Output = Result<W::Response, RpcError>> {
+        async move {
+            self.admission.space(request.cost()).await?;
+            request.validate(&self.limits)?;
+            self.admission.backlog()?;
+            let committed = self.core.propose(caller, request).await?;
+            let mut response = committed.response;
+            *W::header(&mut response) = Some(header::at(&self.core, committed.revision));
+            core_thread::leave_if_long(&response).await;
+            Ok(response)
+        }
+    }
+}
+
+macro_rules! header {
+    () => {
+        fn header(response: &mut Self::Response) -> &mut Option<pb::ResponseHeader> {
+            &mut response.header
+        }
+    };
+}
+
+impl Write for pb::PutRequest {
+    fn cost(&self) -> u64 {
+        put_cost(self)
+    }
+
+    fn validate(&self, _: &Limits) -> Result<(), RpcError> {
+        validate::put(self)
+    }
+
+    header!();
+}
+
+impl Write for pb::DeleteRangeRequest {
+    fn validate(&self, _: &Limits) -> Result<(), RpcError> {
+        validate::delete_range(self)
+    }
+
+    header!();
+}
+
+impl Write for pb::TxnRequest {
+    fn cost(&self) -> u64 {
+        txn_cost(self)
+    }
+
+    fn validate(&self, limits: &Limits) -> Result<(), RpcError> {
+        validate::txn(self, limits.max_txn_ops)
+    }
+
+    header!();
+}
+
+impl Write for pb::LeaseGrantRequest {
+    fn cost(&self) -> u64 {
+        lease_cost()
+    }
+
+    fn validate(&self, _: &Limits) -> Result<(), RpcError> {
+        validate::lease_grant(self)
+    }
+
+    header!();
+}
+
+macro_rules! without_cost {
+    ($($request:ident)*) => {$(
+        impl Write for pb::$request {
+            header!();
+        }
+    )*};
+}
+
+without_cost! {
+    AuthEnableRequest AuthDisableRequest
+    AuthUserAddRequest AuthUserDeleteRequest AuthUserChangePasswordRequest
+    AuthUserGrantRoleRequest AuthUserRevokeRoleRequest
+    AuthRoleAddRequest AuthRoleDeleteRequest
+    AuthRoleGrantPermissionRequest AuthRoleRevokePermissionRequest
+    CompactionRequest LeaseRevokeRequest
+}

@@ -1,0 +1,313 @@
+//! Removing what a compaction made unreadable.
+//!
+//! A compaction takes effect when its entry is applied: from then on reads below its revision are
+//! refused. What nobody can read any more is removed here, later, on every member at its own pace,
+//! a little at a time so that applying never waits long.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_state_machine::{CompactCursor, RowChange, State};
+use metrics::{Gauge, counter, gauge, histogram};
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use crate::base::chaos::{Point, reach};
+use crate::telemetry::logging::since_epoch;
+
+/// How long those wait for a compaction who can do without.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Revisions that reads under way still look at. Nothing visible at a pinned revision is removed.
+///
+/// A pin is taken under the lock of the state, after checking that its revision is not compacted.
+#[derive(Debug)]
+pub struct ReadPins {
+    pins: Mutex<BTreeMap<i64, usize>>,
+    released: Notify,
+    /// How many there are.
+    count: Gauge,
+}
+
+impl Default for ReadPins {
+    fn default() -> Self {
+        Self {
+            pins: Mutex::default(),
+            released: Notify::new(),
+            count: gauge!("etcd_mvcc_db_open_read_transactions"),
+        }
+    }
+}
+
+/// Keeps a revision readable until it is dropped.
+#[derive(Debug)]
+pub struct Pin {
+    pins: Arc<ReadPins>,
+    revision: i64,
+}
+
+impl ReadPins {
+    /// Keeps `revision`, and everything later, readable.
+    pub fn pin(self: &Arc<Self>, revision: i64) -> Pin {
+        *self.pins.lock().entry(revision).or_default() += 1;
+        self.count.increment(1.0);
+        Pin {
+            pins: Arc::clone(self),
+            revision,
+        }
+    }
+
+    /// The lowest pinned revision, `i64::MAX` where there is none.
+    pub fn floor(&self) -> i64 {
+        let pins = self.pins.lock();
+        pins.keys().next().copied().unwrap_or(i64::MAX)
+    }
+
+    /// Waits until nothing below `revision` is pinned.
+    async fn released_below(&self, revision: i64) {
+        loop {
+            let released = self.released.notified();
+            tokio::pin!(released);
+            released.as_mut().enable();
+            if self.floor() >= revision {
+                return;
+            }
+            released.await;
+        }
+    }
+}
+
+impl Drop for Pin {
+    fn drop(&mut self) {
+        let mut pins = self.pins.pins.lock();
+        if let Some(count) = pins.get_mut(&self.revision) {
+            *count -= 1;
+            if *count == 0 {
+                pins.remove(&self.revision);
+            }
+        }
+        drop(pins);
+        self.pins.count.decrement(1.0);
+        self.pins.released.notify_waiters();
+    }
+}
+
+/// How fast compacted revisions are removed.
+#[derive(Clone, Copy, Debug)]
+pub struct Pace {
+    /// Keys visited, or changes removed, under one hold of the state's lock.
+    pub batch: usize,
+    /// Rest between two batches.
+    pub rest: Duration,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self {
+            batch: 1000,
+            rest: Duration::from_millis(10),
+        }
+    }
+}
+
+/// Removes compacted revisions in the background.
+#[derive(Debug)]
+pub struct Compactor {
+    pins: Arc<ReadPins>,
+    pace: Pace,
+    removed: watch::Sender<i64>,
+    /// The last compaction that somebody waits for.
+    awaited: watch::Sender<i64>,
+}
+
+impl Compactor {
+    /// A compactor that has nothing to do yet, and leaves what is pinned.
+    pub fn new(pace: Pace, pins: Arc<ReadPins>) -> Self {
+        Self {
+            pins,
+            pace,
+            removed: watch::Sender::new(0),
+            awaited: watch::Sender::new(0),
+        }
+    }
+
+    /// The last compaction of which everything is removed, and then every later one.
+    pub fn subscribe(&self) -> watch::Receiver<i64> {
+        self.removed.subscribe()
+    }
+
+    /// Waits until everything a compaction at `revision` made unreadable is removed.
+    pub async fn removed(&self, revision: i64) {
+        self.awaited
+            .send_if_modified(|last| std::mem::replace(last, revision.max(*last)) < revision);
+        let mut removed = self.subscribe();
+        // The sender lives in `self`, so waiting cannot fail.
+        let _ = removed.wait_for(|done| *done >= revision).await;
+    }
+
+    /// The same, but not for long, and not for who still reads older revisions.
+    pub async fn mostly_removed(&self, revision: i64) {
+        if self.pins.floor() < revision {
+            return;
+        }
+        let _ = tokio::time::timeout(PATIENCE, self.removed(revision)).await;
+    }
+
+    /// Lets `time` pass, unless somebody waits for a compaction that is to be done. Returns whether somebody does.
+    pub async fn rest(&self, time: Duration) -> bool {
+        let done = *self.removed.borrow();
+        let mut awaited = self.awaited.subscribe();
+        let is_awaited = awaited.wait_for(|revision| *revision > done);
+        tokio::time::timeout(time, is_awaited).await.is_ok()
+    }
+
+    /// Removes, for as long as it is polled, what compactions up to the revision in `wanted` made
+    /// unreadable, whenever that is set: a snapshot may have brought rows of the same compaction again.
+    /// First of all comes what a crash or a restart left half-removed. `remove_rows` queues row
+    /// removals for the state store; it is called under the state's lock, so that they are ordered with
+    /// a replacement of the state. `room` is awaited before, for as long as the queue is long.
+    ///
+    /// Before that, `write_anew` may have the store keep only what the compaction leaves. What it returns, `remove_rows`
+    /// is given.
+    pub async fn run<R: Future<Output = ()>, W: Future<Output = Option<u64>>>(
+        &self,
+        state: &RwLock<State>,
+        mut wanted: watch::Receiver<i64>,
+        room: impl Fn() -> R,
+        remove_rows: impl Fn(Vec<RowChange>, Option<u64>),
+        write_anew: impl Fn(i64) -> W,
+    ) {
+        wanted.mark_changed();
+        while wanted.changed().await.is_ok() {
+            let revision = {
+                let compacted = state.read().compact_revision();
+                compacted.max(*wanted.borrow_and_update())
+            };
+            if revision <= 0 {
+                continue;
+            }
+            gauge!("etcd_debugging_mvcc_compact_revision").set(revision as f64);
+            self.pins.released_below(revision).await;
+            // A snapshot may have brought back what was removed.
+            self.removed.send_if_modified(|done| {
+                *done = (*done).min(revision - 1);
+                false
+            });
+            let written_anew = write_anew(revision).await;
+            let started = Instant::now();
+            let mut cursor = CompactCursor::new();
+            while !cursor.is_done() {
+                reach(Point::CompactBatch).await;
+                room().await;
+                let paused = Instant::now();
+                {
+                    let mut state = crate::base::core_thread::write_state(state).await;
+                    // A compaction further on may have passed meanwhile; reads that began before it
+                    // still need what lies between.
+                    let rows = state.compact_step(&mut cursor, self.pace.batch, revision);
+                    counter!("etcd_debugging_mvcc_db_compaction_keys_total")
+                        .increment(rows.len() as u64);
+                    if !rows.is_empty() {
+                        remove_rows(rows, written_anew);
+                    }
+                }
+                histogram!("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds")
+                    .record(millis(paused.elapsed()));
+                tokio::time::sleep(self.pace.rest).await;
+            }
+            histogram!("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds")
+                .record(millis(started.elapsed()));
+            gauge!("etcd_debugging_mvcc_db_compaction_last")
+                .set(since_epoch().as_secs_f64().trunc());
+            tracing::info!(
+                revision,
+                took_ms = started.elapsed().as_millis() as u64,
+                "finished scheduled compaction"
+            );
+            if written_anew.is_none() {
+                // What stood in the way may be gone, as a full quota.
+                write_anew(revision).await;
+            }
+            self.removed.send_replace(revision);
+        }
+    }
+}
+
+fn millis(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e3
+}
+
+#[cfg(test)]
+mod tests {
+    use baton_proto::etcdserverpb::{CompactionRequest, PutRequest};
+    use baton_proto::log::Command;
+    use baton_proto::log::command::Op;
+    use tokio::sync::mpsc;
+
+    use super::*;
+
+    /// Compacted at revision 3, which makes one change unreadable.
+    fn compacted() -> State {
+        let mut state = State::new();
+        let put = || Op::Put(PutRequest::default());
+        let compact = Op::Compact(CompactionRequest {
+            revision: 3,
+            physical: false,
+        });
+        for op in [put(), put(), compact] {
+            let command = Command {
+                op: Some(op),
+                ..Command::default()
+            };
+            let applied = state.apply(1, &command, None);
+            applied.outcome.expect("it is possible");
+        }
+        state
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_a_snapshot_brings_of_a_compaction_that_was_done_is_removed_again() {
+        let state = RwLock::new(compacted());
+        let (compact, wanted) = watch::channel(0);
+        let (tx, mut removed) = mpsc::unbounded_channel();
+        let compactor = Compactor::new(Pace::default(), Arc::default());
+        let compacting = compactor.run(
+            &state,
+            wanted,
+            || async {},
+            |rows, _| {
+                let _ = tx.send(rows.len());
+            },
+            |_| async { None },
+        );
+        let replaced = async {
+            let first = removed.recv().await;
+            compactor.removed(3).await;
+            *state.write() = compacted();
+            compact.send_replace(3);
+            let again = tokio::time::timeout(Duration::from_secs(60), removed.recv()).await;
+            (first, again.expect("it is removed"))
+        };
+        tokio::select! {
+            found = replaced => assert_eq!(found, (Some(1), Some(1))),
+            () = compacting => panic!("it runs as long as there may be compactions"),
+        }
+    }
+
+    #[test]
+    fn the_floor_is_the_lowest_pinned_revision() {
+        let pins = Arc::new(ReadPins::default());
+        assert_eq!(pins.floor(), i64::MAX);
+        let first = pins.pin(5);
+        let second = pins.pin(5);
+        let third = pins.pin(9);
+        drop(first);
+        assert_eq!(pins.floor(), 5, "pinned twice");
+        drop(second);
+        assert_eq!(pins.floor(), 9);
+        drop(third);
+        assert_eq!(pins.floor(), i64::MAX);
+    }
+}

@@ -1,0 +1,542 @@
+//! Writes applied state to the state store, behind the answers.
+//!
+//! One task owns all writes, so batches land in apply order. An answer never waits for it; what waits
+//! is the purge of the log, which goes only as far as a snapshot, and a snapshot is taken here after
+//! a sync. When writing falls behind by more than [`QUEUE_BYTES_MAX`], proposals wait, and at
+//! [`BACKLOG_BYTES_MAX`] applying does.
+//!
+//! It also does [other work](Flusher::run) that would take long on the core thread: no heartbeat would be
+//! sent or answered there meanwhile.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use baton_state_machine::{RowChange, Table};
+use bytes::Bytes;
+use futures_util::FutureExt;
+use tokio::sync::{Notify, mpsc, oneshot};
+
+use crate::base::chaos::{Point, point, positions_apart};
+use crate::storage::{Replacement, Snapshot, StateStore};
+
+/// Bytes of unwritten rows at which proposals begin to wait.
+pub const QUEUE_BYTES_MAX: u64 = 64 << 20;
+/// Bytes of unwritten rows at which applying waits. Only a member whose store is slower than the
+/// leader's gets there: the proposals that feed it wait for another queue.
+pub const BACKLOG_BYTES_MAX: u64 = 4 * QUEUE_BYTES_MAX;
+/// A sync follows so many written bytes,
+const SYNC_BYTES: u64 = 32 << 20;
+/// or so much time with anything written.
+const SYNC_INTERVAL: Duration = Duration::from_secs(5);
+/// Rows written in one batch of the store.
+const BATCH_ROWS: usize = 4096;
+/// Rows are gathered for so long, since a batch of one costs nearly as much as one of a hundred,
+const GATHER_TIME: Duration = Duration::from_millis(20);
+/// or until they have so many bytes, or somebody waits for what comes behind them.
+const GATHER_BYTES: u64 = 1 << 20;
+
+/// All rows of a snapshot, in key order.
+pub type AllRows = Arc<Vec<(Table, Bytes, Bytes)>>;
+
+/// What the store held when its turn came, and how often the state had been replaced by then.
+type View = (Arc<dyn Snapshot>, u64);
+
+enum Job {
+    Write {
+        rows: Vec<RowChange>,
+        revision: Option<i64>,
+        generation: u64,
+        bytes: u64,
+    },
+    Snapshot(oneshot::Sender<View>),
+    Replace {
+        content: Replacement,
+        done: oneshot::Sender<io::Result<()>>,
+    },
+    BeginCopy {
+        generation: u64,
+        view: oneshot::Sender<Option<Arc<dyn Snapshot>>>,
+    },
+    EndCopy {
+        copy: io::Result<Replacement>,
+        done: oneshot::Sender<io::Result<()>>,
+    },
+    Run(Box<dyn FnOnce() + Send>),
+    Settle(oneshot::Sender<io::Result<()>>),
+}
+
+/// Where batches are handed over. Cheap to clone.
+#[derive(Clone)]
+pub struct Flusher {
+    jobs: mpsc::UnboundedSender<Job>,
+    queued: Arc<Queued>,
+}
+
+#[derive(Default)]
+struct Queued {
+    bytes: AtomicU64,
+    drained: Notify,
+    /// There is no time to gather more.
+    urgent: Notify,
+}
+
+/// What the flusher tells the rest of the server.
+pub struct Hooks {
+    /// Everything up to this revision can be read from the store.
+    pub written: Box<dyn Fn(i64) + Send>,
+    /// The store failed: state on disk is no longer what memory says.
+    pub failed: Box<dyn Fn(io::Error) + Send>,
+}
+
+#[cfg(test)]
+impl Hooks {
+    /// Those of a test, whose store never fails.
+    pub fn none() -> Self {
+        Self {
+            written: Box::new(|_| {}),
+            failed: Box::new(|error| panic!("{error}")),
+        }
+    }
+}
+
+/// `work` for another thread, and where its result will be. That fails if the thread ends before.
+pub fn answered<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> (Box<dyn FnOnce() + Send>, oneshot::Receiver<T>) {
+    let (done, result) = oneshot::channel();
+    let work = move || {
+        let _ = done.send(work());
+    };
+    (Box::new(work), result)
+}
+
+impl Flusher {
+    /// The handle, and the work. [`Work::run`] is driven by a thread of its own, in simulation by a task.
+    pub fn new(store: Arc<dyn StateStore>, hooks: Hooks) -> (Self, Work) {
+        let (jobs, queue) = mpsc::unbounded_channel();
+        let queued = Arc::new(Queued::default());
+        let work = Work {
+            store,
+            hooks,
+            queue,
+            queued: queued.clone(),
+            unsynced: 0,
+            generation: 0,
+            is_settled: false,
+            since_copy: None,
+        };
+        (Self { jobs, queued }, work)
+    }
+
+    /// Queues rows. `revision` is the state's revision after them, `None` for rows that compaction
+    /// removes. `generation` counts how often the state was replaced before they changed. Called under
+    /// the state's write lock, so that rows are queued in the order in which they changed.
+    pub fn write(&self, rows: Vec<RowChange>, revision: Option<i64>, generation: u64) {
+        let bytes = rows
+            .iter()
+            .map(|r| (r.key.len() + r.value.as_ref().map_or(0, Bytes::len) + 32) as u64)
+            .sum();
+        let before = self.queued.bytes.fetch_add(bytes, Ordering::Relaxed);
+        let _ = self.jobs.send(Job::Write {
+            rows,
+            revision,
+            generation,
+            bytes,
+        });
+        if before + bytes > GATHER_BYTES {
+            self.queued.urgent.notify_one();
+        }
+    }
+
+    fn send(&self, job: Job) {
+        let _ = self.jobs.send(job);
+        self.queued.urgent.notify_one();
+    }
+
+    /// Waits while more than `bytes_max` are unwritten.
+    pub async fn room(&self, bytes_max: u64) {
+        while self.queued.bytes.load(Ordering::Relaxed) > bytes_max {
+            let drained = self.queued.drained.notified();
+            if self.queued.bytes.load(Ordering::Relaxed) <= bytes_max {
+                return;
+            }
+            drained.await;
+        }
+    }
+
+    /// A durable view of everything queued before.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn snapshot(&self) -> io::Result<Arc<dyn Snapshot>> {
+        Ok(self.view().await?.0)
+    }
+
+    /// The same, and the generation that it belongs to. What was queued before the call counts, not before the first poll.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub fn view(&self) -> impl Future<Output = io::Result<(Arc<dyn Snapshot>, u64)>> + use<> {
+        let (tx, rx) = oneshot::channel();
+        self.send(Job::Snapshot(tx));
+        rx.map(|view| view.map_err(|_| stopped()))
+    }
+
+    /// Replaces the content of the store durably.
+    ///
+    /// # Errors
+    /// If the store fails; it then holds all of the old content.
+    pub async fn replace(&self, content: Replacement) -> io::Result<()> {
+        let (done, rx) = oneshot::channel();
+        self.send(Job::Replace { content, done });
+        rx.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// The store as it is, for a copy of it that is to take its place by [`end_copy`](Self::end_copy). `None` if the state was
+    /// replaced since `generation`.
+    ///
+    /// # Errors
+    /// If the flusher stopped.
+    pub async fn begin_copy(&self, generation: u64) -> io::Result<Option<Arc<dyn Snapshot>>> {
+        let (view, rx) = oneshot::channel();
+        self.send(Job::BeginCopy { generation, view });
+        rx.await.map_err(|_| stopped())
+    }
+
+    /// Uses the copy from now on, with what was written since it was begun, unless the state was replaced.
+    ///
+    /// # Errors
+    /// That of `copy`, or if too much was written. The store is as it was then.
+    pub async fn end_copy(&self, copy: io::Result<Replacement>) -> io::Result<()> {
+        let (done, rx) = oneshot::channel();
+        self.send(Job::EndCopy { copy, done });
+        rx.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Does `work`, which would hold up the caller's thread.
+    ///
+    /// # Errors
+    /// If the flusher stopped.
+    pub async fn run<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> io::Result<T> {
+        let (work, result) = answered(work);
+        self.send(Job::Run(work));
+        result.await.map_err(|_| stopped())
+    }
+
+    /// [Settles](StateStore::settle) the store. Rows that are queued later are not written: the log has their entries.
+    ///
+    /// # Errors
+    /// If the store fails.
+    pub async fn settle(&self) -> io::Result<()> {
+        let (done, rx) = oneshot::channel();
+        self.send(Job::Settle(done));
+        rx.await.unwrap_or_else(|_| Err(stopped()))
+    }
+
+    /// Drops `value`, which would hold up the caller's thread.
+    pub fn discard(&self, value: impl Send + 'static) {
+        self.send(Job::Run(Box::new(move || drop(value))));
+    }
+}
+
+fn stopped() -> io::Error {
+    io::Error::other("the state flusher stopped")
+}
+
+/// The flusher's own half.
+pub struct Work {
+    store: Arc<dyn StateStore>,
+    hooks: Hooks,
+    queue: mpsc::UnboundedReceiver<Job>,
+    queued: Arc<Queued>,
+    unsynced: u64,
+    /// How often the content of the store was replaced.
+    generation: u64,
+    /// Nothing may be written any more.
+    is_settled: bool,
+    /// What was written while the store is being copied, and how much that is.
+    since_copy: Option<(Vec<RowChange>, u64)>,
+}
+
+impl Work {
+    /// Runs until every [`Flusher`] is gone, or the store fails.
+    pub async fn run(mut self) {
+        if let Err(error) = self.flush_all().await {
+            (self.hooks.failed)(error);
+        }
+    }
+
+    async fn flush_all(&mut self) -> io::Result<()> {
+        let mut jobs = Vec::new();
+        loop {
+            let received = if self.unsynced > 0 {
+                let more = self.queue.recv_many(&mut jobs, 256);
+                match tokio::time::timeout(SYNC_INTERVAL, more).await {
+                    Ok(n) => n,
+                    Err(_) => {
+                        self.sync()?;
+                        continue;
+                    }
+                }
+            } else {
+                self.queue.recv_many(&mut jobs, 256).await
+            };
+            if received == 0 {
+                return self.sync();
+            }
+            self.gather(&mut jobs).await;
+            self.run_jobs(&mut jobs)?;
+            if self.unsynced >= SYNC_BYTES {
+                self.sync()?;
+            }
+        }
+    }
+
+    /// Adds the rows of the next moment to those of `jobs`, unless somebody waits.
+    async fn gather(&mut self, jobs: &mut Vec<Job>) {
+        if jobs.iter().all(|job| matches!(job, Job::Write { .. })) {
+            let urgent = self.queued.urgent.notified();
+            let _ = tokio::time::timeout(GATHER_TIME, urgent).await;
+            while jobs.len() < BATCH_ROWS
+                && let Ok(job) = self.queue.try_recv()
+            {
+                jobs.push(job);
+            }
+        }
+    }
+
+    fn run_jobs(&mut self, jobs: &mut Vec<Job>) -> io::Result<()> {
+        let mut batch = Vec::new();
+        let mut batch_bytes = 0;
+        let mut batch_revision = None;
+        for job in jobs.drain(..) {
+            match job {
+                Job::Write {
+                    rows,
+                    revision,
+                    generation,
+                    bytes,
+                } => {
+                    if self.is_settled {
+                        continue;
+                    }
+                    // While a new state is stored, compaction still removes rows of the old one.
+                    if generation == self.generation {
+                        batch.extend(rows);
+                    }
+                    batch_bytes += bytes;
+                    batch_revision = revision.or(batch_revision);
+                    if batch.len() < BATCH_ROWS {
+                        continue;
+                    }
+                    self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
+                }
+                Job::Snapshot(tx) => {
+                    self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
+                    self.sync()?;
+                    let _ = tx.send((self.store.snapshot(), self.generation));
+                }
+                Job::Replace { content, done } => {
+                    self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
+                    self.since_copy = None;
+                    content.put_in_place()?;
+                    self.unsynced = 0;
+                    self.generation += 1;
+                    let _ = done.send(Ok(()));
+                }
+                Job::BeginCopy { generation, view } => {
+                    self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
+                    let copied = (generation == self.generation).then(|| self.store.snapshot());
+                    self.since_copy = copied.is_some().then(Default::default);
+                    let _ = view.send(copied);
+                }
+                Job::EndCopy { copy, done } => {
+                    self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
+                    let since = self.since_copy.take().filter(|_| !self.is_settled);
+                    let ended = match (copy, since) {
+                        (Ok(_), Some((_, size))) if size > QUEUE_BYTES_MAX => {
+                            Err(io::Error::other("too much was written meanwhile"))
+                        }
+                        (Ok(mut copy), Some((rows, _))) => match copy.write(rows) {
+                            Ok(()) => {
+                                copy.put_in_place()?;
+                                self.unsynced = 0;
+                                Ok(())
+                            }
+                            error => error,
+                        },
+                        (copy, _) => copy.map(drop),
+                    };
+                    let _ = done.send(ended);
+                }
+                Job::Run(work) => work(),
+                Job::Settle(done) => {
+                    self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
+                    self.is_settled = true;
+                    let _ = done.send(self.store.settle());
+                }
+            }
+        }
+        self.write(&mut batch, &mut batch_bytes, &mut batch_revision)
+    }
+
+    fn write(
+        &mut self,
+        batch: &mut Vec<RowChange>,
+        bytes: &mut u64,
+        revision: &mut Option<i64>,
+    ) -> io::Result<()> {
+        if *bytes == 0 {
+            return Ok(());
+        }
+        if let Some((since, size)) = &mut self.since_copy {
+            *size += *bytes;
+            match *size <= QUEUE_BYTES_MAX {
+                true => since.extend_from_slice(batch),
+                false => *since = Vec::new(),
+            }
+        }
+        point(Point::FlushBeforeWrite);
+        if let Some(positions) = positions_apart(batch) {
+            self.store.write(positions)?;
+            point(Point::FlushAfterWrite);
+        }
+        self.store.write(std::mem::take(batch))?;
+        point(Point::FlushAfterWrite);
+        self.unsynced += *bytes;
+        let before = self.queued.bytes.fetch_sub(*bytes, Ordering::Relaxed);
+        if before > QUEUE_BYTES_MAX {
+            self.queued.drained.notify_waiters();
+        }
+        *bytes = 0;
+        if let Some(revision) = revision.take() {
+            (self.hooks.written)(revision);
+        }
+        Ok(())
+    }
+
+    fn sync(&mut self) -> io::Result<()> {
+        if self.unsynced > 0 {
+            point(Point::FlushBeforeSync);
+            self.store.sync()?;
+            point(Point::FlushAfterSync);
+            self.unsynced = 0;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Bound;
+    use std::pin::pin;
+
+    use futures_util::future::FutureExt;
+
+    use super::*;
+    use crate::storage::{MemStore, Needed};
+
+    /// Or a table might have them and the journal not, where the other table's rows of the same entry are.
+    #[tokio::test]
+    async fn what_comes_after_the_store_was_settled_is_not_written() {
+        let store = MemStore::new();
+        let (flusher, work) = Flusher::new(Arc::new(store.clone()), Hooks::none());
+        flusher.write(vec![put("before")], None, 0);
+        let mut settled = pin!(flusher.settle());
+        assert!(settled.as_mut().now_or_never().is_none(), "it is queued");
+        flusher.write(vec![put("after")], None, 0);
+        let ended = async {
+            settled.await.unwrap();
+            flusher.snapshot().await.unwrap();
+        };
+        tokio::select! {
+            () = ended => {}
+            () = work.run() => panic!("it runs as long as it is used"),
+        }
+        assert!(store.get(Table::Rev, b"before").unwrap().is_some());
+        assert!(store.get(Table::Rev, b"after").unwrap().is_none());
+    }
+
+    fn put(key: &'static str) -> RowChange {
+        RowChange {
+            table: Table::Rev,
+            key: key.into(),
+            value: Some(Bytes::new()),
+        }
+    }
+
+    /// Rows that a test finds in the end, after it has copied a store with the rows `a` and `b`, of which `b` is needed.
+    async fn copied(meanwhile: impl AsyncFnOnce(&Flusher, &Arc<MemStore>)) -> Vec<Bytes> {
+        let store = Arc::new(MemStore::new());
+        let (flusher, work) = Flusher::new(store.clone(), Hooks::none());
+        flusher.write(vec![put("a"), put("b")], None, 0);
+        let copied = async {
+            let view = flusher.begin_copy(0).await.unwrap().unwrap();
+            meanwhile(&flusher, &store).await;
+            let needed = Needed {
+                keys: vec!["b".into()],
+                behind: "b".into(),
+            };
+            let copy = store.clone().copy(view, needed).await;
+            flusher.end_copy(copy).await.unwrap();
+        };
+        tokio::select! {
+            () = copied => {}
+            () = work.run() => panic!("it runs as long as it is used"),
+        }
+        let rows = store.scan(Table::Rev, Bound::Unbounded, 9).unwrap();
+        rows.into_iter().map(|(key, _)| key).collect()
+    }
+
+    #[tokio::test]
+    async fn a_copy_has_what_is_needed_and_what_was_written_since() {
+        let rows = copied(async |flusher, _| flusher.write(vec![put("c")], None, 0)).await;
+        assert_eq!(rows, ["b", "c"]);
+    }
+
+    #[tokio::test]
+    async fn a_copy_does_not_take_the_place_of_a_state_that_is_newer() {
+        let rows = copied(async |flusher, store| {
+            let rows = vec![(Table::Rev, "new".into(), Bytes::new())];
+            let newer = store.clone().prepare(&mut rows.into_iter().map(Ok));
+            flusher.replace(newer.unwrap()).await.unwrap();
+        });
+        assert_eq!(rows.await, ["new"]);
+    }
+
+    #[tokio::test]
+    async fn what_compaction_removes_from_a_replaced_state_stays_in_the_new_one() {
+        let store = MemStore::new();
+        let (flusher, work) = Flusher::new(Arc::new(store.clone()), Hooks::none());
+        let tombstone = Bytes::from_static(b"tombstone");
+        let rows = vec![(Table::Rev, tombstone.clone(), Bytes::new())];
+        let content = Arc::new(store.clone()).prepare(&mut rows.into_iter().map(Ok));
+        let mut replaced = pin!(flusher.replace(content.unwrap()));
+        assert!(replaced.as_mut().now_or_never().is_none(), "it is queued");
+        let removed = RowChange {
+            table: Table::Rev,
+            key: tombstone.clone(),
+            value: None,
+        };
+        flusher.write(vec![removed.clone()], None, 0);
+        let find = async {
+            replaced.await.unwrap();
+            flusher.snapshot().await.unwrap();
+            let kept = store.get(Table::Rev, &tombstone).unwrap();
+            flusher.write(vec![removed], None, 1);
+            flusher.snapshot().await.unwrap();
+            (kept, store.get(Table::Rev, &tombstone).unwrap())
+        };
+        let found = tokio::select! {
+            found = find => found,
+            () = work.run() => panic!("it runs as long as it is used"),
+        };
+        assert_eq!(found, (Some(Bytes::new()), None));
+        assert_eq!(flusher.queued.bytes.load(Ordering::Relaxed), 0);
+    }
+}
