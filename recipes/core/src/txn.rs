@@ -1,0 +1,98 @@
+//! Builders for the conditions and operations of an etcd transaction.
+
+use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::etcdserverpb::{
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
+use bytes::Bytes;
+
+/// Condition that `key` was created at `revision`. Revision 0 means that the key does not exist.
+pub fn if_created(key: &Bytes, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Create.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::CreateRevision(revision)),
+        ..Compare::default()
+    }
+}
+
+/// Condition that `key` was last modified at `revision`. Revision 0 means that the key does not exist.
+pub fn if_modified(key: &Bytes, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Mod.into(),
+        key: key.clone(),
+        target_union: Some(TargetUnion::ModRevision(revision)),
+        ..Compare::default()
+    }
+}
+
+/// Condition that `key` is absent or was not modified after `revision`.
+pub fn if_modified_by(key: &Bytes, revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Less.into(),
+        ..if_modified(key, revision + 1)
+    }
+}
+
+/// Extends a condition to all keys up to `range_end`. An empty range compares like a missing key.
+pub fn over(compare: Compare, range_end: Bytes) -> Compare {
+    Compare {
+        range_end,
+        ..compare
+    }
+}
+
+/// Wraps a request as an operation of a transaction.
+pub fn op(request: Request) -> RequestOp {
+    RequestOp {
+        request: Some(request),
+    }
+}
+
+/// Operation that reads a key or a range.
+pub fn range(request: RangeRequest) -> RequestOp {
+    op(Request::RequestRange(request))
+}
+
+/// Operation that reads `key` and its value.
+pub fn get(key: &Bytes) -> RequestOp {
+    range(RangeRequest {
+        key: key.clone(),
+        ..RangeRequest::default()
+    })
+}
+
+/// Operation that writes `key`. Lease 0 means no lease.
+pub fn put(key: &Bytes, value: Bytes, lease: i64) -> RequestOp {
+    op(Request::RequestPut(PutRequest {
+        key: key.clone(),
+        value,
+        lease,
+        ..PutRequest::default()
+    }))
+}
+
+/// Operation that deletes `key`.
+pub fn delete(key: &Bytes) -> RequestOp {
+    op(Request::RequestDeleteRange(DeleteRangeRequest {
+        key: key.clone(),
+        ..DeleteRangeRequest::default()
+    }))
+}
+
+/// Operation that runs a nested transaction.
+pub fn nested(txn: TxnRequest) -> RequestOp {
+    op(Request::RequestTxn(txn))
+}
+
+/// Transaction that runs `success` if all conditions hold, and otherwise does nothing.
+pub fn when(compare: Vec<Compare>, success: Vec<RequestOp>) -> TxnRequest {
+    TxnRequest {
+        compare,
+        success,
+        failure: Vec::new(),
+    }
+}
