@@ -1,4 +1,4 @@
-//! Commands under locks, as processes: what becomes of them when their `batonctl` is killed, stopped or cut off.
+//! End-to-end tests of `batonctl lock` and `batonctl elect`: signals, exit codes, lost connections and process supervision.
 
 #[path = "support/running.rs"]
 mod running;
@@ -353,8 +353,8 @@ async fn a_candidate_that_repeats_leads_again_after_it_was_cut_off_for_long() {
     let flags = [
         "--ttl=2",
         "--repeat",
-        "--dial-timeout=100ms",
-        "--command-timeout=100ms",
+        "--dial-timeout=3s",
+        "--command-timeout=3s",
     ];
     let mut arguments = vec!["elect", "name", "me"];
     arguments.extend(flags);
