@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 
+use crate::generator::Figure;
 use crate::host;
-use crate::latencies::median;
-use crate::measures::{self, Measure, Place};
-use crate::meter::Figure;
-use crate::page;
+use crate::report;
 use crate::results::{self, Ratio, Results, Rounds};
-use crate::side::{Side, Sides};
+use crate::scenarios::{self, Measure, Place};
+use crate::stats::median;
+use crate::target::{Side, Sides};
 use crate::usage;
 
 /// What is measured, and where the figures go.
@@ -42,11 +42,11 @@ impl Choice {
     }
 
     fn measures(&self) -> Result<Vec<&'static Measure>> {
-        let known = |name: &str| measures::ALL.iter().any(|measure| measure.name == name);
+        let known = |name: &str| scenarios::ALL.iter().any(|measure| measure.name == name);
         if let Some(unknown) = self.only.iter().find(|name| !known(name)) {
             bail!("there is no measure {unknown}: see baton-bench compare --list");
         }
-        let chosen = measures::ALL.iter().filter(|measure| {
+        let chosen = scenarios::ALL.iter().filter(|measure| {
             self.only.is_empty() || self.only.iter().any(|name| name == measure.name)
         });
         Ok(chosen.collect())
@@ -59,7 +59,7 @@ impl Choice {
 /// If a server does not start, refuses, or gives a wrong answer.
 pub async fn run(sides: &Sides, choice: &Choice, time: Duration) -> Result<()> {
     if choice.list {
-        for measure in measures::ALL {
+        for measure in scenarios::ALL {
             println!("{:<20} {}", measure.name, measure.about);
         }
         return Ok(());
@@ -120,7 +120,7 @@ pub async fn run(sides: &Sides, choice: &Choice, time: Duration) -> Result<()> {
         }
     }
     match &choice.page {
-        Some(file) => page::write(file, &results),
+        Some(file) => report::write(file, &results),
         None => Ok(()),
     }
 }
@@ -134,7 +134,7 @@ fn noise_of(chosen: &[&'static Measure]) -> Option<&'static Measure> {
 
 async fn prepare(pair: &[Side; 2]) -> Result<()> {
     for side in pair {
-        measures::prepare(side).await?;
+        scenarios::prepare(side).await?;
     }
     Ok(())
 }

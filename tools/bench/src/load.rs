@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio_stream::StreamExt;
 use tonic::Streaming;
 
-use crate::latencies::Latencies;
+use crate::stats::Latencies;
 use crate::usage::{self, Usage};
 
 /// Keys that a reader reads at a time.

@@ -17,22 +17,22 @@
 )]
 
 mod compare;
+mod generator;
+mod grpc;
 mod host;
 mod jobs;
-mod latencies;
 mod load;
 mod locks;
-mod long_run;
-mod measures;
-mod meter;
-mod page;
 mod plot;
 mod profile;
 mod queues;
+mod report;
 mod results;
-mod side;
+mod scenarios;
+mod soak;
+mod stats;
+mod target;
 mod usage;
-mod wire;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -44,10 +44,10 @@ use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
 use compare::Choice;
-use latencies::median;
 use load::{Kind, Load, Outcome, connect};
 use results::Results;
-use side::{Side, Sides};
+use stats::median;
+use target::{Side, Sides};
 use usage::Usage;
 
 #[derive(Parser)]
@@ -214,7 +214,7 @@ async fn run(command: Command) -> Result<()> {
             }
             compare_load(&sides, &shape, secure).await
         }
-        Command::Page { json, page } => page::write(&page, &Results::load(&json)?),
+        Command::Page { json, page } => report::write(&page, &Results::load(&json)?),
         Command::Profile(choice) => profile::run(&choice).await,
         Command::Locks { sides, shape } => locks::run(&sides, &shape).await,
         Command::Jobs(trial) => jobs::run(&trial).await,
@@ -228,7 +228,7 @@ async fn load(endpoints: &[String], shape: &Shape, every: Option<Duration>) -> R
         let connections = connect(endpoints, shape.connections(), &Options::default()).await?;
         let load = shape.load(*kind);
         let outcome = match every {
-            Some(every) => long_run::run(&load, &connections, endpoints, every).await?,
+            Some(every) => soak::run(&load, &connections, endpoints, every).await?,
             None => load.run(&connections).await?,
         };
         println!("{}", outcome.row());

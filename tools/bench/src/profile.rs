@@ -10,10 +10,10 @@ use anyhow::{Context, Result, bail};
 use baton_test_cluster::process::Program;
 use clap::Args;
 
-use crate::measures::{self, Measure};
-use crate::meter::Figure;
-use crate::page;
-use crate::side::{NO_QUOTA, Side};
+use crate::generator::Figure;
+use crate::report;
+use crate::scenarios::{self, Measure};
+use crate::target::{NO_QUOTA, Side};
 
 /// What is between these in a page belongs to this program.
 const MARKS: [&str; 2] = ["<!-- profile -->", "<!-- end of profile -->"];
@@ -111,14 +111,14 @@ pub async fn run(choice: &Choice) -> Result<()> {
         None => std::env::current_exe()?.with_file_name("batond"),
     };
     let chosen = choice.only.iter().map(|name| {
-        let found = measures::ALL.iter().find(|measure| measure.name == name);
+        let found = scenarios::ALL.iter().find(|measure| measure.name == name);
         found.with_context(|| format!("there is no measure {name}: see baton-bench compare --list"))
     });
     let chosen: Vec<&Measure> = chosen.collect::<Result<_>>()?;
     let time = Duration::from_secs(choice.seconds);
     let mut columns = Vec::new();
     let mut side = Side::start(&Program::new(server).flag(NO_QUOTA), choice.members).await?;
-    measures::prepare(&side).await?;
+    scenarios::prepare(&side).await?;
     for measure in chosen {
         println!("{}: {}", measure.name, measure.about);
         columns.push((measure, profile(measure, &mut side, time).await?));
@@ -126,7 +126,7 @@ pub async fn run(choice: &Choice) -> Result<()> {
     let text = table(&columns);
     println!("{text}");
     match &choice.page {
-        Some(file) => page::replace(file, MARKS, &text),
+        Some(file) => report::replace(file, MARKS, &text),
         None => Ok(()),
     }
 }

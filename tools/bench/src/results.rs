@@ -6,8 +6,8 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use crate::latencies::median;
-use crate::meter::{Figure, Figures};
+use crate::generator::{Figure, Figures};
+use crate::stats::median;
 
 /// Both servers' rounds of one measure, in the order in which they ran.
 pub type Rounds = BTreeMap<Figure, [Vec<f64>; 2]>;

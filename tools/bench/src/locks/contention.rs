@@ -16,8 +16,8 @@ use tokio::task::JoinSet;
 use tonic::transport::{Channel, Endpoint};
 
 use super::contender::{Contender, Servers, Way, line};
-use crate::latencies::Latencies;
-use crate::side::Side;
+use crate::stats::Latencies;
+use crate::target::Side;
 
 /// Connections that contenders share when there are more of them than this.
 const CONNECTIONS: usize = 64;

@@ -11,8 +11,8 @@ use tonic::transport::Channel;
 
 use super::contender::{Contender, Raw, Servers, Way};
 use super::contention::{LEASE, connect, stand_in_line};
-use crate::latencies::Latencies;
-use crate::side::Side;
+use crate::stats::Latencies;
+use crate::target::Side;
 
 /// The least etcd grants with its default election timeout.
 const TTL: Duration = Duration::from_secs(2);

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 
-use crate::latencies::{Latencies, median};
-use crate::side::{Side, Sides};
+use crate::stats::{Latencies, median};
+use crate::target::{Side, Sides};
 use contender::{Contender, Way};
 use contention::{Contention, Window};
 

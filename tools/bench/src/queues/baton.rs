@@ -9,7 +9,7 @@ use baton_recipes::{Job, Queue, Session};
 use baton_test_cluster::process::{Cluster, Program};
 
 use super::{Client, TIME_LIMIT};
-use crate::wire::Connection;
+use crate::grpc::Connection;
 
 const QUEUE: &str = "jobs";
 

@@ -23,8 +23,8 @@ use clap::{Args, ValueEnum};
 use tokio::task::JoinSet;
 
 use crate::host;
-use crate::latencies::median;
-use crate::page;
+use crate::report;
+use crate::stats::median;
 use process::cpu_micros;
 
 /// What is between these in the page belongs to this command.
@@ -125,13 +125,13 @@ pub async fn run(choice: &Choice) -> Result<()> {
         for step in [0, 1] {
             let median = |of: fn(&Cost) -> f64| median(rounds.iter().map(|round| of(&round[step])));
             let (rate, cpu) = (median(|it| it.per_second), median(|it| it.cpu_micros));
-            let _ = write!(text, " {} | {cpu:.0} |", page::digits(rate));
+            let _ = write!(text, " {} | {cpu:.0} |", report::digits(rate));
         }
         text.push('\n');
     }
     println!("\n{text}");
     match &choice.page {
-        Some(file) => page::replace(file, MARKS, &text),
+        Some(file) => report::replace(file, MARKS, &text),
         None => Ok(()),
     }
 }

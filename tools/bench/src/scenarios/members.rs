@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::requests::{self, Client, Crowd, Kind, Shared};
-use crate::meter::{Figure, Figures};
-use crate::side::Side;
-use crate::wire::Connection;
+use crate::generator::{Figure, Figures};
+use crate::grpc::Connection;
+use crate::target::Side;
 
 /// Clients are served if this is all that they have waited, on a machine that does much else, too.
 const SERVED_WITHIN: Duration = Duration::from_millis(300);

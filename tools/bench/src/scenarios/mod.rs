@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::meter::Figures;
-use crate::side::Side;
+use crate::generator::Figures;
+use crate::target::Side;
 use leases::Prize;
 use members::Exit;
 use requests::{Crowd, Kind};

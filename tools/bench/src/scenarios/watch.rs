@@ -12,9 +12,9 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 use super::requests::PUT;
-use crate::meter::{Figures, Meter};
-use crate::side::Side;
-use crate::wire::{Connection, Stream};
+use crate::generator::{Figures, Meter};
+use crate::grpc::{Connection, Stream};
+use crate::target::Side;
 
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const KEY: Bytes = Bytes::from_static(b"watched");

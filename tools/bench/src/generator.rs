@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
-use crate::latencies::Latencies;
-use crate::side::Side;
+use crate::stats::Latencies;
+use crate::target::Side;
 use crate::usage::Usage;
 
 /// A number that a measure gives.

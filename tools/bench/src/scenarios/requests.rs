@@ -14,9 +14,9 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use super::leases;
-use crate::meter::{Figures, Measured, Meter};
-use crate::side::Side;
-use crate::wire::Connection;
+use crate::generator::{Figures, Measured, Meter};
+use crate::grpc::Connection;
+use crate::target::Side;
 
 pub const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";

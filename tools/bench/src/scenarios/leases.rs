@@ -10,9 +10,9 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
 use super::requests::Crowd;
-use crate::meter::{Figures, Meter};
-use crate::side::Side;
-use crate::wire::Connection;
+use crate::generator::{Figures, Meter};
+use crate::grpc::Connection;
+use crate::target::Side;
 
 const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";

@@ -6,11 +6,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::latencies::median;
-use crate::measures::{self, Measure};
-use crate::meter::Figure;
+use crate::generator::Figure;
 use crate::plot::{Chart, Mark, Row};
 use crate::results::{Ratio, Results, Rounds};
+use crate::scenarios::{self, Measure};
+use crate::stats::median;
 
 /// What is between these belongs to this program.
 const MARKS: [&str; 2] = ["<!-- figures -->", "<!-- end of figures -->"];
@@ -53,7 +53,7 @@ pub fn write(page: &Path, results: &Results) -> Result<()> {
 
 /// The measures there are, in the usual order.
 fn measured(results: &Results) -> impl Iterator<Item = (&'static Measure, &Rounds)> {
-    measures::ALL
+    scenarios::ALL
         .iter()
         .filter_map(|measure| Some((measure, results.measures.get(measure.name)?)))
 }
