@@ -16,10 +16,10 @@ use baton_client::mvccpb::KeyValue;
 use baton_client::{Compare, Get, Put, Txn, WatchError};
 use bytes::Bytes;
 
-use super::ending::{Ended, Fate, Held};
+use super::finish::{Ended, Fate, Held};
 use super::layout::JobId;
-use super::look::{Found, Look};
 use super::push::malformed;
+use super::scan::{Found, Look};
 use super::ticket::{Ticket, now};
 use super::{Inner, Job, MOST, Queue};
 use crate::answers::{nested, pairs, previous};

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::ending::{End, Ended, Fate, Held};
+use super::finish::{End, Ended, Fate, Held};
 use super::push::BYTES_MAX;
 use super::ticket::now;
 use super::{JobId, MOST, Queue, Settings};

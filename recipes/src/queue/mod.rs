@@ -13,12 +13,12 @@
 //! | `dead.rs` | Jobs that are not tried any more |
 
 mod claim;
-mod dead;
-mod ending;
+mod dead_letter;
+mod finish;
 mod job;
 mod layout;
-mod look;
 mod push;
+mod scan;
 mod ticket;
 
 use std::fmt;
@@ -34,7 +34,7 @@ use crate::once::Lanes;
 use crate::session::Shared;
 use crate::{Error, Session, SessionId, Token};
 
-pub use dead::DeadJob;
+pub use dead_letter::DeadJob;
 pub use job::{Failed, Job};
 pub use layout::JobId;
 pub use push::{NewJob, Pushed};
@@ -77,7 +77,7 @@ struct Inner {
     session: Session,
     layout: Layout,
     lanes: Lanes,
-    memory: look::Memory,
+    memory: scan::Memory,
     spread: claim::Spread,
     /// Held by the task that makes delayed jobs free.
     freeing: tokio::sync::Mutex<()>,
@@ -154,7 +154,7 @@ impl Session {
                 session: self.clone(),
                 layout: Layout::new(name.into())?,
                 lanes: Lanes::default(),
-                memory: look::Memory::default(),
+                memory: scan::Memory::default(),
                 spread: claim::Spread::default(),
                 freeing: tokio::sync::Mutex::default(),
             }),

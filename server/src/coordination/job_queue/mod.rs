@@ -19,14 +19,15 @@
 //! | `workers.rs` | Who works on which job |
 //! | `ticket.rs` | What is known of a job besides its content |
 
-mod dead;
-mod end;
-mod free;
-mod front;
+mod available;
+mod claim;
+mod dead_letter;
+mod finish;
+mod head_cache;
+pub(crate) mod poll;
 mod push;
-mod take;
+mod standby;
 mod ticket;
-mod turn;
 mod workers;
 
 use std::time::Duration;
@@ -46,9 +47,9 @@ use crate::coordination::Coordinator;
 use crate::coordination::read;
 use crate::rpc::error::RpcError;
 
-pub use free::Taking;
+pub use available::Taking;
+pub(crate) use claim::{Taken, Worker};
 pub(crate) use push::New;
-pub(crate) use take::{Taken, Worker};
 
 /// Jobs of one transaction at most.
 pub(crate) const MOST: usize = 60;

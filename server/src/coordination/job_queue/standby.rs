@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::Queue;
-use super::take::{Taken, Worker};
+use super::claim::{Taken, Worker};
 use crate::coordination::Coordinator;
 use crate::coordination::acquire::Kind;
 use crate::coordination::wait_queue::Place;

@@ -15,7 +15,7 @@ use baton_state_machine::State;
 use bytes::Bytes;
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
-use super::front::Front;
+use super::head_cache::Front;
 use super::{MOST, Queue, all, is_id, ticket};
 use crate::coordination::Coordinator;
 use crate::coordination::wait_queue::{self, if_created, op};

@@ -8,7 +8,7 @@ use baton_state_machine::{Event, EventKind, State};
 use bytes::Bytes;
 
 use super::Queue;
-use super::free::Found;
+use super::available::Found;
 use crate::core::Core;
 use crate::watch::Ring;
 

@@ -8,8 +8,8 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use bytes::Bytes;
 
-use super::end::{End, Fate, Held};
-use super::free::Found;
+use super::available::Found;
+use super::finish::{End, Fate, Held};
 use super::ticket::Ticket;
 use super::{MOST, Queue, nested, pairs, told};
 use crate::base::core_thread::patient;
