@@ -52,13 +52,13 @@
 #[doc = include_str!("../../docs/recipes/follow.md")]
 struct Manual;
 
-mod answers;
 mod barrier;
 mod cache;
 mod config;
 mod counter;
 #[cfg(feature = "cron")]
 mod cron;
+mod dedup;
 mod double_barrier;
 mod election;
 mod error;
@@ -72,12 +72,11 @@ mod multi_lock;
 mod mutex;
 mod name;
 mod names;
-mod once;
-mod owned;
-mod patience;
 mod presence;
 mod queue;
 mod rate_limiter;
+mod response;
+mod retry;
 mod run_once;
 mod rw_lock;
 mod seats;
@@ -87,10 +86,16 @@ mod session;
 mod spot;
 mod strays;
 mod succession;
+mod task;
 mod timer;
 mod transactions;
 mod wall_clock;
 mod writes;
+
+use dedup as once; // TEMP-ALIAS
+use response as answers; // TEMP-ALIAS
+use retry as patience; // TEMP-ALIAS
+use task as owned; // TEMP-ALIAS
 
 pub use baton_client::BootInstant;
 
