@@ -1,9 +1,9 @@
 //! What a member knows of users beyond the replicated state: their tokens, and whether anything about them has changed.
 
 mod jwt;
-mod needs;
 mod passwords;
-mod simple;
+mod rpc_permissions;
+mod simple_tokens;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,9 +16,9 @@ use tokio::sync::watch;
 #[cfg(fuzzing)]
 pub use jwt::fuzz;
 pub use jwt::{Jwt, JwtOptions};
-pub use needs::{Need, needed_by};
 pub use passwords::{PasswordError, Passwords};
-pub use simple::{Draft, SimpleTokens, Unknown};
+pub use rpc_permissions::{Need, needed_by};
+pub use simple_tokens::{Draft, SimpleTokens, Unknown};
 
 use crate::base::chaos::{Mutant, planted};
 

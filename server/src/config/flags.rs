@@ -3,17 +3,17 @@
 mod clustering;
 mod corruption;
 mod discovery;
+mod legacy;
 mod member;
 mod monitoring;
-mod old;
 mod security;
 
 use clustering::CLUSTERING;
 use corruption::CORRUPTION;
 use discovery::DISCOVERY;
+pub(super) use legacy::{OLD, OLD_NAMES_OF_GATES};
 use member::MEMBER;
 use monitoring::MONITORING;
-pub(super) use old::{OLD, OLD_NAMES_OF_GATES};
 use security::SECURITY;
 
 use super::value::Kind;

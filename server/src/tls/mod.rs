@@ -3,14 +3,14 @@
 //! Whatever the files say is one value, which a new connection takes as it is. When they change it is made anew and
 //! swapped; of a file that can't be used, what it said before stays in use.
 
-mod address;
-mod conditions;
 #[cfg(test)]
 mod expiry_tests;
 mod files;
 mod handshake;
-mod keys;
-mod materials;
+mod key_types;
+mod loader;
+mod peer_address;
+mod policy;
 mod self_signed;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -35,7 +35,7 @@ use crate::config::{self, KeyPair};
 use files::FileId;
 use handshake::Refusals;
 pub use handshake::explain;
-use materials::Materials;
+use loader::Materials;
 
 /// How often the files are looked at.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -234,7 +234,7 @@ impl Tls {
         };
         let name = name_in(own).map_err(refused)?;
         if let (true, Some(address)) = (self.settings.checks_address, address) {
-            address::check(own, address).await.map_err(refused)?;
+            peer_address::check(own, address).await.map_err(refused)?;
         }
         Ok((stream, self.settings.identifies_clients.then_some(name)))
     }
@@ -261,7 +261,7 @@ fn name_in(certificate: &CertificateDer<'_>) -> Result<String, String> {
     if !certificate.validity().is_valid() {
         return Err("the certificate has ended".to_owned());
     }
-    Ok(conditions::common_name(&certificate).to_owned())
+    Ok(policy::common_name(&certificate).to_owned())
 }
 
 fn refused(why: String) -> io::Error {

@@ -209,7 +209,7 @@ fn keys_of_unknown_kinds_are_named_whoever_has_them() {
     ] {
         let (chain, _) = files::certificates(&made_by_openssl(name)).unwrap();
         let certificate = files::parse(&chain[0]).unwrap();
-        let refusal = keys::refusal(&certificate, &keys::RSA_BITS).unwrap();
+        let refusal = key_types::refusal(&certificate, &key_types::RSA_BITS).unwrap();
         assert!(refusal.contains(kind), "{refusal}");
     }
 }

@@ -19,8 +19,8 @@ use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA};
 use x509_parser::prelude::{X509Certificate, X509Version};
 use x509_parser::time::ASN1Time;
 
-use super::conditions::Conditions;
 use super::files;
+use super::policy::Conditions;
 
 /// Judges certificates of version 1, and leaves others to the library.
 #[derive(Debug)]

@@ -19,7 +19,6 @@ mod maintenance;
 mod routes;
 mod snapshot;
 mod watch;
-mod watch_codec;
 
 use std::fmt;
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::members::{JSON, Refused, line, refuse, unauthorised};
-use super::users::credentials;
+use super::v3_auth::credentials;
 use super::{V2, error, now, refused_method};
 use crate::api::http::{Answer, Unread, answer};
 use crate::auth::{PasswordError, Passwords};

@@ -14,7 +14,7 @@ mod request;
 #[cfg(test)]
 mod rows;
 mod stats;
-mod users;
+mod v3_auth;
 mod watchers;
 
 use std::sync::Arc;

@@ -12,7 +12,7 @@ use baton_proto::peer::{
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 
-use super::callers::Callers;
+use super::join_listener::Callers;
 use super::{BootError, discovery};
 use crate::config::{Bootstrap, BootstrapMember, Config, InitialClusterState};
 use crate::peer::{self, GrpcNet, PeerNet, PeerStream};

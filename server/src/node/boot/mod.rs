@@ -1,9 +1,9 @@
 //! From a configuration to a running member: whose data this is, the log, the state, the peer port.
 
-mod callers;
 mod discovery;
 mod first_start;
-mod force;
+mod force_new_cluster;
+mod join_listener;
 mod registry;
 
 use std::collections::BTreeMap;
@@ -251,12 +251,12 @@ pub async fn start(
             storage::read_position(|key| store.get(Table::Meta, key)).map_err(BootError::Start)?;
         applied.ok_or(BootError::LogWithoutState)?;
     }
-    let starting = force::Starting {
+    let starting = force_new_cluster::Starting {
         id: identity.member_id,
         members: &members,
         has_joined,
     };
-    let forced = force::apply_once(config, &data_dir, &log, starting).await;
+    let forced = force_new_cluster::apply_once(config, &data_dir, &log, starting).await;
     if forced.map_err(BootError::Start)? {
         // Otherwise a member that has diverged would wait for the lost members' state.
         members.retain(|id, _| *id == identity.member_id);

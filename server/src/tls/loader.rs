@@ -12,9 +12,9 @@ use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{self, ClientConfig, ServerConfig, SupportedCipherSuite};
 use x509_parser::prelude::X509Version;
 
-use super::conditions::Conditions;
 use super::files::{self, Revoked, Validity};
-use super::keys;
+use super::key_types;
+use super::policy::Conditions;
 use super::x509_v1::AnyVersion;
 use crate::config::{self, Dialing, KeyPair};
 
@@ -255,7 +255,7 @@ fn authorities_in(path: &Path) -> Result<(Authorities, Option<Validity>), String
     // With one that can be used there may be others: a file can have the authorities of a whole company.
     let refusals = certificates.iter().map(|certificate| {
         let certificate = files::parse(certificate).ok()?;
-        keys::refusal(&certificate, &keys::RSA_BITS)
+        key_types::refusal(&certificate, &key_types::RSA_BITS)
     });
     if let Some([why, ..]) = refusals.collect::<Option<Vec<_>>>().as_deref() {
         return Err(unusable(why));
@@ -273,7 +273,7 @@ fn unusable(pair: &KeyPair, own: &CertificateDer<'_>, error: &rustls::Error) -> 
             "it is of X.509 version 1, which names no hosts: make one with a subjectAltName"
                 .to_owned(),
         ),
-        Ok(own) => keys::refusal(&own, &keys::OWN_RSA_BITS),
+        Ok(own) => key_types::refusal(&own, &key_types::OWN_RSA_BITS),
         Err(_) => None,
     };
     let why = why.unwrap_or_else(|| error.to_string());

@@ -10,7 +10,7 @@ use tonic_prost::ProstDecoder;
 /// A watch response whose events are encoded: the fields of `head`, then the `events` fields. An event
 /// is encoded once for all watchers it goes to.
 #[derive(Debug, Default)]
-pub(super) struct Frame {
+pub struct Frame {
     /// Everything but the events.
     pub head: WatchResponse,
     /// Each with its field key and length.

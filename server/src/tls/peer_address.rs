@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 
-use super::conditions::is_for;
 use super::files;
+use super::policy::is_for;
 
 /// Checks that `address` is one that the certificate names, or of a host that it names. One that names neither is good
 /// everywhere.

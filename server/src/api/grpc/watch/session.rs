@@ -31,7 +31,7 @@ use tokio::time::Instant;
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::watch_codec::{Frame, WatchCodec};
+use super::codec::{Frame, WatchCodec};
 use crate::base::chaos::{Mutant, Point, planted, reach, split_events};
 use crate::rpc;
 use crate::rpc::error::RpcError;
@@ -52,14 +52,14 @@ const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 
 /// Mounts the watch service with its own codec.
 #[derive(Clone)]
-pub(super) struct WatchServer {
+pub struct WatchServer {
     rpc: rpc::Context,
     opened: Arc<AtomicU32>,
     decode_max: usize,
 }
 
 impl WatchServer {
-    pub(super) fn new(rpc: &rpc::Context, decode_max: usize) -> Self {
+    pub fn new(rpc: &rpc::Context, decode_max: usize) -> Self {
         Self {
             rpc: rpc.clone(),
             opened: Arc::default(),

@@ -9,7 +9,7 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 use x509_parser::prelude::X509Certificate;
 
 use super::files::{self, Revoked};
-use super::{handshake, keys};
+use super::{handshake, key_types};
 use crate::config::Allowed;
 
 /// A name that is let in, and that nobody revoked it.
@@ -37,7 +37,7 @@ impl Conditions {
             }
         }
         let certificate = parse(own)?;
-        if let Some(why) = keys::refusal(&certificate, &keys::RSA_BITS) {
+        if let Some(why) = key_types::refusal(&certificate, &key_types::RSA_BITS) {
             let subject = certificate.subject();
             handshake::refuse(format!("cannot verify the certificate of {subject}: {why}"));
             return Err(CertificateError::InvalidPurpose);

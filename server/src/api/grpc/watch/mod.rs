@@ -1,0 +1,6 @@
+//! `etcdserverpb.Watch` handler.
+
+mod codec;
+mod session;
+
+pub(super) use session::WatchServer;
