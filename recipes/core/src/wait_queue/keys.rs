@@ -1,0 +1,138 @@
+//! Key layout of wait queues, sessions and markers.
+//!
+//! ```text
+//! <name>/<lease>                                   exclusive holder or waiter, as in etcd
+//! baton.recipes/release-requests/<name>/<lease>    marker: the holder is asked to release <name>
+//! baton.recipes/taken-over/<key>                   marker: another call has resumed the hold of <key>
+//! baton.recipes/sessions/<lease>                   a session's label
+//! baton.recipes/lanes/<lease>/<lane>               deduplicates a session's transactions
+//! ```
+//!
+//! Readers, permits and candidates are in [`lock`](super::lock), [`semaphore`](super::semaphore) and
+//! [`election`](super::election). A *directory* is a key prefix without its trailing slash.
+
+use std::fmt;
+use std::io::Write as _;
+
+use bytes::Bytes;
+
+use crate::name::escape;
+
+/// Prefix of release requests.
+pub const RELEASE_REQUESTS: &str = "baton.recipes/release-requests/";
+/// Prefix of the candidates of all elections.
+pub const CANDIDATES: &str = "baton.recipes/candidates/";
+/// Prefix of all semaphores.
+pub const SEMAPHORES: &str = "baton.recipes/semaphore/";
+/// Prefix of session labels.
+pub const SESSIONS: &str = "baton.recipes/sessions/";
+/// Prefix of deduplication lanes.
+const LANES: &str = "baton.recipes/lanes/";
+const TAKEN_OVER: &str = "baton.recipes/taken-over/";
+
+/// Length of the longest [`LeaseHex`]: a sign and 16 digits.
+const LEASE_HEX_MAX: usize = 17;
+
+/// The `key` and `range_end` of a request.
+pub type Range = (Bytes, Bytes);
+
+/// Formats a lease ID as it appears in keys. Like Go's `%x`, it prints a sign and the magnitude.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseHex(pub i64);
+
+impl fmt::Display for LeaseHex {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let sign = if self.0 < 0 { "-" } else { "" };
+        write!(f, "{sign}{:x}", self.0.unsigned_abs())
+    }
+}
+
+/// Returns the range of all keys that start with `<directory>/`.
+pub fn range(directory: &[u8]) -> Range {
+    let bound = |last: u8| Bytes::from([directory, &[last]].concat());
+    (bound(b'/'), bound(b'/' + 1))
+}
+
+/// Splits a key at its last slash into its directory and its last segment.
+pub fn split_last(key: &[u8]) -> Option<(&[u8], &[u8])> {
+    let slash = key.iter().rposition(|byte| *byte == b'/')?;
+    Some((&key[..slash], &key[slash + 1..]))
+}
+
+/// Returns the key with which the session of `lease` waits for or holds `name`.
+pub fn waiter(name: &[u8], lease: i64) -> Bytes {
+    let mut key = Vec::with_capacity(name.len() + 1 + LEASE_HEX_MAX);
+    key.extend_from_slice(name);
+    write!(key, "/{}", LeaseHex(lease)).expect("writing to a Vec cannot fail");
+    key.into()
+}
+
+/// Returns the directory of `key`, if the key is named after `lease` like a [`waiter`].
+pub fn waiter_directory(key: &[u8], lease: i64) -> Option<&[u8]> {
+    let (directory, _) = split_last(key)?;
+    (waiter(directory, lease) == key).then_some(directory)
+}
+
+/// Returns the directory of an election's candidates.
+pub fn candidates(election: &str) -> String {
+    format!("{CANDIDATES}{}", escape(election))
+}
+
+/// Returns the directory of a semaphore.
+pub fn semaphore(name: &str) -> String {
+    format!("{SEMAPHORES}{name}")
+}
+
+/// Returns the key that holds a session's label.
+pub fn session(lease: i64) -> String {
+    format!("{SESSIONS}{}", LeaseHex(lease))
+}
+
+/// Returns the key of one of a session's deduplication lanes.
+pub fn lane(lease: i64, lane: u64) -> String {
+    format!("{LANES}{}/{lane:016x}", LeaseHex(lease))
+}
+
+/// Returns the lease of a [`session`] or [`lane`] key, if the key spells it canonically.
+pub fn session_lease(key: &[u8]) -> Option<i64> {
+    let key = str::from_utf8(key).ok()?;
+    let lane = || Some(key.strip_prefix(LANES)?.split_once('/')?.0);
+    let digits = key.strip_prefix(SESSIONS).or_else(lane)?;
+    let lease = i64::from_str_radix(digits, 16).ok()?;
+    // 0 means "no lease", and would let anyone write a key that never expires.
+    (lease != 0 && LeaseHex(lease).to_string() == digits).then_some(lease)
+}
+
+/// Returns the key that asks the holder with this lease to release `name`.
+pub fn release_request(name: &str, lease: i64) -> Bytes {
+    format!("{RELEASE_REQUESTS}{name}/{}", LeaseHex(lease)).into()
+}
+
+/// Returns the key that marks the hold of `key` as resumed by another call.
+pub fn taken_over(key: &[u8]) -> Bytes {
+    [TAKEN_OVER.as_bytes(), key].concat().into()
+}
+
+/// Returns the key of the hold that a marker refers to, or `None` if `key` is not a marker.
+pub(super) fn marked(key: &[u8]) -> Option<&[u8]> {
+    let release_request = key.strip_prefix(RELEASE_REQUESTS.as_bytes());
+    release_request.or_else(|| key.strip_prefix(TAKEN_OVER.as_bytes()))
+}
+
+/// Whether `key` is a marker: a message about a hold that is attached to the holder's lease without the holder's consent.
+pub fn is_marker(key: &[u8]) -> bool {
+    marked(key).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_waiter_key_has_the_lease_as_go_prints_it() {
+        assert_eq!(waiter(b"a/b", 31), "a/b/1f");
+        assert_eq!(waiter(b"a", i64::MIN), "a/-8000000000000000");
+        assert_eq!(waiter_directory(b"a/b/1f", 31), Some(&b"a/b"[..]));
+        assert_eq!(waiter_directory(b"a/01f", 31), None);
+    }
+}

@@ -1,0 +1,116 @@
+//! Exclusive, shared and multi-locks.
+//!
+//! ```text
+//! <name>/<lease>                      exclusive: holds when no key in <name>/ is older
+//! <name>/+readers/<number>/<lease>    shared: holds when no exclusive key is older
+//! ```
+//!
+//! A waiter watches only the newest key that blocks it, so a release wakes one client and not the herd. Readers are in the
+//! same queue as writers, so a client that knows only etcd's layout sees a read-locked lock as held. The number distinguishes
+//! the readers of one session.
+//!
+//! A writer that may downgrade creates a standby reader key together with its exclusive key, and downgrades by deleting the
+//! exclusive key.
+//!
+//! A multi-lock creates its keys in one transaction. Two multi-locks therefore have the same order in every queue that they
+//! share, and cannot deadlock.
+
+use std::collections::BTreeSet;
+
+use baton_proto::mvccpb::KeyValue;
+use bytes::Bytes;
+
+use super::keys::{self, Range, split_last};
+
+/// Maximum number of locks in a multi-lock. etcd allows 128 operations in a transaction, and each lock needs two.
+pub const MULTI_LOCK_MAX: usize = 60;
+
+/// The segment under which readers wait. `+` sorts before `-` and the digits, so all exclusive waiters form one range.
+pub const READERS: &str = "+readers";
+
+/// Returns the directory of a lock's readers.
+pub fn readers(name: &[u8]) -> Vec<u8> {
+    [name, b"/", READERS.as_bytes()].concat()
+}
+
+/// Returns the key of a reader.
+pub(super) fn reader(name: &str, number: u32, lease: i64) -> Bytes {
+    format!("{name}/{READERS}/{number}/{}", keys::LeaseHex(lease)).into()
+}
+
+/// Returns the ranges of a lock's queue before and after its readers. Only keys that no recipe writes can be in the first.
+pub fn exclusive_ranges(name: &[u8]) -> [Range; 2] {
+    let (start, end) = keys::range(name);
+    let (readers, readers_end) = keys::range(&self::readers(name));
+    [(start, readers), (readers_end, end)]
+}
+
+/// Returns the lock's name if `directory` is that of a reader's key, `<name>/+readers/<number>`.
+pub fn read_lock_of(directory: &str) -> Option<&str> {
+    let (readers, number) = directory.rsplit_once('/')?;
+    number.parse::<u32>().ok()?;
+    readers.strip_suffix(READERS)?.strip_suffix('/')
+}
+
+/// Whether `key` has the form of a reader's key of the lock `name`.
+pub fn is_reader(name: &str, key: &[u8]) -> bool {
+    let directory = split_last(key).and_then(|(directory, _)| str::from_utf8(directory).ok());
+    directory.and_then(read_lock_of) == Some(name)
+}
+
+/// Removes the standby reader keys of writers from a queue, which leaves one key for each waiter.
+pub fn remove_standby_readers(queue: &mut Vec<KeyValue>, is_reader: impl Fn(&[u8]) -> bool) {
+    let waiter = |pair: &KeyValue| (pair.create_revision, pair.lease);
+    let writers = queue.iter().filter(|pair| !is_reader(&pair.key));
+    let writers: BTreeSet<_> = writers.map(waiter).collect();
+    queue.retain(|pair| !is_reader(&pair.key) || !writers.contains(&waiter(pair)));
+}
+
+/// Returns how many waiters at the front of a queue hold the lock: one writer, or all readers before the first writer.
+///
+/// `is_reader` has one item for each waiter, oldest first.
+pub fn holder_count(mut is_reader: impl Iterator<Item = bool>) -> usize {
+    match is_reader.next() {
+        None => 0,
+        Some(false) => 1,
+        Some(true) => 1 + is_reader.take_while(|is_reader| *is_reader).count(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_writer_or_the_leading_readers_hold() {
+        let holders = |queue: &str| holder_count(queue.chars().map(|mode| mode == 'r'));
+        assert_eq!(["", "wr", "ww", "rrwr"].map(holders), [0, 1, 1, 2]);
+    }
+
+    #[test]
+    fn a_writer_with_a_standby_reader_key_is_one_waiter() {
+        let pair = |key, create_revision| KeyValue {
+            key,
+            create_revision,
+            lease: 1,
+            ..KeyValue::default()
+        };
+        let waiters = [pair(keys::waiter(b"a", 1), 5), pair(reader("a", 1, 1), 6)];
+        let mut queue = vec![pair(reader("a", 0, 1), 5)];
+        queue.extend(waiters.clone());
+        remove_standby_readers(&mut queue, |key| is_reader("a", key));
+        assert_eq!(queue, waiters);
+    }
+
+    #[test]
+    fn the_range_after_the_readers_has_every_exclusive_waiter_and_no_reader() {
+        let [_, (start, end)] = exclusive_ranges(b"a");
+        let contains = |key: &'static str| (&start..&end).contains(&&Bytes::from(key));
+        for key in ["a/1f", "a/-5", "a/f", "a/state", "a/ö"] {
+            assert!(contains(key), "{key}");
+        }
+        for key in ["a/+readers/0/1f", "a/+readers/17/-5", "a", "a0"] {
+            assert!(!contains(key), "{key}");
+        }
+    }
+}
