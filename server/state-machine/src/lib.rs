@@ -28,7 +28,6 @@ mod invalidate;
 mod invariants;
 mod key_range;
 mod lease;
-mod line;
 mod load;
 mod members;
 pub mod planted;
@@ -43,6 +42,7 @@ mod txn;
 mod txn_scan;
 pub mod v2;
 mod values;
+mod wait_queue;
 
 pub use applied::{
     Applied, ApplyError, Effect, Event, EventKind, Previous, Remembered, Response, RevisionEvents,
@@ -59,13 +59,13 @@ pub use history::{HistoryScan, PastEvent};
 pub use index::Size;
 pub use key_range::KeyRange;
 pub use lease::Lease;
-pub use line::{Holder, hex, place};
 pub use load::{LoadError, Loading};
 pub use range_scan::RangeScan;
 pub use rows::COMPACT as COMPACT_KEY;
 pub use state::State;
 pub use txn_scan::TxnScan;
 pub use values::ValuesKept;
+pub use wait_queue::{Holder, hex, place};
 
 /// One changed row of the state store: what survives a restart, and what a snapshot is made of.
 #[derive(Clone, Debug, PartialEq, Eq)]

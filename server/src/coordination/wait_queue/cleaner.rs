@@ -9,9 +9,9 @@ use baton_state_machine::reserved::taken_over;
 use metrics::counter;
 use tokio::sync::mpsc;
 
-use super::candidates::withdraw;
+use super::election::withdraw;
+use super::key_refs::Removal;
 use super::requests::{delete, if_created, if_modified, if_modified_by, op};
-use super::stays::Removal;
 use crate::core::proposal::ITSELF;
 use crate::core::{Core, ProposeError};
 

@@ -26,18 +26,18 @@
 //! knows what became of it; the caller only waits for the task's answer, which carries a [`Stay`]. If
 //! nobody takes the answer, or whoever has it is dropped, the stay is dropped, and the key is removed.
 
-mod candidates;
-mod circles;
+mod change_listener;
 mod cleaner;
-mod entrance;
-mod news;
-mod permits;
+mod deadlock;
+mod election;
+mod enqueue;
+mod foreign_keys;
+mod idle_leases;
+mod key_refs;
+mod position;
 mod requests;
-mod sessions;
-mod since;
-mod spot;
-mod stays;
-mod strays;
+mod revision_age;
+mod semaphore;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,23 +54,23 @@ use crate::base::core_thread;
 use crate::core::proposal::ITSELF;
 use crate::core::scan::ScanError;
 use crate::core::{Core, ProposeError};
-use entrance::Entrance;
-use permits::Turnstiles;
-use since::Times;
+use enqueue::Entrance;
+use revision_age::Times;
+use semaphore::Turnstiles;
 
 pub use baton_state_machine::place as key;
 pub use baton_state_machine::reserved::{RESERVED, candidates, release_request, taken_over};
-pub use candidates::priority_of;
-pub use circles::Wait;
-pub use news::News;
-pub use permits::{limit_key, limit_of, permits_of, semaphore};
+pub use change_listener::News;
+pub use deadlock::Wait;
+pub use election::priority_of;
+use foreign_keys::Strays;
+pub use key_refs::{Claim, Stay, Stays};
+pub use position::{READERS, Rule, Spot};
 pub use requests::{
     delete, delete_if_created, first_created, found, if_created, if_modified, op, put_again,
     put_if_created,
 };
-pub use spot::{READERS, Rule, Spot};
-pub use stays::{Claim, Stay, Stays};
-use strays::Strays;
+pub use semaphore::{limit_key, limit_of, permits_of, semaphore};
 
 /// Keys whose history is looked at under one hold of the state's lock.
 const HISTORY_STEP: usize = 512;
@@ -181,7 +181,7 @@ impl Line {
         let (over, to_end) = mpsc::unbounded_channel();
         let stays = Stays::new(removals, core.stopping());
         let clean = cleaner::run(core.clone(), to_remove);
-        let end = sessions::run(core.clone(), to_end);
+        let end = idle_leases::run(core.clone(), to_end);
         let line = Self {
             core,
             stays,
@@ -257,7 +257,7 @@ impl Line {
         let is_free: Vec<_> = spots.iter().flat_map(Spot::is_free).collect();
         let is_semaphore = |spot: &&Spot| matches!(spot.rule, Rule::Permits { .. });
         let semaphore = spots.iter().find(is_semaphore).cloned();
-        let leads = |spot: Spot| candidates::leads_of(&spot.key).unwrap_or(spot);
+        let leads = |spot: Spot| election::leads_of(&spot.key).unwrap_or(spot);
         let spots: Vec<_> = spots.into_iter().map(leads).collect();
         loop {
             let mut conditions = is_free.clone();
@@ -295,7 +295,10 @@ impl Line {
             core: self.core.clone(),
             caller: caller.clone(),
             stays: Arc::clone(&self.stays),
-            with: spots.iter().filter_map(permits::set_first_limit).collect(),
+            with: spots
+                .iter()
+                .filter_map(semaphore::set_first_limit)
+                .collect(),
             spots,
             lease,
             value,
@@ -394,7 +397,7 @@ impl Line {
     pub fn ahead(&self, place: &Place) -> usize {
         let state = self.core.state().read();
         let ahead = |spot: &Spot| match spot.rule {
-            Rule::Kept => candidates::ahead(&state, spot),
+            Rule::Kept => election::ahead(&state, spot),
             _ => state.ahead(&spot.directory, place.create_revision),
         };
         place.spots.iter().map(ahead).max().unwrap_or_default()

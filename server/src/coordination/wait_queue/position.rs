@@ -15,9 +15,9 @@ use baton_state_machine::reserved::RESERVED;
 use baton_state_machine::{KeyRange, State, hex, place};
 use bytes::Bytes;
 
-use super::candidates::{as_good, leads_of};
-use super::permits::permits_of;
+use super::election::{as_good, leads_of};
 use super::requests::{if_created, over};
+use super::semaphore::permits_of;
 
 /// `+` comes before every digit, so those who want to be alone are one range.
 pub const READERS: &str = "+readers";

@@ -18,9 +18,9 @@ use baton_state_machine::reserved::{candidates, split_candidate};
 use baton_state_machine::{KeyRange, State, hex};
 use bytes::Bytes;
 
-use super::entrance::Entrance;
+use super::enqueue::Entrance;
+use super::position::{Rule, Spot};
 use super::requests::{delete, if_created, op, over};
-use super::spot::{Rule, Spot};
 use super::{Line, News, NoPlace, Place};
 
 /// The election, the priority and the lease of a candidate's key.

@@ -12,9 +12,9 @@ use baton_state_machine::reserved::candidates;
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
-use super::candidates::leads_of;
-use super::permits::{limit_key, limit_of, permits_of, semaphore_of};
-use super::spot::{Rule, Spot};
+use super::election::leads_of;
+use super::position::{Rule, Spot};
+use super::semaphore::{limit_key, limit_of, permits_of, semaphore_of};
 use super::{Line, NoPlace, Place};
 use crate::base::core_thread;
 use crate::core::scan;

@@ -14,9 +14,9 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{Notify, oneshot, watch};
 
+use super::key_refs::{Claim, Stay, Stays};
+use super::position::{Rule, Spot};
 use super::requests::{first_created, if_created, if_modified, op, read};
-use super::spot::{Rule, Spot};
-use super::stays::{Claim, Stay, Stays};
 use super::{NoPlace, Place};
 use crate::core::{Committed, Core, ProposeError};
 

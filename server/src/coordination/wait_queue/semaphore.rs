@@ -22,8 +22,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::position::{Rule, Spot};
 use super::requests::{if_created, if_modified, op, over, put_again};
-use super::spot::{Rule, Spot};
 use super::{Line, News, NoPlace, Place};
 use crate::base::core_thread::patient;
 use crate::core::proposal::ITSELF;
