@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::history::{FaultStep, Member, MemberEvent, Outcome, Phase, Record, Recorder};
-use crate::report::words;
+use crate::report::describe;
 
 /// How often the line is written over.
 const EVERY: Duration = Duration::from_millis(200);
@@ -168,13 +168,13 @@ fn told(step: &FaultStep) -> String {
     let colon = if why.is_empty() { "" } else { ": " };
     format!(
         "{:>9}  {} {word}{colon}{why}",
-        words::seconds(step.at),
+        describe::seconds(step.at),
         label(step)
     )
 }
 
 fn label(step: &FaultStep) -> String {
-    let mut label = words::spaced(&step.kind);
+    let mut label = describe::spaced(&step.kind);
     for member in &step.members {
         let _ = write!(label, " m{member}");
     }
@@ -250,10 +250,10 @@ impl Tally {
             };
             let _ = write!(line, "  {leads}");
         }
-        let _ = write!(line, "  {} ok", words::number(self.ok));
+        let _ = write!(line, "  {} ok", describe::number(self.ok));
         for (count, word) in [(self.failed, "failed"), (self.unknown, "unknown")] {
             if count > 0 {
-                let _ = write!(line, " {} {word}", words::number(count));
+                let _ = write!(line, " {} {word}", describe::number(count));
             }
         }
         if stage == Stage::Load {

@@ -5,12 +5,12 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Program};
 use baton_test_cluster::skip;
-use chaos_tests::check::{agree, effects};
+use chaos_tests::check::{effects, response_match};
 use chaos_tests::client::{Client, Dial, tcp};
 use chaos_tests::history::{Outcome, Recorder, Request};
 use chaos_tests::model::{Model, Refusal};
 use chaos_tests::seed;
-use chaos_tests::workload::requests::Draw;
+use chaos_tests::workload::generator::Draw;
 use pb::request_op::Request as Op;
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -92,7 +92,7 @@ async fn an_installed_etcd_answers_as_the_model_says() {
                 }
                 assert_eq!(
                     (
-                        agree::answer(&request, &expected, &answer),
+                        response_match::answer(&request, &expected, &answer),
                         answer.header().revision
                     ),
                     (Ok(()), model.revision()),

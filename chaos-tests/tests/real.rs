@@ -12,14 +12,14 @@ use baton_test_cluster::skip;
 use chaos_tests::check;
 use chaos_tests::history::{FaultStep, History, Phase, Record, Recorder};
 use chaos_tests::plan::{DiskKind, Fault, FileKind, Plan, PlannedFault, Server, Target};
-use chaos_tests::real::boxed::{self, Boxed};
 use chaos_tests::real::cluster::Cluster;
-use chaos_tests::real::crossing::{self, KNOCK, Volley};
 use chaos_tests::real::disk::{self, Disk};
 use chaos_tests::real::host::program;
 use chaos_tests::real::nemesis::Scene;
 use chaos_tests::real::net::{self, Party, Rule, between};
+use chaos_tests::real::sandbox::{self, Boxed};
 use chaos_tests::real::shaper::Shaper;
+use chaos_tests::real::udp_probe::{self, KNOCK, Volley};
 use chaos_tests::real::wait::until;
 use chaos_tests::real::{episode, probe};
 use chaos_tests::seed;
@@ -40,18 +40,18 @@ fn unsupported(ability: &str, reason: &str) {
 /// Runs `body` in a box: this test's program starts once more, inside, with this test alone.
 fn in_a_box<F: Future<Output = ()>>(test: &str, needed: &[&str], body: impl FnOnce(Boxed) -> F) {
     let lacking = needed.iter().find_map(|name| program(name).err());
-    if let Some(reason) = lacking.or_else(boxed::missing) {
+    if let Some(reason) = lacking.or_else(sandbox::missing) {
         skip(reason);
         return;
     }
-    if boxed::is_inside() {
-        let boxed = boxed::enter().unwrap();
+    if sandbox::is_inside() {
+        let boxed = sandbox::enter().unwrap();
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.enable_all().build().unwrap();
         runtime.block_on(body(boxed));
         return;
     }
-    let mut inside = boxed::command().unwrap();
+    let mut inside = sandbox::command().unwrap();
     let this = std::env::current_exe().unwrap();
     let status = inside
         .arg(this)
@@ -65,20 +65,20 @@ fn a_cut_holds_both_ways_and_heals() {
     let test = "a_cut_holds_both_ways_and_heals";
     in_a_box(test, &["ip", "nft"], |_| async {
         net::build(2).await.unwrap();
-        let open = crossing::send(FIRST, SECOND, KNOCK).await.unwrap();
+        let open = udp_probe::send(FIRST, SECOND, KNOCK).await.unwrap();
         assert_eq!(open.arrived, open.sent);
 
         let pairs = between(&[FIRST], &[SECOND]);
         let rule = Rule::install(&pairs, "", "drop").await.unwrap();
         for (from, to) in pairs {
-            assert_eq!(crossing::send(from, to, KNOCK).await.unwrap().arrived, 0);
+            assert_eq!(udp_probe::send(from, to, KNOCK).await.unwrap().arrived, 0);
         }
         assert!(rule.hits().await.unwrap() > 0);
-        let clients = crossing::send(Party::Clients, FIRST, KNOCK).await.unwrap();
+        let clients = udp_probe::send(Party::Clients, FIRST, KNOCK).await.unwrap();
         assert_eq!(clients.arrived, clients.sent, "clients are not cut off");
 
         rule.remove().await.unwrap();
-        let open = crossing::send(FIRST, SECOND, KNOCK).await.unwrap();
+        let open = udp_probe::send(FIRST, SECOND, KNOCK).await.unwrap();
         assert_eq!(open.arrived, open.sent);
         net::tear_down(2).await.unwrap();
         net::build(2).await.unwrap();
@@ -91,8 +91,8 @@ fn a_cut_of_one_direction_leaves_the_other_open() {
     in_a_box(test, &["ip", "nft"], |_| async {
         net::build(2).await.unwrap();
         let _rule = Rule::install(&[(FIRST, SECOND)], "", "drop").await.unwrap();
-        let there = crossing::send(FIRST, SECOND, KNOCK).await.unwrap();
-        let back = crossing::send(SECOND, FIRST, KNOCK).await.unwrap();
+        let there = udp_probe::send(FIRST, SECOND, KNOCK).await.unwrap();
+        let back = udp_probe::send(SECOND, FIRST, KNOCK).await.unwrap();
         assert_eq!((there.arrived, back.arrived), (0, KNOCK.count));
     });
 }
@@ -114,7 +114,7 @@ fn delayed_packets_come_late_and_out_of_order() {
             patience: Duration::from_secs(2),
             ..KNOCK
         };
-        let seen = crossing::send(FIRST, SECOND, volley).await.unwrap();
+        let seen = udp_probe::send(FIRST, SECOND, volley).await.unwrap();
         assert_eq!(seen.arrived, seen.sent);
         assert!(seen.delays.iter().all(|taken| *taken >= delay - jitter));
         assert!(seen.overtaken > 0);
@@ -168,10 +168,10 @@ fn a_power_cut_loses_what_was_not_synced_and_nothing_else() {
 
 #[test]
 fn everything_in_a_box_ends_with_it_even_if_it_is_killed() {
-    if let Some(reason) = boxed::missing() {
+    if let Some(reason) = sandbox::missing() {
         return skip(reason);
     }
-    let mut inside = boxed::command().unwrap();
+    let mut inside = sandbox::command().unwrap();
     let script = "sleep 1000 & setsid sleep 1000 & echo started; wait";
     inside.args(["sh", "-c", script]).stdout(Stdio::piped());
     let mut outside = inside.spawn().unwrap();
@@ -191,17 +191,17 @@ fn nothing_in_a_box_reaches_the_network_outside() {
     let Ok(port) = port else {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        if let Some(reason) = boxed::missing() {
+        if let Some(reason) = sandbox::missing() {
             return skip(reason);
         }
-        let mut inside: Command = boxed::command().unwrap();
+        let mut inside: Command = sandbox::command().unwrap();
         inside.arg(std::env::current_exe().unwrap());
         inside.args(["--exact", test]);
         inside.env("CHAOS_TEST_PORT", port.to_string());
         assert!(inside.status().unwrap().success());
         return;
     };
-    boxed::enter().unwrap();
+    sandbox::enter().unwrap();
     let reached = std::net::TcpStream::connect(format!("127.0.0.1:{port}"));
     assert!(reached.is_err());
 }

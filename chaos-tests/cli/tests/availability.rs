@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use chaos_tests::real::boxed;
 use chaos_tests::real::host::program;
+use chaos_tests::real::sandbox;
 
 const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 
@@ -13,7 +13,7 @@ const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 fn a_leader_that_is_killed_is_missed_on_both_products() {
     let baton = Path::new(CHAOS).with_file_name("batond");
     let lacking = match baton.is_file() {
-        true => program("etcd").err().or_else(boxed::missing),
+        true => program("etcd").err().or_else(sandbox::missing),
         false => Some("batond is not built".to_owned()),
     };
     if let Some(reason) = lacking {

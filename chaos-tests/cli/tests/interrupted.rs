@@ -5,8 +5,8 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStderr, Command, Stdio};
 
-use chaos_tests::real::boxed;
 use chaos_tests::real::host::program;
+use chaos_tests::real::sandbox;
 use chaos_tests::run::read_json;
 use chaos_tests::verdict::{Outcome, Verdict};
 use rustix::process::{Pid, Signal, kill_process};
@@ -24,7 +24,7 @@ fn server() -> Result<PathBuf, String> {
 
 /// A run of a minute whose load has begun, and what it goes on to say. Nothing where none can be made.
 fn begin(out: &Path) -> Option<(Child, BufReader<ChildStderr>)> {
-    let server = match boxed::missing().map_or_else(server, Err) {
+    let server = match sandbox::missing().map_or_else(server, Err) {
         Ok(server) => server,
         Err(reason) => {
             baton_test_cluster::skip(reason);

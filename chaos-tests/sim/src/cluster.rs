@@ -22,10 +22,10 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::client_net::Wire;
+use crate::failpoints::{self, Points};
 use crate::invariants::{Invariants, Last};
 use crate::machine::{Machine, Millis, World};
-use crate::points::{self, Points};
-use crate::wire::Wire;
 
 /// Shortest and longest time of a frame between members, while no fault makes it longer.
 pub const DELAY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
@@ -248,7 +248,7 @@ impl Cluster {
         world.points.take_over();
         let mutant = plan.server.mutant.as_deref();
         let lies = mutant == Some(LYING_DISK);
-        points::plant(mutant.filter(|_| !lies))?;
+        failpoints::plant(mutant.filter(|_| !lies))?;
         let machines: Vec<Machine> = (1..=plan.members)
             .map(|member| Machine::new(&world, member, lies))
             .collect();

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use chaos_tests::real::interrupt;
 use chaos_tests::report::campaign::text;
-use chaos_tests::report::words;
+use chaos_tests::report::describe;
 use chaos_tests::run::{read_json, write_json};
 use chaos_tests::verdict::Outcome;
 use clap::Args;
@@ -89,7 +89,7 @@ impl Sim {
         let mut out = stdout().lock();
         write!(out, "{}", text(&total.campaign))?;
         let messages = total.messages.iter();
-        let messages = messages.map(|(what, count)| format!("{} {what}", words::number(*count)));
+        let messages = messages.map(|(what, count)| format!("{} {what}", describe::number(*count)));
         let messages: Vec<String> = messages.collect();
         writeln!(out, "messages: {}", messages.join(", "))?;
         let outcome = total.campaign.outcome();
@@ -198,8 +198,8 @@ impl Progress {
         let bad = episodes.iter().filter(|e| e.outcome != Outcome::Valid);
         let text = format!(
             "{} of {} seeds, {} not valid, {:.0} simulated seconds in {:.0}",
-            words::number(episodes.len() as u64),
-            words::number(self.seeds),
+            describe::number(episodes.len() as u64),
+            describe::number(self.seeds),
             bad.count(),
             total.campaign.totals.duration_ms as f64 / 1000.0,
             total.elapsed().as_secs_f64(),

@@ -7,7 +7,7 @@ use chaos_tests::check;
 use chaos_tests::history::History;
 
 use crate::campaign::Total;
-use crate::{generate, points};
+use crate::{failpoints, generate};
 
 /// So many seeds can be expected to have met everything.
 const ENOUGH: usize = 200;
@@ -51,7 +51,7 @@ pub fn missing(total: &Total) -> Vec<String> {
 /// Kinds of faults that plans for this build are drawn from.
 fn kinds() -> BTreeSet<String> {
     let mut kinds = generate::kinds();
-    if !points::BUILT_IN {
+    if !failpoints::BUILT_IN {
         kinds.remove("point");
     }
     kinds

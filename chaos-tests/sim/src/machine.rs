@@ -24,8 +24,8 @@ use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::points::Points;
-use crate::wire::{Door, Wire};
+use crate::client_net::{Door, Wire};
+use crate::failpoints::Points;
 
 /// Milliseconds since the simulation began.
 pub type Millis = u64;

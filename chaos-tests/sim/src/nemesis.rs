@@ -20,9 +20,9 @@ use rand::seq::SliceRandom;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::client_net::Wire;
 use crate::cluster::{Cluster, DELAY, Hands, LOOK, Order};
-use crate::points::{self, Points};
-use crate::wire::Wire;
+use crate::failpoints::{self, Points};
 
 /// The workload name of calls that faults make.
 const NEMESIS: &str = "nemesis";
@@ -793,7 +793,7 @@ impl Making {
 
     /// Something happens at a point of the code. A crash is one of the process, or of the machine's power.
     async fn point(&mut self, target: Target, point: &str, action: PointAction) {
-        if !points::BUILT_IN {
+        if !failpoints::BUILT_IN {
             return self.skip("this build has no points of the code");
         }
         if !self.aim(target) {

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::check::fault_spans::fault_spans;
 use crate::check::leaders;
-use crate::check::lives::lives;
 use crate::history::{History, Member, Nanos, Phase};
 use crate::workload::pulse::Service;
 
@@ -74,7 +74,7 @@ pub fn figures(history: &History, members: u64, since: Since) -> Result<Figures,
             Phase::Installing | Phase::Proved(_) | Phase::Healing | Phase::Healed(_) => {}
         }
     }
-    let faults: Vec<_> = lives(history).into_values().collect();
+    let faults: Vec<_> = fault_spans(history).into_values().collect();
     let began = faults.iter().map(|fault| fault.from).min();
     let healing = faults.iter().filter_map(|fault| fault.healing).max();
     let (Some(began), Some(healing)) = (began, healing) else {

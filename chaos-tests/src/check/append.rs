@@ -316,7 +316,7 @@ fn asked(operation: &Operation) -> Vec<(Bytes, u64)> {
 mod tests {
     use super::*;
     use crate::history::Error;
-    use crate::workload::requests::op;
+    use crate::workload::generator::op;
 
     /// A transaction that read these lists and appended to those. `id` is also when it was called, in tens.
     fn transaction(

@@ -9,8 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use baton_proto::mvccpb::KeyValue;
 
 use super::deleters::Deleters;
+use super::event_log::{self, Seen};
 use super::timing::Timing;
-use super::witness::{self, Seen};
 use crate::history::History;
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
@@ -26,7 +26,7 @@ const PROMISE: &str = "Nobody passes a barrier that is up, enters a double barri
 /// Judges barriers and double barriers.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     if let Some(lost) = &witness.lost {
         judgement.inconclusive.push(lost.clone());
     }

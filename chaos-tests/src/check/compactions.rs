@@ -1,6 +1,6 @@
 //! How far history may have been forgotten, and how far it certainly was.
 
-use crate::check::lives::lives;
+use crate::check::fault_spans::fault_spans;
 use crate::history::{History, Member, MemberEvent, Nanos, Outcome, Request};
 
 /// The compactions of a run.
@@ -46,7 +46,7 @@ impl Compactions {
             _ => None,
         });
         // A fault that compacts asks as a client does; one that left no such call is not known to the last detail.
-        let faults = lives(history);
+        let faults = fault_spans(history);
         let mut made = faults.values().filter(|life| life.kind == "compact");
         let unknown = by_itself || made.any(|_| !asked.iter().any(|asked| asked.done.is_some()));
         Self {

@@ -17,9 +17,9 @@ use pb::request_op::Request as Op;
 
 use super::compactions::Compactions;
 use super::deleters::{Deleters, place};
-use super::line::{Line, lines};
+use super::event_log::{self, Witness};
 use super::timing::Timing;
-use super::witness::{self, Witness};
+use super::wait_queue::{Line, lines};
 use crate::history::{Answer, History, Observed, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::election::LINES;
@@ -33,7 +33,7 @@ const PROMISE: &str = "At most one leader per token, tokens grow, and what a dep
 
 /// Judges elections of servers that compact by themselves, or do not.
 pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     let lines = lines(&witness, LINES);
     let mut judge = Judge {
         judgement: Judgement::new(CHECKER, PROMISE),

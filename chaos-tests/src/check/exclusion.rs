@@ -14,9 +14,9 @@
 use std::collections::BTreeMap;
 
 use super::deleters::{Deleters, place};
-use super::line::{Line, lines};
+use super::event_log::{self, Witness};
 use super::timing::Timing;
-use super::witness::{self, Witness};
+use super::wait_queue::{Line, lines};
 use crate::history::{Answer, History, Hold, HoldEnd, Request};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
@@ -32,7 +32,7 @@ const PROMISE: &str = "At most one holder per fencing token, tokens grow, and a 
 /// Judges locks, and all holds of whatever kind.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     if let Some(lost) = &witness.lost {
         judgement.inconclusive.push(lost.clone());
     }

@@ -16,7 +16,7 @@ use pb::request_op::Request as Op;
 use pb::response_op::Response as OpAnswer;
 
 use super::effects;
-use super::order::{ABSENT, Found, Needs, Step, Value, search};
+use super::order_search::{ABSENT, Found, Needs, Step, Value, search};
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::register::REGISTER;
@@ -402,8 +402,8 @@ mod tests {
     use crate::model::Model;
     use crate::seed;
     use crate::selftest::KEYS;
+    use crate::workload::generator::Draw;
     use crate::workload::register::{GROUP, prefix};
-    use crate::workload::requests::Draw;
 
     #[test]
     fn a_search_that_is_given_up_is_inconclusive() {

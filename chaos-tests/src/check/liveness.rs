@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb as pb;
 
-use super::lives::{self, lives};
+use super::fault_spans::{self, fault_spans};
 use super::members;
 use super::timing::downtimes;
 use crate::history::{Answer, History, Member, Nanos, Operation, Outcome, Request, WatchEvent};
@@ -52,7 +52,9 @@ pub fn judge(history: &History, members: u64) -> Judgement {
         judgement.inconclusive.push(missing.into());
         return judgement;
     }
-    let healed = lives(history).into_values().filter_map(|life| life.gone);
+    let healed = fault_spans(history)
+        .into_values()
+        .filter_map(|life| life.gone);
     let healed = healed.max().unwrap_or_default();
     let mut last = 0;
     for member in &asked {
@@ -84,7 +86,7 @@ pub(super) fn is_ok(op: &Operation) -> bool {
 
 /// How many of the faults that left a quorum, and were there for a while, kept the cluster from answering anything.
 fn through_faults(history: &History, members: u64, judgement: &mut Judgement) {
-    for life in lives(history).into_values() {
+    for life in fault_spans(history).into_values() {
         let (Some(proved), Some(healing)) = (life.proved, life.healing) else {
             continue;
         };
@@ -104,7 +106,7 @@ fn through_faults(history: &History, members: u64, judgement: &mut Judgement) {
 
 /// A member that hangs is found even if a later fault starts it again.
 fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
-    let made = lives(history).into_values();
+    let made = fault_spans(history).into_values();
     let made = made.filter(|life| life.skipped.is_none());
     let down = downtimes(history).map(|(member, from, to)| (vec![member], from, to));
     let away = members::absences(history).into_iter();
@@ -178,7 +180,7 @@ fn answers_in_time(history: &History, member: Member, healed: Nanos, judgement: 
     };
     judgement.count("members that answered again", 1);
     let took = answered.saturating_sub(from);
-    if took > WITHIN && !lives::stalled(history, from, answered) {
+    if took > WITHIN && !fault_spans::stalled(history, from, answered) {
         let what = format!(
             "member {member} answered {} ms after all faults were gone",
             took / 1_000_000

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 use baton_proto::etcdserverpb as pb;
 
+use super::fault_spans::{self, fault_spans};
 use super::liveness::{is_ok, needs_quorum};
-use super::lives::{self, lives};
-use super::order::{ABSENT, Found, Needs, Step, Value, search};
+use super::order_search::{ABSENT, Found, Needs, Step, Value, search};
 use crate::history::{Answer, History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
@@ -344,8 +344,8 @@ fn judge_end(
         .last()
         .is_some_and(|step| matches!(step.event, MemberEvent::Started { .. }));
     let limit = removal.returned + LATE;
-    let is_hindered = lives::stalled(history, removal.returned, limit)
-        || lives(history)
+    let is_hindered = fault_spans::stalled(history, removal.returned, limit)
+        || fault_spans(history)
             .values()
             .any(|life| life.overlaps(removal.returned, limit));
     let next = history.members.iter().find(|step| {
@@ -353,7 +353,7 @@ fn judge_end(
             && matches!(step.event, MemberEvent::Joins { .. })
             && step.at > removal.called
     });
-    let until = next.map_or_else(|| lives::end(history), |step| step.at);
+    let until = next.map_or_else(|| fault_spans::end(history), |step| step.at);
     if ran && !is_hindered && until > limit && ended.is_none_or(|ended| ended > limit) {
         let what = format!("member {id:x} was removed, and its process went on");
         judgement.violated(Violation::new(what).by([removal.id]).at(limit));

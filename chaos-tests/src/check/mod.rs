@@ -3,8 +3,8 @@
 //! Each says how many facts it examined, so that a quiet run is not mistaken for a good one. Each has tests that it passes
 //! a correct history and that it catches one with a planted fault.
 
-pub mod agree;
 pub mod append;
+mod attribution;
 pub mod barrier;
 pub(crate) mod compactions;
 pub(crate) mod creators;
@@ -12,35 +12,35 @@ mod cycles;
 pub mod deleters;
 pub mod effects;
 pub mod election;
+pub mod event_log;
 pub mod exclusion;
-mod explain;
+pub mod fault_spans;
 pub mod faults;
 pub mod final_reads;
 pub mod growth;
 pub mod hashes;
-pub mod known;
+pub mod known_revisions;
 pub mod leaders;
 pub mod lease;
-pub mod line;
 pub mod linearizable;
 pub mod liveness;
-pub mod lives;
 pub mod members;
 pub mod old_revisions;
-mod order;
+mod order_search;
 pub mod overload;
 pub mod processes;
 pub mod queue;
 pub mod real_time;
 pub mod recipes;
 pub mod renewals;
+pub mod response_match;
 pub mod revisions;
 pub mod roles;
 pub mod store;
 pub mod timing;
+pub mod wait_queue;
 pub mod waiters;
 pub mod watch;
-pub mod witness;
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@
 //! themselves, the floor is not known, and what is refused as compacted is not judged.
 
 use super::effects;
-use super::known::Known;
+use super::known_revisions::Known;
 use crate::history::{History, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 

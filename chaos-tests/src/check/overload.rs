@@ -7,8 +7,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::fault_spans::{self, Life};
 use super::liveness::{WITHIN, needs_quorum};
-use super::lives::{self, Life};
 use crate::client::NO_ANSWER;
 use crate::history::{History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
@@ -74,7 +74,7 @@ pub fn judge(history: &History, election: Duration) -> Judgement {
 /// The time in which nothing but load stood in the way.
 struct Alone<'a> {
     history: &'a History,
-    lives: Vec<Life>,
+    fault_spans: Vec<Life>,
     /// When somebody asked for another leader.
     moves: Vec<(Nanos, Nanos)>,
     from: Nanos,
@@ -92,7 +92,7 @@ impl<'a> Alone<'a> {
         };
         Self {
             history,
-            lives: lives::lives(history).into_values().collect(),
+            fault_spans: fault_spans::fault_spans(history).into_values().collect(),
             moves: moves.map(|op| (op.called, end(op))).collect(),
             from,
             to,
@@ -104,15 +104,15 @@ impl<'a> Alone<'a> {
         let since = from.saturating_sub(AFTERMATH);
         self.from <= from
             && to <= self.to
-            && !self.lives.iter().any(|life| life.overlaps(since, to))
-            && !lives::stalled(self.history, since, to)
+            && !self.fault_spans.iter().any(|life| life.overlaps(since, to))
+            && !fault_spans::stalled(self.history, since, to)
     }
 
     /// Whether a member may still make up for what a fault has cost it.
     fn recovers(&self, member: Member, at: Nanos) -> bool {
         let since = at.saturating_sub(WITHIN);
-        let mut lives = self.lives.iter();
-        lives.any(|life| life.members.contains(&member) && life.overlaps(since, at))
+        let mut fault_spans = self.fault_spans.iter();
+        fault_spans.any(|life| life.members.contains(&member) && life.overlaps(since, at))
     }
 }
 

@@ -16,8 +16,8 @@ use pb::compare::TargetUnion;
 use pb::request_op::Request as Op;
 
 use super::deleters::Deleters;
+use super::event_log::{self, Witness};
 use super::timing::Timing;
-use super::witness::{self, Witness};
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
@@ -39,7 +39,7 @@ pub fn judge(history: &History) -> Judgement {
         claims: BTreeSet::new(),
         freed: BTreeMap::new(),
     };
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     if let Some(lost) = &witness.lost {
         judge.judgement.inconclusive.push(lost.clone());
     }
@@ -340,7 +340,7 @@ mod tests {
     use super::*;
     use crate::check::testing::header;
     use crate::history::{Error, WatchEvent, WatchStep};
-    use crate::workload::ask::{by_creation, put, txn};
+    use crate::workload::kv_ops::{by_creation, put, txn};
 
     const JOB: &str = "queue/job/q0/00001/0-1";
 
@@ -388,7 +388,7 @@ mod tests {
             }),
         ];
         let steps = steps.map(|step| WatchStep {
-            workload: witness::WORKLOAD.into(),
+            workload: event_log::WORKLOAD.into(),
             watcher: 1,
             member: 1,
             at: 0,

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::effects::{self, Kind};
-use super::known::Known;
+use super::known_revisions::Known;
 use crate::history::{Answer, History, Member, MemberEvent, Nanos, Operation};
 use crate::verdict::{Judgement, Violation};
 

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::fault_spans::stalled;
 use super::lease::account::{Account, accounts};
-use super::lives::stalled;
 use super::timing::Timing;
 use crate::client::NO_ANSWER;
 use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, nanos};

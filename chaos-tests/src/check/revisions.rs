@@ -10,11 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use baton_proto::mvccpb::Event;
 use bytes::Bytes;
 
-use super::agree::{self, told};
+use super::attribution::{Explanations, Leases, Services};
 use super::effects::{self, Kind};
-use super::explain::{Explanations, Leases, Services};
-use super::known::Known;
-use super::witness::{self, Seen, Witness};
+use super::event_log::{self, Seen, Witness};
+use super::known_revisions::Known;
+use super::response_match::{self, told};
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::{Change, Model};
 use crate::verdict::{Judgement, Violation};
@@ -25,7 +25,7 @@ pub const CHECKER: &str = "revisions";
 
 /// Judges a history.
 pub fn judge(history: &History) -> Judgement {
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     let mut judgement = Judgement::new(
         CHECKER,
         "A write answered OK is never lost; a write whose answer was lost is either wholly there or not at all. \
@@ -207,11 +207,11 @@ impl<'a> Walk<'a> {
         let wrong = match (evaluated, &claim.outcome) {
             (Some(Ok(model)), Outcome::Ok(answer)) => {
                 if draft.into_changes() == changes {
-                    agree::answer(&claim.request, &model, answer).err()
+                    response_match::answer(&claim.request, &model, answer).err()
                 } else {
                     Some(format!(
                         "is not what made it: that is {}",
-                        witness::told(&seen.events)
+                        event_log::told(&seen.events)
                     ))
                 }
             }
@@ -248,7 +248,7 @@ impl<'a> Walk<'a> {
             self.judgement.violated(
                 Violation::new(format!(
                     "no operation explains revision {revision}, which is {}{hint}",
-                    witness::told(&seen.events)
+                    event_log::told(&seen.events)
                 ))
                 .by(operations)
                 .seen_by(seen.watcher)
@@ -348,7 +348,7 @@ fn compare_answers(history: &History, model: &Model, judgement: &mut Judgement) 
         let mut draft = model.draft(revision);
         let wrong = match effects::evaluate(&operation.request, &mut draft) {
             Some(Ok(_)) if revision < 1 => Some("has no revision".into()),
-            Some(Ok(model)) => agree::answer(&operation.request, &model, answer).err(),
+            Some(Ok(model)) => response_match::answer(&operation.request, &model, answer).err(),
             Some(Err(refusal)) => Some(format!("had to be refused there: {refusal:?}")),
             None => None,
         };

@@ -2,7 +2,7 @@
 //!
 //! Also counts what the state stores went through, so that a run can require it.
 
-use super::lives::lives;
+use super::fault_spans::fault_spans;
 use crate::fault::Family;
 use crate::history::{History, MemberEvent, Request};
 use crate::plan::Plan;
@@ -17,10 +17,12 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
     let promise =
         "Without injected damage, no member diverges and no snapshot or backup is invalid.";
     let mut judgement = Judgement::new(CHECKER, promise);
-    let damage = lives(history).into_iter().filter_map(|(number, life)| {
-        let damages = plan.faults.get(number)?.fault.family() == Family::Corruption;
-        (damages && life.skipped.is_none()).then_some(life.from)
-    });
+    let damage = fault_spans(history)
+        .into_iter()
+        .filter_map(|(number, life)| {
+            let damages = plan.faults.get(number)?.fault.family() == Family::Corruption;
+            (damages && life.skipped.is_none()).then_some(life.from)
+        });
     let damaged_at = damage.min();
     for step in &history.members {
         match &step.event {

@@ -3,7 +3,7 @@
 //! A revision has no time of its own. It was made before anybody knew of it, and after every request was called that was
 //! carried out before it. What is concluded from these two bounds holds whatever the delays were.
 
-use super::known::Known;
+use super::known_revisions::Known;
 use crate::history::{FaultStep, History, Member, MemberEvent, Nanos, Phase, Request};
 use crate::workload::neighbour;
 

@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use super::creators::Creators;
 use super::deleters::place;
-use super::line::{Line, Place, lines};
+use super::event_log;
 use super::timing::Timing;
-use super::witness;
+use super::wait_queue::{Line, Place, lines};
 use crate::history::{History, Nanos, Operation, Outcome, Request, nanos};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::{election, lock};
@@ -32,7 +32,7 @@ const PROMISE: &str = "Waiters are served in create-revision order; a crashed or
 /// Judges all who waited for locks and elections.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     if let Some(lost) = &witness.lost {
         judgement.inconclusive.push(lost.clone());
     }

@@ -4,7 +4,7 @@ use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
 
 use super::*;
-use crate::workload::requests::{compare, op};
+use crate::workload::generator::{compare, op};
 
 /// A store in which each of these was put in a revision of its own.
 fn store(puts: &[(&'static str, &'static str)]) -> Model {

@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::boxed::Boxed;
+use super::cgroup::Group;
 use super::clock::{self, Clock};
 use super::disk::{self, Disk};
-use super::group::Group;
 use super::hashes::Hashes;
 use super::http;
 use super::net::{self, PEER_PORTS, Party};
 use super::node::{Layout, Node};
+use super::sandbox::Boxed;
 use super::tls::Certificates;
 use super::wait::until;
 use crate::client::{Tokens, Users};

@@ -15,8 +15,8 @@ use anyhow::{Context, Result, bail};
 use parking_lot::Mutex;
 use tempfile::{NamedTempFile, TempPath};
 
-use super::boxed::{Boxed, IN_MEMORY};
 use super::host::program;
+use super::sandbox::{Boxed, IN_MEMORY};
 use super::tool::run;
 use super::wait::LOOK_AGAIN;
 use crate::plan::DiskKind;

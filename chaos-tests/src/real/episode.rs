@@ -12,10 +12,10 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::boxed::{Boxed, EMPTY_INSIDE};
 use super::cluster::Cluster;
 use super::nemesis::Scene;
 use super::net::{self, Party};
+use super::sandbox::{Boxed, EMPTY_INSIDE};
 use super::wait::until;
 use super::{backup, disk, interrupt};
 use crate::check;

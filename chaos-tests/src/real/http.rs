@@ -24,7 +24,7 @@ pub async fn ask(member: Member, method: &str, path: &str) -> Result<(u16, Strin
 /// The same, with the name of another host in the request.
 ///
 /// # Errors
-/// As for [`ask`].
+/// As for [`kv_ops`].
 pub async fn ask_as(member: Member, method: &str, path: &str, host: &str) -> Result<(u16, String)> {
     send(member, method, path, &format!("Host: {host}")).await
 }
@@ -32,7 +32,7 @@ pub async fn ask_as(member: Member, method: &str, path: &str, host: &str) -> Res
 /// Gets a page with a login token, which pages under `/debug/` require once authentication is enabled.
 ///
 /// # Errors
-/// As for [`ask`].
+/// As for [`kv_ops`].
 pub async fn get(member: Member, path: &str, token: Option<String>) -> Result<(u16, String)> {
     let mut headers = format!("Host: {}", Party::Member(member).address());
     headers.extend(token.map(|token| format!("\r\nAuthorization: {token}")));

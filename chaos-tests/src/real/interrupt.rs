@@ -2,7 +2,7 @@
 //!
 //! The first SIGINT or SIGTERM asks for an early end in good order, the second for one at once. A part is in a process group
 //! of its own and gets what this process gets; the third is SIGKILL for it. It ends when this process does, however that
-//! comes: in a [box](boxed), SIGHUP says so.
+//! comes: in a [box](sandbox), SIGHUP says so.
 
 use std::future::pending;
 use std::io::{self, Write as _};
@@ -17,7 +17,7 @@ use tokio::runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::{boxed, disk};
+use super::{disk, sandbox};
 use crate::verdict::Outcome;
 
 /// Says to a process that it does a part of what its parent does.
@@ -40,7 +40,7 @@ pub fn listen() -> io::Result<()> {
     }
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
     let mut signals = vec![Signal::INT, Signal::TERM];
-    if boxed::is_inside() {
+    if sandbox::is_inside() {
         signals.push(Signal::HUP);
     }
     for number in signals {
@@ -54,7 +54,7 @@ pub fn listen() -> io::Result<()> {
         });
     }
     thread::spawn(move || runtime.block_on(pending::<()>()));
-    if boxed::is_inside() {
+    if sandbox::is_inside() {
         // In place of SIGKILL, which is how `unshare` has it: a disk that hangs outlives whom it keeps waiting.
         set_parent_process_death_signal(Some(Signal::HUP))?;
     }
@@ -64,7 +64,7 @@ pub fn listen() -> io::Result<()> {
 fn hear(signal: Signal) {
     let before = *WISHES.borrow();
     WISHES.send_replace(before.saturating_add(1));
-    if !is_part() && !boxed::is_inside() {
+    if !is_part() && !sandbox::is_inside() {
         let what = match before {
             0 => "It ends early, and judges what was seen. Once more, and it ends at once.",
             _ => "It ends at once.",

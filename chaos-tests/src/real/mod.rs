@@ -3,13 +3,11 @@
 //! Every fault proves that it took hold and that it is gone. What a host cannot do is skipped by name.
 
 mod backup;
-pub mod boxed;
+mod cgroup;
 pub mod clock;
 pub mod cluster;
-pub mod crossing;
 pub mod disk;
 pub mod episode;
-mod group;
 pub mod hashes;
 pub mod host;
 pub mod http;
@@ -18,7 +16,9 @@ pub mod nemesis;
 pub mod net;
 pub mod node;
 pub mod probe;
+pub mod sandbox;
 pub mod shaper;
 pub mod tls;
 pub mod tool;
+pub mod udp_probe;
 pub mod wait;

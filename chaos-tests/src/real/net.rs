@@ -14,9 +14,9 @@ use anyhow::{Context, Result};
 use tokio::net::TcpSocket;
 use tokio::time::Instant;
 
-use super::crossing::{self, KNOCK};
 use super::tls::Certificates;
 use super::tool::{run, run_with};
+use super::udp_probe::{self, KNOCK};
 use crate::client::{Dial, Stream};
 use crate::history::Member;
 use crate::workload::members::PORTS;
@@ -113,7 +113,7 @@ async fn carries(member: Member) -> Result<()> {
     const PATIENCE: Duration = Duration::from_secs(10);
     let began = Instant::now();
     loop {
-        let knock = crossing::send(Party::Member(member), Party::Observer, KNOCK).await?;
+        let knock = udp_probe::send(Party::Member(member), Party::Observer, KNOCK).await?;
         if knock.arrived > 0 {
             return Ok(());
         }

@@ -19,9 +19,9 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tonic::Status;
 
+use super::cgroup::{ENTER, Group};
 use super::clock::Clock;
 use super::disk::Disk;
-use super::group::{ENTER, Group};
 use super::host::program;
 use super::net::Party;
 use super::wait::until;

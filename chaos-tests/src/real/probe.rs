@@ -9,14 +9,14 @@ use anyhow::{Context, Result, anyhow, ensure};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
-use super::boxed::Boxed;
-use super::crossing::{self, KNOCK};
+use super::cgroup::Group;
 use super::disk::Disk;
-use super::group::Group;
 use super::host::Ability;
 use super::net::{self, Party, Rule, between, duplicate};
+use super::sandbox::Boxed;
 use super::shaper::Shaper;
 use super::tool::run;
+use super::udp_probe::{self, KNOCK};
 use super::{clock, host};
 use crate::plan::DiskKind;
 use crate::seed;
@@ -88,24 +88,24 @@ async fn on_a_network(what: impl Future<Output = Result<()>>) -> Result<()> {
 
 async fn cuts() -> Result<()> {
     let rule = Rule::install(&between(&[FIRST], &[SECOND]), "", "drop").await?;
-    let seen = crossing::send(FIRST, SECOND, KNOCK).await?;
+    let seen = udp_probe::send(FIRST, SECOND, KNOCK).await?;
     ensure!(
         seen.arrived == 0 && rule.hits().await? > 0,
         "a cut has no effect"
     );
     rule.remove().await?;
-    let seen = crossing::send(FIRST, SECOND, KNOCK).await?;
+    let seen = udp_probe::send(FIRST, SECOND, KNOCK).await?;
     ensure!(seen.arrived > 0, "a cut does not heal");
     Ok(())
 }
 
 async fn repeats() -> Result<()> {
     let _rule = duplicate(&[1, 2], 100).await?;
-    let volley = crossing::Volley {
+    let volley = udp_probe::Volley {
         linger: true,
         ..KNOCK
     };
-    let seen = crossing::send(FIRST, SECOND, volley).await?;
+    let seen = udp_probe::send(FIRST, SECOND, volley).await?;
     ensure!(seen.again > 0, "packets do not come twice");
     Ok(())
 }
@@ -113,7 +113,7 @@ async fn repeats() -> Result<()> {
 async fn delays() -> Result<()> {
     let delay = Duration::from_millis(50);
     let shaper = Shaper::install(delay, Duration::ZERO, seed::stream(0, "probe")).await?;
-    let seen = crossing::send(FIRST, SECOND, KNOCK).await?;
+    let seen = udp_probe::send(FIRST, SECOND, KNOCK).await?;
     shaper.remove().await?;
     ensure!(seen.median() >= delay, "packets are not late");
     Ok(())

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::check::growth::{Growth, RESOURCES, Resource};
 use crate::report::totals::{Totals, percentile};
-use crate::report::{Summary, words};
+use crate::report::{Summary, describe};
 use crate::verdict::Outcome;
 
 /// A run of a campaign.
@@ -141,23 +141,23 @@ pub fn text(campaign: &Campaign) -> String {
     );
     row(
         "time under test",
-        words::duration(totals.duration_ms * 1_000_000),
+        describe::duration(totals.duration_ms * 1_000_000),
     );
     row(
         "operations",
         format!(
             "{} ({} ok, {} failed, {} unknown)",
-            words::number(totals.operations()),
-            words::number(totals.ok),
-            words::number(totals.failed),
-            words::number(totals.unknown)
+            describe::number(totals.operations()),
+            describe::number(totals.ok),
+            describe::number(totals.failed),
+            describe::number(totals.unknown)
         ),
     );
-    row("watch events", words::number(totals.watch_events));
-    row("leader changes", words::number(totals.leader_changes));
+    row("watch events", describe::number(totals.watch_events));
+    row("leader changes", describe::number(totals.leader_changes));
     row(
         "power cuts",
-        words::number(totals.proved.get("power_cut").copied().unwrap_or_default()),
+        describe::number(totals.proved.get("power_cut").copied().unwrap_or_default()),
     );
     row(
         "processes",
@@ -177,7 +177,7 @@ pub fn text(campaign: &Campaign) -> String {
         if !kinds.is_empty() {
             let kinds_told: Vec<String> = kinds
                 .iter()
-                .map(|(kind, count)| format!("{} {count}", words::spaced(kind)))
+                .map(|(kind, count)| format!("{} {count}", describe::spaced(kind)))
                 .collect();
             row(
                 name,
@@ -212,9 +212,9 @@ pub fn text(campaign: &Campaign) -> String {
         }
     }
     let examined: u64 = campaign.facts.values().sum();
-    row("facts examined", words::number(examined));
+    row("facts examined", describe::number(examined));
     for (fact, count) in &campaign.facts {
-        let _ = writeln!(out, "    {:>14}  {fact}", words::number(*count));
+        let _ = writeln!(out, "    {:>14}  {fact}", describe::number(*count));
     }
     for episode in campaign
         .episodes

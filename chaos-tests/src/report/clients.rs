@@ -6,10 +6,10 @@ use std::fmt::Write as _;
 use maud::{Markup, html};
 
 use crate::history::{Nanos, Operation, Outcome};
+use crate::report::describe;
 use crate::report::svg::{LEFT, PLOT, Part, Scale, px};
 use crate::report::timeline::{Bin, Group};
 use crate::report::totals::percentile;
-use crate::report::words;
 
 /// The most rows of a workload; more clients are laid over each other.
 const ROWS_MAX: usize = 24;
@@ -62,7 +62,7 @@ pub fn group(group: &Group<'_>, scale: Scale, shown: &BTreeSet<u64>) -> Part {
     let markup = html! {
         text.lane x="0" y="9" { (group.workload) }
         @if height > 18.0 {
-            text.note x="0" y="22" { (words::number(operations.try_into().unwrap_or(u64::MAX))) " calls" }
+            text.note x="0" y="22" { (describe::number(operations.try_into().unwrap_or(u64::MAX))) " calls" }
         }
         @for (weight, class) in [(1, "ok"), (2, "failed"), (3, "unknown")] {
             path class=(class) d=(runs(&rows, weight)) {}
@@ -104,7 +104,7 @@ fn mark(operation: &Operation, row: usize, scale: Scale) -> Markup {
         a.mark href=(format!("#op-{}", operation.id)) {
             rect x=(px(from - 2.0)) y=(px(row as f64 * ROW.1 - 2.0)) width=(px((to - from).max(1.0) + 4.0)) height=(px(ROW.0 + 4.0))
                 rx="2" {}
-            title { "operation " (operation.id) ": " (words::request(&operation.request)) }
+            title { "operation " (operation.id) ": " (describe::request(&operation.request)) }
         }
     }
 }
@@ -115,11 +115,11 @@ fn hovers(workload: &str, bins: &mut [Bin], height: f64, end: Nanos) -> Markup {
         @for (place, bin) in bins.iter_mut().enumerate().filter(|(_, bin)| bin.all() > 0) {
             rect.hover x=(px(LEFT + (place * HOVER) as f64)) y="0" width=(HOVER) height=(px(height)) {
                 title {
-                    (workload) " " (words::seconds(span(place))) " to " (words::seconds(span(place + 1))) "\n"
+                    (workload) " " (describe::seconds(span(place))) " to " (describe::seconds(span(place + 1))) "\n"
                     (bin.ok) " ok"
                     @if bin.failed > 0 { ", " (bin.failed) " failed" }
                     @if bin.unknown > 0 { ", " (bin.unknown) " unknown" }
-                    @if let Some(latency) = percentile(&mut bin.latencies, 99) { ", p99 " (words::duration(latency)) }
+                    @if let Some(latency) = percentile(&mut bin.latencies, 99) { ", p99 " (describe::duration(latency)) }
                 }
             }
         }

@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use maud::html;
 
 use crate::history::{History, Nanos, Outcome};
+use crate::report::describe;
 use crate::report::svg::{LEFT, PLOT, Part, Scale, px};
 use crate::report::totals::{latency as took, percentile};
-use crate::report::words;
 
 /// How many points a curve has.
 const POINTS: usize = 134;
@@ -72,7 +72,7 @@ pub fn throughput(history: &History, scale: Scale) -> Part {
     let markup = html! {
         text.lane x="0" y="9" { "ok per second" }
         line.grid x1=(px(LEFT)) y1="0" x2=(px(LEFT + PLOT)) y2="0" {}
-        text.scale x=(px(LEFT - 6.0)) y="3.5" dy="14" { (words::number(peak.parse().unwrap_or_default())) }
+        text.scale x=(px(LEFT - 6.0)) y="3.5" dy="14" { (describe::number(peak.parse().unwrap_or_default())) }
         path.throughput d=(area) {}
     };
     (markup, HEIGHT + 6.0)

@@ -8,7 +8,7 @@ use crate::check::effects::{self, Kind};
 use crate::history::{History, Nanos, Operation, Outcome, Request, WatchStep};
 use crate::report::logs::Logs;
 use crate::report::timeline::{Effect, Lane, Role, Timeline};
-use crate::report::{clients, svg, words};
+use crate::report::{clients, describe, svg};
 use crate::run::Run;
 use crate::verdict::{Judgement, Verdict, Violation};
 
@@ -69,7 +69,7 @@ pub fn violations(run: &Run, verdict: &Verdict) -> Markup {
                         span.number { (place + 1) }
                         h3 { (judgement.checker) }
                         span.soft {
-                            @if let Some(at) = at { "at " (words::seconds(at)) }
+                            @if let Some(at) = at { "at " (describe::seconds(at)) }
                             @if let Some(revision) = violation.revision { " · revision " (revision) }
                             @if let Some(at) = at { " · " (then(&timeline, at)) }
                         }
@@ -209,11 +209,11 @@ fn row(operation: &Operation, anchored: &mut BTreeSet<u64>) -> Markup {
                 }
                 (operation.id)
             }
-            td.tight { (words::seconds(operation.called)) }
-            td.tight { (words::duration(took)) }
+            td.tight { (describe::seconds(operation.called)) }
+            td.tight { (describe::duration(took)) }
             td.tight { "c" (operation.client) " at m" (operation.member) }
-            td { code { (words::request(&operation.request)) } }
-            td { code { (words::outcome(&operation.outcome)) } }
+            td { code { (describe::request(&operation.request)) } }
+            td { code { (describe::outcome(&operation.outcome)) } }
             td.n { @if let Outcome::Ok(answer) = &operation.outcome { (answer.header().revision) } }
         }
     }
@@ -247,9 +247,9 @@ fn watch(run: &Run, watcher: u32, violation: &Violation, open: bool) -> Markup {
                         tbody {
                             @for step in &steps[from..to] {
                                 tr {
-                                    td.tight { (words::seconds(step.at)) }
+                                    td.tight { (describe::seconds(step.at)) }
                                     td.tight { "m" (step.member) }
-                                    td { code { (words::watch(&step.step)) } }
+                                    td { code { (describe::watch(&step.step)) } }
                                 }
                             }
                         }
@@ -278,11 +278,11 @@ fn log(logs: &Logs, at: Option<Nanos>) -> Markup {
     let now = lines.iter().position(|line| line.at >= at);
     html! {
         details {
-            summary { "Logs of all members within two seconds, " (words::plural(lines.len(), "line")) }
+            summary { "Logs of all members within two seconds, " (describe::plural(lines.len(), "line")) }
             div.log.mono {
                 @for (place, line) in lines.iter().enumerate() {
                     div.now[now == Some(place)] {
-                        i { (words::seconds(line.at)) } span { "m" (line.member) } span { (line.text) }
+                        i { (describe::seconds(line.at)) } span { "m" (line.member) } span { (line.text) }
                     }
                 }
             }

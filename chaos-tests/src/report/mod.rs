@@ -1,10 +1,10 @@
 //! What is left of a run for people: a page, a text, a script.
 
 pub mod campaign;
+pub mod describe;
 pub mod repro;
 pub mod text;
 pub mod totals;
-pub mod words;
 
 mod clients;
 mod curves;

@@ -9,7 +9,7 @@ use crate::plan::Plan;
 use crate::report::text::meaning;
 use crate::report::timeline::{Band, Effect, Timeline};
 use crate::report::totals::{self, Totals};
-use crate::report::{evidence, repro, svg, words};
+use crate::report::{describe, evidence, repro, svg};
 use crate::run::{Made, Run};
 use crate::verdict::{Judgement, Outcome, Verdict};
 
@@ -79,7 +79,7 @@ fn head(run: &Run, verdict: &Verdict, totals: &Totals) -> Markup {
             }
             h1 class=(class) { (verdict.outcome) }
             p.meaning { (meaning(verdict)) }
-            p.soft { (words::plan(&run.plan)) }
+            p.soft { (describe::plan(&run.plan)) }
             @if let Some(first) = verdict.first() {
                 p class=(format!("first {class}")) {
                     span {
@@ -101,8 +101,8 @@ fn numbers(run: &Run, verdict: &Verdict, totals: &Totals) -> Markup {
         .iter()
         .filter_map(totals::latency)
         .collect();
-    let median = totals::percentile(&mut latencies, 50).map_or("–".into(), words::duration);
-    let tail = totals::percentile(&mut latencies, 99).map_or("–".into(), words::duration);
+    let median = totals::percentile(&mut latencies, 50).map_or("–".into(), describe::duration);
+    let tail = totals::percentile(&mut latencies, 99).map_or("–".into(), describe::duration);
     let facts: u64 = verdict
         .judgements
         .iter()
@@ -119,14 +119,14 @@ fn numbers(run: &Run, verdict: &Verdict, totals: &Totals) -> Markup {
     };
     html! {
         dl.totals {
-            (number("operations", words::number(totals.operations()),
-                format!("{} ok, {} failed, {} unknown", words::number(totals.ok), words::number(totals.failed), words::number(totals.unknown))))
-            (number("ok per second", words::number(totals.ok * 1000 / seconds), format!("over {}", words::duration(totals.duration_ms * 1_000_000))))
+            (number("operations", describe::number(totals.operations()),
+                format!("{} ok, {} failed, {} unknown", describe::number(totals.ok), describe::number(totals.failed), describe::number(totals.unknown))))
+            (number("ok per second", describe::number(totals.ok * 1000 / seconds), format!("over {}", describe::duration(totals.duration_ms * 1_000_000))))
             (number("latency", median, format!("p99 {tail}")))
-            (number("watch events", words::number(totals.watch_events), String::new()))
+            (number("watch events", describe::number(totals.watch_events), String::new()))
             (number("faults proved", totals.faults().to_string(), format!("of {planned} planned")))
-            (number("leader changes", totals.leader_changes.to_string(), words::plural(usize::try_from(totals.starts).unwrap_or(usize::MAX), "start")))
-            (number("facts examined", words::number(facts), words::plural(verdict.judgements.len(), "checker")))
+            (number("leader changes", totals.leader_changes.to_string(), describe::plural(usize::try_from(totals.starts).unwrap_or(usize::MAX), "start")))
+            (number("facts examined", describe::number(facts), describe::plural(verdict.judgements.len(), "checker")))
             (number("violations", violations.to_string(), String::new()))
         }
     }
@@ -178,7 +178,7 @@ fn checker(judgement: &Judgement) -> Markup {
                 h3 { (judgement.checker) }
                 span class=(format!("state {class}")) {
                     span.dot {} (state)
-                    @if broken > 0 { ", " (words::plural(broken, "violation")) }
+                    @if broken > 0 { ", " (describe::plural(broken, "violation")) }
                 }
             }
             div {
@@ -186,7 +186,7 @@ fn checker(judgement: &Judgement) -> Markup {
                 @for why in &judgement.harness_errors { p.is-harness_error { (why) } }
                 @for why in &judgement.inconclusive { p.why { (why) } }
                 p.facts {
-                    @for (fact, count) in &judgement.facts { span { b { (words::number(*count)) } " " (fact) } }
+                    @for (fact, count) in &judgement.facts { span { b { (describe::number(*count)) } " " (fact) } }
                     @if judgement.facts.is_empty() { span { "nothing examined" } }
                 }
             }
@@ -214,8 +214,8 @@ fn gates(plan: &Plan, verdict: &Verdict) -> Markup {
                     @let met = seen >= gate.at_least;
                     tr {
                         td { (gate.fact) }
-                        td.n { (words::number(gate.at_least)) }
-                        td.n { (words::number(seen)) }
+                        td.n { (describe::number(gate.at_least)) }
+                        td.n { (describe::number(seen)) }
                         td.tight {
                             span class=(if met { "state is-valid" } else { "state is-inconclusive" }) {
                                 (if met { "enough" } else { "missed" })
@@ -242,7 +242,7 @@ fn faults(run: &Run) -> Markup {
                     @for (place, planned) in run.plan.faults.iter().enumerate() {
                         @let band = bands.iter().find(|band| band.fault == place);
                         tr {
-                            td { (words::fault(&planned.fault)) }
+                            td { (describe::fault(&planned.fault)) }
                             (outcome(band))
                         }
                     }
@@ -271,8 +271,8 @@ fn outcome(band: Option<&Band>) -> Markup {
         .collect();
     html! {
         td.tight { (members.join(" ")) }
-        td.tight { (words::seconds(band.from)) }
-        td.tight { (words::seconds(band.until)) }
+        td.tight { (describe::seconds(band.from)) }
+        td.tight { (describe::seconds(band.until)) }
         td.tight { span class=(format!("state {class}")) { (state) } }
         td { (why) @if let Some(healed) = &band.healed { div.soft { "healed: " (healed) } } }
     }

@@ -9,7 +9,7 @@ use crate::history::{History, Nanos, Operation};
 use crate::plan::Plan;
 use crate::report::evidence::{anchor, chosen, moment};
 use crate::report::timeline::{Band, Effect, Lane, Role, Timeline};
-use crate::report::{clients, curves, words};
+use crate::report::{clients, curves, describe};
 use crate::verdict::{Verdict, Violation};
 
 /// The drawing's width.
@@ -227,7 +227,7 @@ fn tale(band: &Band) -> String {
         .as_ref()
         .map(|proof| format!("\nhealed: {proof}"))
         .unwrap_or_default();
-    let (from, until) = (words::seconds(band.from), words::seconds(band.until));
+    let (from, until) = (describe::seconds(band.from), describe::seconds(band.until));
     format!("{}, {from} to {until}\n{shown}{healed}", band.label())
 }
 
@@ -270,7 +270,7 @@ fn member(lane: &Lane, timeline: &Timeline<'_>, scale: Scale) -> Part {
                 title {
                     "m" (lane.member) " " (role(stretch.role))
                     @if let Some(term) = stretch.term { ", term " (term) }
-                    ", " (words::seconds(stretch.from)) " to " (words::seconds(stretch.until))
+                    ", " (describe::seconds(stretch.from)) " to " (describe::seconds(stretch.until))
                 }
             }
         }
@@ -279,7 +279,7 @@ fn member(lane: &Lane, timeline: &Timeline<'_>, scale: Scale) -> Part {
         }
         @if let Some(most) = most.filter(|most| *most > 0) {
             polyline.applied points=(points(lane, scale, most)) {
-                title { "m" (lane.member) " applied up to index " (words::number(lane.applied.last().map_or(0, |(_, i)| *i))) }
+                title { "m" (lane.member) " applied up to index " (describe::number(lane.applied.last().map_or(0, |(_, i)| *i))) }
             }
         }
         @for (at, status, expected) in &lane.ends {
@@ -287,18 +287,18 @@ fn member(lane: &Lane, timeline: &Timeline<'_>, scale: Scale) -> Part {
             path class=(if *expected { "end" } else { "end unexpected" })
                 d=(format!("M{} 10l8 8m0 -8l-8 8", px(x - 4.0))) {
                 title {
-                    "m" (lane.member) " ended at " (words::seconds(*at)) ": " (status)
+                    "m" (lane.member) " ended at " (describe::seconds(*at)) ": " (status)
                     @if !expected { ", and no fault explains it" }
                 }
             }
         }
         @for at in &lane.starts {
             path.start d=(format!("M{} 9.5v9l7 -4.5z", px(scale.x(*at)))) {
-                title { "m" (lane.member) " started at " (words::seconds(*at)) }
+                title { "m" (lane.member) " started at " (describe::seconds(*at)) }
             }
         }
         @for (at, line) in &lane.alarming {
-            circle.alarming cx=(px(scale.x(*at))) cy="14" r="4" { title { (words::seconds(*at)) ": " (line) } }
+            circle.alarming cx=(px(scale.x(*at))) cy="14" r="4" { title { (describe::seconds(*at)) ": " (line) } }
         }
     };
     (markup, 42.0)
@@ -398,7 +398,7 @@ pub fn close_up(operations: &[&Operation]) -> Markup {
             @for (row, operation) in operations.iter().enumerate() {
                 @let y = ROW * row as f64;
                 @let (x, to) = (scale.x(operation.called.saturating_sub(from)), scale.x(operation.returned.saturating_sub(from)));
-                @let label = format!("{}  {}", operation.id, short(&words::request(&operation.request)));
+                @let label = format!("{}  {}", operation.id, short(&describe::request(&operation.request)));
                 @let (place, anchor) = beside(x, to, &label);
                 line.grid x1=(px(LEFT)) y1=(px(y + 10.0)) x2=(px(LEFT + PLOT)) y2=(px(y + 10.0)) {}
                 text.lane x="0" y=(px(y + 14.0)) { "c" (operation.client) " at m" (operation.member) }
@@ -406,8 +406,8 @@ pub fn close_up(operations: &[&Operation]) -> Markup {
                     height="14" rx="2" {}
                 text class=(anchor) x=(px(place)) y=(px(y + 14.0)) { (label) }
             }
-            text.tick x=(px(LEFT)) y=(px(height - 6.0)) style="text-anchor:start" { (words::seconds(from)) }
-            text.tick x=(px(LEFT + PLOT)) y=(px(height - 6.0)) style="text-anchor:end" { (words::seconds(from + scale.end)) }
+            text.tick x=(px(LEFT)) y=(px(height - 6.0)) style="text-anchor:start" { (describe::seconds(from)) }
+            text.tick x=(px(LEFT + PLOT)) y=(px(height - 6.0)) style="text-anchor:end" { (describe::seconds(from + scale.end)) }
         }
     }
 }

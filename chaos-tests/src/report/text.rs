@@ -7,9 +7,9 @@ use tonic::Code;
 
 use crate::history::{History, Nanos, Operation, Outcome};
 use crate::plan::Plan;
+use crate::report::describe;
 use crate::report::timeline::{Band, Effect, Role, Timeline};
 use crate::report::totals::Totals;
-use crate::report::words;
 use crate::verdict::Verdict;
 
 /// A column of the timeline.
@@ -59,7 +59,7 @@ pub fn verdict(plan: &Plan, history: &History, verdict: &Verdict) -> String {
         let facts: Vec<String> = judgement
             .facts
             .iter()
-            .map(|(fact, count)| format!("{fact} {}", words::number(*count)))
+            .map(|(fact, count)| format!("{fact} {}", describe::number(*count)))
             .collect();
         let facts = if facts.is_empty() {
             "nothing examined".into()
@@ -73,7 +73,7 @@ pub fn verdict(plan: &Plan, history: &History, verdict: &Verdict) -> String {
         for violation in judgement.violations.iter().take(VIOLATIONS_MAX) {
             let at = violation
                 .at
-                .map(|at| format!(" at {}", words::seconds(at)))
+                .map(|at| format!(" at {}", describe::seconds(at)))
                 .unwrap_or_default();
             let _ = write!(out, "BROKEN {checker}{at}: {}", violation.what);
             if !violation.operations.is_empty() {
@@ -109,11 +109,11 @@ pub fn verdict(plan: &Plan, history: &History, verdict: &Verdict) -> String {
     let _ = writeln!(
         out,
         "{} operations ({} ok, {} failed, {} unknown), {} watch events, {} faults proved, {} leader changes",
-        words::number(totals.operations()),
-        words::number(totals.ok),
-        words::number(totals.failed),
-        words::number(totals.unknown),
-        words::number(totals.watch_events),
+        describe::number(totals.operations()),
+        describe::number(totals.ok),
+        describe::number(totals.failed),
+        describe::number(totals.unknown),
+        describe::number(totals.watch_events),
         totals.faults(),
         totals.leader_changes
     );
@@ -130,7 +130,7 @@ fn not_made(plan: &Plan, history: &History) -> BTreeMap<(&'static str, String, S
             Effect::Idle(why) => ("NO OCCASION", why),
             _ => continue,
         };
-        let told = (word, words::spaced(&band.kind), why);
+        let told = (word, describe::spaced(&band.kind), why);
         *not_made.entry(told).or_default() += 1;
     }
     not_made

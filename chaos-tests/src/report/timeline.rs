@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::check::lives;
+use crate::check::fault_spans;
 pub use crate::fault::Family;
 use crate::history::{FaultStep, History, Member, MemberEvent, Nanos, Operation, Outcome, Phase};
 use crate::plan::Plan;
@@ -137,7 +137,7 @@ pub struct Timeline<'a> {
 impl<'a> Timeline<'a> {
     /// Sorts a history into what is shown.
     pub fn of(plan: &Plan, history: &'a History) -> Self {
-        let end = lives::end(history).max(1);
+        let end = fault_spans::end(history).max(1);
         let began = history
             .operations
             .iter()

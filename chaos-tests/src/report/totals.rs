@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::check::lives;
+use crate::check::fault_spans;
 use crate::history::{History, MemberEvent, Nanos, Operation, Outcome, Phase, Request};
 
 /// The numbers of a run. Those of many runs can be added.
@@ -46,7 +46,7 @@ impl Totals {
     /// Counts.
     pub fn of(history: &History) -> Self {
         let mut totals = Self {
-            duration_ms: lives::end(history) / 1_000_000,
+            duration_ms: fault_spans::end(history) / 1_000_000,
             ..Self::default()
         };
         for operation in &history.operations {

@@ -10,21 +10,21 @@ use bytes::Bytes;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use super::evidence::{add_revision, change_answer, change_events, draw, model, revision_of};
+use super::edit::{add_revision, change_answer, change_events, draw, model, revision_of};
 use super::{COORDINATION, Mutate, Mutation, of_keys};
 use crate::check::creators::Creators;
 use crate::check::deleters::{Deleters, place};
 use crate::check::lease::account::accounts;
-use crate::check::line::{Place, lines};
 use crate::check::timing::Timing;
+use crate::check::wait_queue::{Place, lines};
 use crate::check::{
-    barrier, effects, election, exclusion, lease, queue, renewals, waiters, witness,
+    barrier, effects, election, event_log, exclusion, lease, queue, renewals, waiters,
 };
 use crate::history::{
     Answer, Error, History, HoldEnd, MemberEvent, Nanos, Operation, Outcome, Request, nanos,
 };
 use crate::model::FIRST_REVISION;
-use crate::workload::{self, ask};
+use crate::workload::{self, kv_ops};
 
 const fn row(name: &'static str, checker: &'static str, mutate: Mutate) -> Mutation {
     Mutation {
@@ -226,7 +226,7 @@ fn expired(history: &History, chance: &mut SmallRng, keys: usize) -> Option<(i64
     let (accounts, deleters) = (accounts(history), Deleters::of(history));
     let (model, timing) = (model(history), Timing::of(history));
     let mut ends: BTreeMap<(i64, i64), usize> = BTreeMap::new();
-    for (revision, seen) in (FIRST_REVISION + 1..).zip(&witness::gather(history).revisions) {
+    for (revision, seen) in (FIRST_REVISION + 1..).zip(&event_log::gather(history).revisions) {
         for event in seen.events.iter().filter(|event| event.r#type != 0) {
             let key = &event.kv.as_ref()?.key;
             let lease = model.get(key, revision - 1).map_or(0, |kv| kv.lease);
@@ -248,7 +248,7 @@ fn waited(
     chance: &mut SmallRng,
     wanted: impl Fn(&Place) -> bool,
 ) -> Option<Place> {
-    let lines = lines(&witness::gather(history), workload::lock::LINES);
+    let lines = lines(&event_log::gather(history), workload::lock::LINES);
     let places = lines.values().flat_map(|line| &line.places);
     let waited = places.filter(|place| place.first.is_some_and(|first| first > place.token));
     waited.filter(|place| wanted(place)).choose(chance).cloned()
@@ -262,7 +262,7 @@ fn given_up(
     wanted: impl Fn(&Operation, &Place) -> bool,
 ) -> Option<(usize, Place)> {
     let (lines, timing) = (
-        lines(&witness::gather(history), prefix),
+        lines(&event_log::gather(history), prefix),
         Timing::of(history),
     );
     let places = lines.values().flat_map(|line| &line.places);
@@ -313,7 +313,7 @@ fn draw_event(
     chance: &mut SmallRng,
     wanted: impl Fn(&Event, &KeyValue) -> bool,
 ) -> Option<KeyValue> {
-    let gathered = witness::gather(history);
+    let gathered = event_log::gather(history);
     let events = gathered.revisions.iter().flat_map(|seen| &seen.events);
     let wanted = events.filter(|event| event.kv.as_ref().is_some_and(|kv| wanted(event, kv)));
     wanted.choose(chance).and_then(|event| event.kv.clone())
@@ -372,7 +372,7 @@ fn delay_revision(history: &mut History, revision: i64) {
         member: 1,
         called,
         returned: called + 500_000,
-        request: ask::get("nothing").into(),
+        request: kv_ops::get("nothing").into(),
         outcome: Outcome::Ok(Answer::Range(pb::RangeResponse {
             header: Some(header),
             ..Default::default()
@@ -624,7 +624,7 @@ fn token_back(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 fn answer_gone(history: &mut History, chance: &mut SmallRng) -> bool {
-    let end = witness::gather(history).end();
+    let end = event_log::gather(history).end();
     change_answer(history, chance, |_, answer| match answer {
         Answer::Lock(answer) => answer
             .header
@@ -701,7 +701,7 @@ fn lose_update(history: &mut History, chance: &mut SmallRng) -> bool {
 
 fn lose_hold(history: &mut History, chance: &mut SmallRng) -> bool {
     let (deleters, timing) = (Deleters::of(history), Timing::of(history));
-    let gathered = witness::gather(history);
+    let gathered = event_log::gather(history);
     let lines = lines(&gathered, workload::lock::LINES);
     let ended: BTreeSet<i64> = lines
         .values()
@@ -787,7 +787,7 @@ fn keep_given_up(history: &mut History, chance: &mut SmallRng) -> bool {
 
 fn haunt(history: &mut History, chance: &mut SmallRng) -> bool {
     let (creators, timing) = (Creators::of(history), Timing::of(history));
-    let next = witness::gather(history).end() + 1;
+    let next = event_log::gather(history).end() + 1;
     let unlocked = |op: &Operation| {
         matches!(&op.request, Request::Unlock(unlock) if !creators.may_have(&unlock.key, next, &timing))
             && matches!(op.outcome, Outcome::Ok(_))
@@ -927,7 +927,7 @@ fn say_other_leads(history: &mut History, chance: &mut SmallRng) -> bool {
 /// A claim that ended with its worker's lease stays, and the job is claimed again all the same.
 fn claim_twice(history: &mut History, chance: &mut SmallRng) -> bool {
     let prefix = workload::queue::CLAIMS;
-    let gathered = witness::gather(history);
+    let gathered = event_log::gather(history);
     let events = || gathered.revisions.iter().flat_map(|seen| &seen.events);
     let again = |died: &KeyValue| {
         events().any(|event| {
@@ -1062,7 +1062,7 @@ fn passes_early(
     let Some(passed) = passed else { return false };
     let key = String::from_utf8_lossy(&passed.key[prefix.len()..]).into_owned();
     let until = until(key.split('/').next().unwrap_or_default());
-    let gathered = witness::gather(history);
+    let gathered = event_log::gather(history);
     let mut events = gathered.revisions.iter().flat_map(|seen| &seen.events);
     let came = events.find(|event| {
         let key = event.kv.as_ref().map(|kv| &kv.key);
@@ -1110,7 +1110,7 @@ mod tests {
         let mut history = COORDINATION.history.clone();
         let at = told_between(&history, &mut seed::stream(0, "missed")).expect("leaders");
         let missed = history.observed[at].clone();
-        let lines = lines(&witness::gather(&history), workload::election::LINES);
+        let lines = lines(&event_log::gather(&history), workload::election::LINES);
         let place = lines[&missed.election].place(missed.key.as_bytes(), missed.token);
         let end = place.and_then(|place| place.end).expect("its end");
         let is_missed = |token| token == missed.token;

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb as pb;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use super::evidence::{change_answer, draw};
+use super::edit::{change_answer, draw};
 use super::{MEMBERS as RUN, Mutate, Mutation};
 use crate::check::members::CHECKER;
 use crate::history::{Answer, History, MemberEvent, Nanos, Operation, Outcome, Request};

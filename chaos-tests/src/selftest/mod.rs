@@ -12,17 +12,17 @@
 //!
 //! A run that leaves a mutation no place, as the tests here tell, or a member dead to its end, takes another seed in its plan.
 
-mod answers;
+mod append;
+mod cluster;
 mod coordination;
-mod evidence;
-mod lists;
-mod log;
-mod looks;
+mod edit;
+mod events;
 mod members;
+mod reads;
 mod recipes;
+mod responses;
 mod roles;
-mod serving;
-mod watching;
+mod watch;
 
 use std::io::BufReader;
 use std::sync::LazyLock;
@@ -137,16 +137,16 @@ pub enum Fate {
 /// All mutations there are.
 pub fn mutations() -> Vec<Mutation> {
     let tables = [
-        log::MUTATIONS,
-        answers::MUTATIONS,
+        events::MUTATIONS,
+        responses::MUTATIONS,
         coordination::MUTATIONS,
-        lists::MUTATIONS,
-        looks::MUTATIONS,
+        append::MUTATIONS,
+        reads::MUTATIONS,
         members::MUTATIONS,
         recipes::MUTATIONS,
         roles::MUTATIONS,
-        watching::MUTATIONS,
-        serving::MUTATIONS,
+        watch::MUTATIONS,
+        cluster::MUTATIONS,
     ];
     tables.concat()
 }

@@ -3,7 +3,7 @@
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use super::evidence::add_revision;
+use super::edit::add_revision;
 use super::{Mutate, Mutation, RECIPES as RUN};
 use crate::check::recipes::{counting, following, guarding, jobs, pace, sharing};
 use crate::history::{Deed, History, Share, What};

@@ -6,9 +6,9 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use tonic::Code;
 
-use super::evidence::draw;
+use super::edit::draw;
 use super::{Mutate, Mutation, ROLES as RUN};
-use crate::check::known::Known;
+use crate::check::known_revisions::Known;
 use crate::check::roles::CHECKER;
 use crate::history::{Answer, Error, History, Nanos, Operation, Outcome, Request, WatchEvent};
 use crate::workload::register::REGISTER;

@@ -18,7 +18,7 @@ use rand::seq::SliceRandom;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::requests::{compare, op};
+use super::generator::{compare, op};
 use crate::history::{Answer, Outcome, Request};
 
 /// Its name in histories, and where its keys begin.

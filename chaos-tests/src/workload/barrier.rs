@@ -15,10 +15,10 @@ use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::ask::{by_creation, created_at, delete, get, prefix_end, put, ranges, txn};
 use super::await_event::{Waited, event};
-use super::line::AGAIN;
+use super::kv_ops::{by_creation, created_at, delete, get, prefix_end, put, ranges, txn};
 use super::session::Session;
+use super::wait_queue::AGAIN;
 use crate::client::Client;
 use crate::history::{Answer, Outcome};
 

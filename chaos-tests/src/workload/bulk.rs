@@ -16,7 +16,7 @@ use pb::response_op::Response;
 use rand::{Rng, RngCore};
 use tokio::task::JoinSet;
 
-use super::{Context, ask};
+use super::{Context, kv_ops};
 use crate::client::Client;
 use crate::history::{Answer, Outcome, Record, Request, WatchEvent};
 use crate::seed;
@@ -73,7 +73,7 @@ async fn write(mut context: Context, number: u32, compact_every: Option<usize>) 
         for member in 1..=context.members {
             let read = pb::RangeRequest {
                 revision: written[chance.random_range(0..written.len())],
-                ..ask::get(&format!("{prefix}{}", chance.random_range(0..BATCH_KEYS)))
+                ..kv_ops::get(&format!("{prefix}{}", chance.random_range(0..BATCH_KEYS)))
             };
             // Not awaited: a member that is down or behind must not slow down the writer.
             let mut reader = context.client(BULK, member);
@@ -94,7 +94,7 @@ pub fn puts(context: &Context, prefix: &str, keys: Range<u32>) -> pb::TxnRequest
     let put = |key| {
         let key = format!("{prefix}{key}");
         let value = [format!("{key}/{serial}").as_bytes(), &PADDING].concat();
-        let request = Some(Op::RequestPut(ask::put(&key, value, 0)));
+        let request = Some(Op::RequestPut(kv_ops::put(&key, value, 0)));
         pb::RequestOp { request }
     };
     pb::TxnRequest {

@@ -18,11 +18,11 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::Context;
-use super::ask::{created_at, created_before, delete, first_created, get, put, ranges, txn};
 use super::await_event::{Waited, event};
-use super::line::{AGAIN, Held, LONGEST_WAIT, Manner};
+use super::kv_ops::{created_at, created_before, delete, first_created, get, put, ranges, txn};
 use super::resource::{Reading, Resources};
 use super::session::Session;
+use super::wait_queue::{AGAIN, Held, LONGEST_WAIT, Manner};
 use crate::client::Client;
 use crate::history::{Answer, HoldEnd, Nanos, Outcome, Request};
 

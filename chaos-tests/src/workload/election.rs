@@ -12,12 +12,12 @@ use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::ask::{created_at, first_created, prefix_end, put, txn};
 use super::contender::{Attempt, Contender, Prize};
-use super::line::{AGAIN, Held, Manner};
+use super::kv_ops::{created_at, first_created, prefix_end, put, txn};
 use super::resource::Resources;
 use super::session::Session;
 use super::stream::Stream;
+use super::wait_queue::{AGAIN, Held, Manner};
 use crate::client::Client;
 use crate::history::{Answer, Observed, Outcome, Record, Request};
 

@@ -12,7 +12,7 @@ use rand::seq::IndexedRandom;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::ask::{delete, get, put, txn};
+use super::kv_ops::{delete, get, put, txn};
 use crate::client::Client;
 use crate::history::{Answer, Nanos, Outcome, nanos};
 use pb::request_op::Request as Op;

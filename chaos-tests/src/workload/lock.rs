@@ -9,11 +9,11 @@ use rand::Rng;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::ask::{by_creation, created_at, get, put, txn};
 use super::contender::{Attempt, Contender, Prize};
-use super::line::{Held, Manner};
+use super::kv_ops::{by_creation, created_at, get, put, txn};
 use super::resource::Resources;
 use super::session::Session;
+use super::wait_queue::{Held, Manner};
 use crate::history::{Answer, Outcome, Request};
 
 /// Its name in histories.

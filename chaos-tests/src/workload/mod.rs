@@ -4,15 +4,15 @@
 //! from tokio's clock and chance from the seed.
 
 pub mod append;
-pub mod ask;
 pub mod await_event;
 pub mod barrier;
 pub mod bulk;
 pub mod contender;
 pub mod election;
 pub mod final_reads;
+pub mod generator;
+pub mod kv_ops;
 pub mod lease;
-pub mod line;
 pub mod lock;
 pub mod machines;
 pub mod maintenance;
@@ -23,13 +23,12 @@ pub mod pulse;
 pub mod queue;
 pub mod recipes;
 pub mod register;
-pub mod requests;
 pub mod resource;
 pub mod roles;
 pub mod session;
 pub mod stream;
-pub mod tokens;
 pub mod users;
+pub mod wait_queue;
 pub mod watch;
 pub mod witness;
 

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep};
 use super::bulk::{self, BATCH_KEYS, TIMEOUT};
 use super::lease::LEASE;
 use super::session::Session;
-use super::{Context, ask};
+use super::{Context, kv_ops};
 use crate::history::{Answer, History, Nanos, Outcome, Request, nanos};
 
 /// Workload name in histories.
@@ -86,7 +86,7 @@ async fn hold(mut context: Context, number: u32) {
         if let Some(session) = session {
             let key = format!("{LEASE}/holder/{:x}", session.lease());
             client
-                .call(ask::put(&key, key.clone(), session.lease()))
+                .call(kv_ops::put(&key, key.clone(), session.lease()))
                 .await;
             while !context.stopped() && session.deadline() > 0 {
                 context.sleep(TTL / 10).await;
@@ -149,7 +149,7 @@ fn heavy_request(context: &Context, compares: u32, delete: bool) -> pb::TxnReque
         result: CompareResult::NotEqual.into(),
         target: CompareTarget::Value.into(),
         key: PREFIX.into(),
-        range_end: ask::prefix_end(PREFIX),
+        range_end: kv_ops::prefix_end(PREFIX),
         target_union: Some(TargetUnion::Value(number.to_string().into())),
     };
     let compares: Vec<_> = (1..compares).map(differs_from).collect();
@@ -163,12 +163,12 @@ fn heavy_request(context: &Context, compares: u32, delete: bool) -> pb::TxnReque
     let write = match delete {
         true => Op::RequestDeleteRange(pb::DeleteRangeRequest {
             key: PREFIX.into(),
-            range_end: ask::prefix_end(PREFIX),
+            range_end: kv_ops::prefix_end(PREFIX),
             prev_kv: true,
         }),
         false => {
             let value = format!("{PREFIX}{}", context.recorder.now());
-            Op::RequestPut(ask::put(NEIGHBOUR, value, 0))
+            Op::RequestPut(kv_ops::put(NEIGHBOUR, value, 0))
         }
     };
     let ops = nested.chain([write]).map(Some);

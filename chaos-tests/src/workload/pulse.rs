@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::MissedTickBehavior;
 
 use super::Context;
-use super::ask::{get, put};
+use super::kv_ops::{get, put};
 use crate::client::Client;
 use crate::history::{Answer, Member, Operation, Outcome, Record, Recorder};
 

@@ -18,10 +18,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Context;
-use super::ask::{by_creation, created_at, delete, prefix_end, put, ranges, txn};
-use super::line::{AGAIN, Held, Manner};
-use super::requests::compare;
+use super::generator::compare;
+use super::kv_ops::{by_creation, created_at, delete, prefix_end, put, ranges, txn};
 use super::session::Session;
+use super::wait_queue::{AGAIN, Held, Manner};
 use crate::client::Client;
 use crate::history::{Answer, HoldEnd, Nanos, Outcome};
 

@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::requests::Draw;
+use super::generator::Draw;
 use crate::history::Outcome;
 
 /// Its name in histories, and where its keys begin.

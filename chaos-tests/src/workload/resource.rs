@@ -7,7 +7,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::Context;
-use super::line::Held;
+use super::wait_queue::Held;
 use crate::client::Client;
 use crate::history::{Effect, Record};
 

@@ -9,7 +9,7 @@ use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::ask::prefix_end;
+use super::kv_ops::prefix_end;
 use super::{
     Context, append, barrier, election, lease, lock, overload, queue, recipes, register, roles,
     watch,

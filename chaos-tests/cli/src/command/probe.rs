@@ -1,6 +1,6 @@
 use anyhow::Result;
 use chaos_tests::real::host::{self, Ability};
-use chaos_tests::real::{boxed, probe};
+use chaos_tests::real::{probe, sandbox};
 use chaos_tests::verdict::Outcome;
 
 /// The command `probe`.
@@ -16,11 +16,11 @@ impl Probe {
     pub fn run(self) -> Result<Outcome> {
         let mut abilities = vec![Ability {
             name: "a box".into(),
-            missing: boxed::missing(),
+            missing: sandbox::missing(),
         }];
         abilities.extend(host::programs());
         if abilities[0].missing.is_none() {
-            let boxed = boxed::enter()?;
+            let boxed = sandbox::enter()?;
             abilities.extend(super::runtime()?.block_on(probe::abilities(boxed)));
         }
         if self.json {

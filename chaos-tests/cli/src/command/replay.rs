@@ -3,7 +3,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, ensure};
 use baton_chaos_sim::episode as simulated;
 use chaos_tests::plan::Plan;
-use chaos_tests::real::{boxed, episode};
+use chaos_tests::real::{episode, sandbox};
 use chaos_tests::run::{Made, Run, plan_of, read_json};
 use chaos_tests::verdict::Outcome;
 
@@ -40,7 +40,7 @@ impl Replay {
             super::show(&Run::load(&directory)?, &episode.verdict);
             return Ok(episode.verdict.outcome);
         }
-        let boxed = boxed::enter()?;
+        let boxed = sandbox::enter()?;
         let server = super::server(self.bin)?;
         let verdict =
             super::runtime()?.block_on(episode::play(boxed, &plan, &server, &directory))?;

@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use chaos_tests::campaign;
 use chaos_tests::generate::{self, Wish, fault_names};
 use chaos_tests::plan::{DiskKind, Workload};
-use chaos_tests::real::{boxed, episode};
+use chaos_tests::real::{episode, sandbox};
 use chaos_tests::verdict::Outcome;
 use serde::de::DeserializeOwned;
 
@@ -70,7 +70,7 @@ pub fn members(count: &str) -> Result<u64, String> {
 impl Run {
     /// Plans a run, plays and judges it.
     pub fn run(self) -> Result<Outcome> {
-        let boxed = boxed::enter()?;
+        let boxed = sandbox::enter()?;
         let seed = self.seed.unwrap_or_else(rand::random);
         let server = super::server(self.bin)?;
         let wish = Wish {

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail, ensure};
 use chaos_tests::plan::Plan;
 use chaos_tests::real::interrupt;
-use chaos_tests::report::{Summary, words};
+use chaos_tests::report::{Summary, describe};
 use chaos_tests::run::{Made, plan_of, read_json, write_json};
 use chaos_tests::shrink::{self, Effort};
 use chaos_tests::verdict::{Outcome, Verdict};
@@ -59,7 +59,7 @@ impl Shrink {
         let mut number = 0;
         let run = |plan: &Plan| {
             number += 1;
-            println!("{number}: {}", words::plan(plan));
+            println!("{number}: {}", describe::plan(plan));
             let verdict = play(plan, &made, server, &trial)?;
             let broken = shrink::broken(&verdict);
             let names: Vec<&str> = broken.iter().map(String::as_str).collect();
@@ -78,7 +78,7 @@ impl Shrink {
         clear(&trial)?;
         let file = self.directory.join("shrunk.json");
         write_json(&file, &shrunk.plan)?;
-        println!("{}", words::plan(&shrunk.plan));
+        println!("{}", describe::plan(&shrunk.plan));
         let why = match shrunk.minimal {
             true => "no part of it can be left out",
             false => "the runs were used up",

@@ -19,8 +19,8 @@ use bytes::Bytes;
 
 use self::account::{Account, Promise, accounts};
 use super::deleters::Deleters;
+use super::event_log::{self, Witness};
 use super::timing::Timing;
-use super::witness::{self, Witness};
 use crate::history::{Answer, History, Member, MemberEvent, Nanos, nanos};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
@@ -64,7 +64,7 @@ pub fn judge(history: &History, slack: Slack) -> Judgement {
     judge.grants();
     judge.renewals();
     judge.sightings();
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     if let Some(lost) = &witness.lost {
         judge.judgement.inconclusive.push(lost.clone());
     }
@@ -571,7 +571,7 @@ mod tests {
 
     fn seen(event: WatchEvent, at: Nanos) -> Record {
         Record::Watch(WatchStep {
-            workload: witness::WORKLOAD.into(),
+            workload: event_log::WORKLOAD.into(),
             watcher: 1,
             member: 1,
             at,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use baton_proto::mvccpb::Event;
 
-use super::super::witness;
+use super::super::event_log;
 use crate::history::{History, What};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
@@ -29,7 +29,7 @@ pub fn judge(history: &History) -> Judgement {
     let place = format!("{GUARD}/");
     // Those in line, by their tokens.
     let mut line = BTreeMap::new();
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     for (revision, seen) in (FIRST_REVISION + 1..).zip(&witness.revisions) {
         let pairs = seen.events.iter().filter_map(|event| event.kv.as_ref());
         if pairs

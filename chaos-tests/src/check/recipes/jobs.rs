@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::witness;
+use super::super::event_log;
 use super::{by_name, changes, violation};
 use crate::history::{Deed, History, Nanos, What};
 use crate::verdict::Judgement;
@@ -35,7 +35,7 @@ impl<'a> Fate<'a> {
 /// Judges the jobs of the recipes' queue.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     judgement.inconclusive.extend(witness.lost.clone());
     let (mut results, mut claims) = (BTreeMap::new(), BTreeMap::new());
     let claim = format!("baton.recipes/queue/{QUEUE}/claim/");

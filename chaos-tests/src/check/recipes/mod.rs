@@ -9,7 +9,7 @@ pub mod sharing;
 
 use std::collections::BTreeMap;
 
-use super::witness::Witness;
+use super::event_log::Witness;
 use crate::history::{Deed, History};
 use crate::model::FIRST_REVISION;
 use crate::verdict::Violation;

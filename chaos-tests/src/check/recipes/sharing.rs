@@ -8,8 +8,8 @@
 
 use std::collections::BTreeSet;
 
+use super::super::event_log;
 use super::super::timing::Timing;
-use super::super::witness;
 use super::{by_name, changes, violation};
 use crate::history::{Deed, History, Nanos, Share, What, nanos};
 use crate::verdict::Judgement;
@@ -108,7 +108,7 @@ fn limit(deeds: &[&Deed], from: Nanos, to: Nanos) -> u32 {
 
 /// One leads until the revision of a hand-over, and another from there on.
 fn handed_over(judgement: &mut Judgement, history: &History) {
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     let line = format!("{ELECTION}/");
     let (mut came, mut left) = (BTreeSet::new(), BTreeSet::new());
     for (revision, _, version) in changes(&witness).filter(|(_, key, _)| key.starts_with(&line)) {

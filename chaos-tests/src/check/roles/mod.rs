@@ -17,7 +17,7 @@ use self::needs::{Access, Need, Span};
 use self::rules::{Certainty, Moment, Rules, State};
 use super::effects::{self, Kind};
 use super::timing::Timing;
-use super::watch::sitting::{self, Sitting};
+use super::watch::subscription::{self, Sitting};
 use crate::history::{History, Nanos, Operation, Outcome, WatchEvent, Who};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::roles::ROLES;
@@ -63,7 +63,7 @@ pub fn judge(history: &History) -> Judgement {
     }
     tokens::judge(history, &mut judgement);
     let timing = Timing::of(history);
-    for sitting in &sitting::sort(history).sittings {
+    for sitting in &subscription::sort(history).sittings {
         let Some(user) = history.users.get(&Who::Watcher(sitting.watcher)) else {
             continue;
         };

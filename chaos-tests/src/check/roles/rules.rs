@@ -13,7 +13,7 @@ use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
 
 use super::needs::{Access, Need, Span};
-use crate::check::known::Known;
+use crate::check::known_revisions::Known;
 use crate::history::{History, Nanos, Operation, Outcome, Request};
 use crate::workload::users::ROOT;
 

@@ -8,7 +8,7 @@ use baton_proto::mvccpb::{Event, KeyValue};
 use bytes::Bytes;
 use pb::watch_create_request::FilterType;
 
-use crate::check::witness::Witness;
+use crate::check::event_log::Witness;
 use crate::history::Nanos;
 use crate::model::{FIRST_REVISION, covers};
 

@@ -8,7 +8,7 @@
 //! up to the first thing that is wrong with it.
 
 pub(crate) mod log;
-pub(crate) mod sitting;
+pub(crate) mod subscription;
 
 #[cfg(test)]
 mod tests;
@@ -17,10 +17,10 @@ use baton_proto::mvccpb::Event;
 use baton_proto::mvccpb::event::EventType;
 
 use self::log::{Entry, Log, concerns, lets_pass};
-use self::sitting::{Message, Sitting};
+use self::subscription::{Message, Sitting};
 use super::compactions::Compactions;
-use super::lives::{self, Life, lives};
-use super::witness;
+use super::event_log;
+use super::fault_spans::{self, Life, fault_spans};
 use crate::history::{History, MemberEvent, Nanos};
 use crate::verdict::{Judgement, Violation};
 
@@ -47,10 +47,10 @@ const BETWEEN_MEMBERS: [&str; 6] = ["isolate", "one_way", "bridge", "ring", "fla
 /// Judges every watch of a history; `compacts_itself` if the servers are set up to compact unasked.
 pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    let witness = witness::gather(history);
+    let witness = event_log::gather(history);
     let lost = witness.lost.clone();
     let log = Log::of(witness);
-    let sorted = sitting::sort(history);
+    let sorted = subscription::sort(history);
     for stray in &sorted.strays {
         let what = format!(
             "member {} sent a message for watch id {}, which nobody has on that stream",
@@ -62,8 +62,8 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
         history,
         log: &log,
         compactions: Compactions::of(history, compacts_itself),
-        faults: lives(history).into_values().collect(),
-        end: lives::end(history),
+        faults: fault_spans(history).into_values().collect(),
+        end: fault_spans::end(history),
     };
     let mut beyond = 0;
     for sitting in &sorted.sittings {
@@ -559,13 +559,15 @@ impl Judge<'_> {
         let mut faults = self.faults.iter().filter(hits);
         faults.any(|life| !BETWEEN_MEMBERS.contains(&life.kind.as_str()) && life.overlaps(from, to))
             || self.is_restarted(sitting, from, to)
-            || lives::stalled(self.history, from, to)
+            || fault_spans::stalled(self.history, from, to)
     }
 
     /// Whether a fault, a restart of the member or a stall of the harness excuses a watch from `from` to `to`.
     fn is_disturbed(&self, sitting: &Sitting<'_>, from: Nanos, to: Nanos) -> bool {
         let faulty = self.faults.iter().any(|life| life.overlaps(from, to));
-        faulty || self.is_restarted(sitting, from, to) || lives::stalled(self.history, from, to)
+        faulty
+            || self.is_restarted(sitting, from, to)
+            || fault_spans::stalled(self.history, from, to)
     }
 
     fn is_restarted(&self, sitting: &Sitting<'_>, from: Nanos, to: Nanos) -> bool {

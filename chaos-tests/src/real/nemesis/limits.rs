@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use super::process::{settle, start_again};
 use super::{Act, Trouble, skip};
 use crate::plan::Target;
-use crate::real::group::{ENTER, Group};
+use crate::real::cgroup::{ENTER, Group};
 use crate::real::net::{CLIENT_PORT, Party};
 use crate::real::node::Node;
 use crate::real::tool::run;

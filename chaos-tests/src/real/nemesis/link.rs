@@ -9,10 +9,10 @@ use tokio::time::Instant;
 use super::{Act, OnTheNetwork, Trouble, idle, need, parties, skip};
 use crate::history::Member;
 use crate::plan::Target;
-use crate::real::crossing::{self, Crossing, KNOCK, Volley};
 use crate::real::net::{Party, Rule, between, duplicate, some};
 use crate::real::shaper::Shaper;
 use crate::real::tool::run;
+use crate::real::udp_probe::{self, Crossing, KNOCK, Volley};
 use crate::real::wait::until;
 use crate::seed;
 
@@ -77,7 +77,7 @@ pub(super) async fn loss(act: &mut Act, percent: u32) -> Result<(), Trouble> {
     let network = act.on_the_network();
     act.installing();
     let rule = Rule::install(&pairs, &some(percent), "drop").await?;
-    let seen = crossing::send(from, to, many(percent)).await?;
+    let seen = udp_probe::send(from, to, many(percent)).await?;
     let hits = rule.hits().await?;
     let lost = seen.sent - seen.arrived;
     act.proved_if(
@@ -175,7 +175,7 @@ pub(super) async fn slow(act: &mut Act, target: Target, kbit: u64) -> Result<(),
         patience: Duration::from_secs(4),
         linger: false,
     };
-    let seen = crossing::send(from, Party::Observer, volley).await?;
+    let seen = udp_probe::send(from, Party::Observer, volley).await?;
     let measured = rate_of(&seen, volley.bytes);
     let slow = seen.arrived < seen.sent || measured < kbit.saturating_mul(2);
     act.proved_if(
@@ -279,7 +279,7 @@ async fn observe(
     volley: Volley,
 ) -> anyhow::Result<(Crossing, bool)> {
     let before = network.has_company();
-    let seen = crossing::send(from, to, volley).await?;
+    let seen = udp_probe::send(from, to, volley).await?;
     Ok((seen, before || network.has_company()))
 }
 

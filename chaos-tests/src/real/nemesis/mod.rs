@@ -2,14 +2,14 @@
 
 mod admin;
 mod clock;
-mod cut;
-mod damage;
+mod corruption;
 mod disk;
-mod files;
+mod failpoint;
 mod limits;
 mod link;
-mod point;
+mod partition;
 mod process;
+mod syscalls;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -30,8 +30,8 @@ use crate::history::{FaultStep, Member, Phase, Record, Recorder};
 use crate::plan::{Fault, FileKind, PlannedFault, Target};
 use crate::seed;
 use crate::workload::witness::Witnessed;
-use damage::Harm;
-use files::{SYNCS, WRITES};
+use corruption::Harm;
+use syscalls::{SYNCS, WRITES};
 
 /// How long a leader is waited for when a fault is about the leader.
 const LEADER: Duration = Duration::from_secs(3);
@@ -166,15 +166,15 @@ struct Act {
 impl Act {
     async fn play(&mut self, fault: Fault) -> Result<(), Trouble> {
         match fault {
-            Fault::Isolate { target } => cut::isolate(self, target).await,
-            Fault::OneWay { target, inbound } => cut::one_way(self, target, inbound).await,
-            Fault::AnswersNobody { target } => cut::answers_nobody(self, target).await,
-            Fault::CutLink { target } => cut::link(self, target).await,
-            Fault::Bridge => cut::bridge(self).await,
-            Fault::Ring => cut::ring(self).await,
-            Fault::CutClients { target } => cut::clients(self, target).await,
-            Fault::Flap { target, period_ms } => cut::flap(self, target, period_ms).await,
-            Fault::Swizzle => cut::swizzle(self).await,
+            Fault::Isolate { target } => partition::isolate(self, target).await,
+            Fault::OneWay { target, inbound } => partition::one_way(self, target, inbound).await,
+            Fault::AnswersNobody { target } => partition::answers_nobody(self, target).await,
+            Fault::CutLink { target } => partition::link(self, target).await,
+            Fault::Bridge => partition::bridge(self).await,
+            Fault::Ring => partition::ring(self).await,
+            Fault::CutClients { target } => partition::clients(self, target).await,
+            Fault::Flap { target, period_ms } => partition::flap(self, target, period_ms).await,
+            Fault::Swizzle => partition::swizzle(self).await,
             Fault::Kill { target } => process::kill(self, target).await,
             Fault::KillInStartUp { target } => process::kill_in_start_up(self, target).await,
             Fault::KillLoop { target, period_ms } => {
@@ -204,32 +204,32 @@ impl Act {
             Fault::ClockRate { target, percent } => clock::rate(self, target, percent).await,
             Fault::PowerCut { target } => disk::power_cut(self, target).await,
             Fault::DiskFull { target } => disk::full(self, target).await,
-            Fault::DiskSlow { target, ms } => files::slow(self, target, ms).await,
+            Fault::DiskSlow { target, ms } => syscalls::slow(self, target, ms).await,
             Fault::KillAmidSlowSyncs { target, ms } => {
-                files::kill_amid_slow_syncs(self, target, ms).await
+                syscalls::kill_amid_slow_syncs(self, target, ms).await
             }
             Fault::DiskHang { target } => disk::hang(self, target).await,
-            Fault::SyncError { target, when } => files::fail(self, target, SYNCS, when).await,
-            Fault::WriteError { target, when } => files::fail(self, target, WRITES, when).await,
-            Fault::ReadError { target } => files::fail_reads(self, target).await,
+            Fault::SyncError { target, when } => syscalls::fail(self, target, SYNCS, when).await,
+            Fault::WriteError { target, when } => syscalls::fail(self, target, WRITES, when).await,
+            Fault::ReadError { target } => syscalls::fail_reads(self, target).await,
             Fault::DiskReadOnly { target } => disk::read_only(self, target).await,
             Fault::FlipBits { target, file, bits } => {
-                damage::files(self, target, file, Harm::Flip(bits)).await
+                corruption::files(self, target, file, Harm::Flip(bits)).await
             }
             Fault::Truncate { target, file } => {
-                damage::files(self, target, file, Harm::Truncate).await
+                corruption::files(self, target, file, Harm::Truncate).await
             }
             Fault::SwapFiles { target, file } => {
-                damage::files(self, target, file, Harm::Swap).await
+                corruption::files(self, target, file, Harm::Swap).await
             }
             Fault::LoseState { target } => {
-                damage::files(self, target, FileKind::State, Harm::Lose).await
+                corruption::files(self, target, FileKind::State, Harm::Lose).await
             }
-            Fault::RollBack { target } => damage::roll_back(self, target).await,
+            Fault::RollBack { target } => corruption::roll_back(self, target).await,
             Fault::Compact { behind } => admin::compact(self, behind).await,
             Fault::Defragment { target } => admin::defragment(self, target).await,
             Fault::Backup { target } => admin::backup(self, target).await,
-            Fault::StallFlusher { target, ms } => files::stall_flusher(self, target, ms).await,
+            Fault::StallFlusher { target, ms } => syscalls::stall_flusher(self, target, ms).await,
             Fault::MoveLeader => admin::move_leader(self).await,
             Fault::MoveLeaderToDead => admin::move_leader_to_dead(self).await,
             Fault::Messages { .. } | Fault::StaleSnapshot { .. } => {
@@ -239,7 +239,7 @@ impl Act {
                 target,
                 point,
                 action,
-            } => point::point(self, target, &point, action).await,
+            } => failpoint::point(self, target, &point, action).await,
         }
     }
 

@@ -7,7 +7,7 @@ use baton_proto::v1::{ArriveAtLatchRequest, CountRequest, ResetLatchRequest, Wai
 use baton_recipes::{CountdownLatch, Error, Grant};
 use rand::Rng;
 
-use super::calls::NoAnswer;
+use super::rpc::NoAnswer;
 use super::{Belief, Done, Life, Part};
 use crate::history::{Nanos, Share, What};
 

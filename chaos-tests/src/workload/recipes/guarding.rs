@@ -13,7 +13,7 @@ use rand::Rng;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Status};
 
-use super::calls::Baton;
+use super::rpc::Baton;
 use super::{AGAIN, Belief, Done, Life, Part};
 use crate::client::Line;
 use crate::history::{Nanos, Share, What};

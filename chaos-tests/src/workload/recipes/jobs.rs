@@ -6,7 +6,7 @@ use baton_client::{Outcome, Put};
 use baton_proto::v1::hold_request::What as Wanted;
 use baton_proto::v1::job::Content;
 use baton_proto::v1::{
-    self as calls, AcknowledgeJobRequest, AcknowledgeJobsRequest, DoneJob, ExtendJobsRequest,
+    self as rpc, AcknowledgeJobRequest, AcknowledgeJobsRequest, DoneJob, ExtendJobsRequest,
     FailJobRequest, HoldRequest, Job, JobResult, PushJobRequest, PushJobsRequest, ReturnJobRequest,
     TakeJobsRequest, job_result, new_job, push_job_request,
 };
@@ -14,7 +14,7 @@ use baton_recipes::{Error, Failed, NewJob, Queue};
 use rand::Rng;
 use tokio::time::Instant;
 
-use super::calls::NoAnswer;
+use super::rpc::NoAnswer;
 use super::{AGAIN, Belief, Done, Life, Part};
 use crate::history::{Deed, Nanos, Share, What};
 
@@ -150,10 +150,10 @@ impl Part {
         } else {
             let jobs = (0..self.chance.random_range(1..=3)).map(|number| format!("{job}.{number}"));
             let jobs: Vec<String> = jobs.collect();
-            let new = jobs.iter().map(|job| calls::NewJob {
+            let new = jobs.iter().map(|job| rpc::NewJob {
                 content: Some(new_job::Content::Text(job.clone())),
                 group: in_group.clone(),
-                ..calls::NewJob::default()
+                ..rpc::NewJob::default()
             });
             let request = PushJobsRequest {
                 queue,

@@ -1,26 +1,26 @@
 //! The recipes of the crate `baton-recipes`, used as programs use them: a client with endpoints to choose from, which repeats
 //! what it may, and sessions that hold several things at once. What they send is not taken down; what they promise is.
 //!
-//! The server has recipes of its own (`calls.rs`), which share their names with these: what is taken by one is not to be had by the
+//! The server has recipes of its own (`rpc.rs`), which share their names with these: what is taken by one is not to be had by the
 //! other.
 //!
 //! A process that holds something is cut off now and then, and goes on to believe for as long as it is told that it may.
 
-mod calls;
 mod counting;
 mod following;
 mod guarding;
-mod holding;
 mod jobs;
-mod pacing;
+mod pace;
+mod presence;
 mod process;
-mod telling;
+mod rpc;
+mod sharing;
 
 pub use counting::ARRIVALS;
 pub use guarding::{GUARD, GUARDED};
-pub use holding::{ELECTION, PERMITS};
 pub use jobs::{ATTEMPTS, QUEUE, RESULTS};
-pub use pacing::{BURST, RATE};
+pub use pace::{BURST, RATE};
+pub use sharing::{ELECTION, PERMITS};
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -7,7 +7,7 @@ use tokio::io::{copy_bidirectional, duplex};
 use tokio::sync::watch;
 
 use super::RECIPES;
-use super::calls::Baton;
+use super::rpc::Baton;
 use crate::client::{Dial, Line, Stream, Users};
 use crate::history::Member;
 use crate::workload::{Context, users};

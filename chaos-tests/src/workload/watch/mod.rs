@@ -4,7 +4,7 @@
 //! stream, or plays with ids. It always reads what it is sent in the end: a pause of a slow reader is far below the time that
 //! the checker of watches gives an event to arrive, and where the load ends it reads until it has come to the newest write.
 
-pub(crate) mod wish;
+pub(crate) mod spec;
 mod writers;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Status;
 
-pub use self::wish::{Cursor, prefix};
+pub use self::spec::{Cursor, prefix};
 
 use self::writers::Newest;
 use super::Context;
@@ -111,7 +111,7 @@ impl Watching {
     /// One watch, followed from member to member.
     async fn wander(&mut self) {
         let watcher = self.context.recorder.next_watcher();
-        let wish = wish::draw(&mut self.chance, self.newest.get());
+        let wish = spec::draw(&mut self.chance, self.newest.get());
         let mut cursor = Cursor::of(&wish, self.chance.random_bool(0.5));
         let sittings = self.chance.random_range(1..8);
         for _ in 0..sittings {
@@ -150,7 +150,7 @@ impl Watching {
         let mut stream: Option<Stream> = None;
         for _ in 0..many {
             let watcher = self.context.recorder.next_watcher();
-            let create = wish::narrow(&mut self.chance, newest);
+            let create = spec::narrow(&mut self.chance, newest);
             cursors.insert(watcher, Cursor::of(&create, trusts_progress));
             match &mut stream {
                 Some(stream) => stream.watch(watcher, create),
@@ -210,7 +210,7 @@ impl Watching {
         cursors: &mut BTreeMap<u32, Cursor>,
     ) -> (u32, pb::WatchCreateRequest) {
         let watcher = self.context.recorder.next_watcher();
-        let mut create = wish::narrow(&mut self.chance, self.newest.get());
+        let mut create = spec::narrow(&mut self.chance, self.newest.get());
         // Compaction would end a watch of the past, and the id be free again without the client's doing.
         create.start_revision = 0;
         create.watch_id = watch_id;

@@ -10,7 +10,7 @@ use pb::request_op::Request as Op;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use super::{WORKLOAD, wish};
+use super::{WORKLOAD, spec};
 use crate::history::{Outcome, Request};
 use crate::workload::Context;
 
@@ -117,7 +117,7 @@ fn draw(chance: &mut SmallRng, values: &mut Values) -> Request {
         }
         .into(),
         7 => {
-            let (key, range_end) = wish::prefix(&format!("{PREFIX}{}", chance.random_range(0..2)));
+            let (key, range_end) = spec::prefix(&format!("{PREFIX}{}", chance.random_range(0..2)));
             pb::DeleteRangeRequest {
                 key,
                 range_end,

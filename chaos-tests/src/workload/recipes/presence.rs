@@ -10,8 +10,8 @@ use baton_proto::v1::{
 use futures_util::stream::{BoxStream, StreamExt};
 use tokio::time::timeout;
 
-use super::calls::NoAnswer;
 use super::following::{GROUP, SERVICE};
+use super::rpc::NoAnswer;
 use super::{Belief, Life, Part, UNDONE};
 use crate::history::What;
 

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use crate::check::witness;
+use crate::check::event_log;
 use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, WatchEvent};
 use crate::model::{Change, Draft, Model};
 
@@ -42,7 +42,7 @@ pub fn change_answer(
 /// The state and history that the witnesses saw.
 pub fn model(history: &History) -> Model {
     let mut model = Model::new();
-    for seen in witness::gather(history).revisions {
+    for seen in event_log::gather(history).revisions {
         let mut draft = model.draft(model.revision());
         for event in &seen.events {
             let kv = event.kv.clone().unwrap_or_default();
@@ -61,7 +61,7 @@ pub fn model(history: &History) -> Model {
 /// Lets `change` have the events of each message of every witness.
 pub fn change_events(history: &mut History, mut change: impl FnMut(&mut Vec<Event>)) {
     for step in &mut history.watches {
-        if step.workload == witness::WORKLOAD
+        if step.workload == event_log::WORKLOAD
             && let WatchEvent::Received(response) = &mut step.step
         {
             change(&mut response.events);
@@ -106,7 +106,7 @@ pub fn add_revision(history: &mut History, change: impl FnOnce(&mut Draft<'_>)) 
     let Some(last) = history
         .watches
         .iter()
-        .filter(|step| step.workload == witness::WORKLOAD)
+        .filter(|step| step.workload == event_log::WORKLOAD)
         .rfind(|step| matches!(&step.step, WatchEvent::Received(told) if !told.events.is_empty()))
     else {
         return;

@@ -4,9 +4,9 @@ use baton_proto::etcdserverpb as pb;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use super::evidence::{change_answer, draw, floor};
+use super::edit::{change_answer, draw, floor};
 use super::{Mutation, of_keys};
-use crate::check::known::Known;
+use crate::check::known_revisions::Known;
 use crate::check::{effects, final_reads, old_revisions};
 use crate::history::{Answer, Error, History, Nanos, Outcome, Request};
 use crate::workload::final_reads::FINAL;

@@ -5,10 +5,10 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use super::evidence::{add_revision, change_events, draw, model, revision_of};
+use super::edit::{add_revision, change_events, draw, model, revision_of};
 use super::{Mutate, Mutation, of_keys};
 use crate::check::effects::{self, Kind};
-use crate::check::known::Known;
+use crate::check::known_revisions::Known;
 use crate::check::revisions;
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::Change;

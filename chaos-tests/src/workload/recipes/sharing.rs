@@ -6,7 +6,7 @@ use baton_recipes::{Error, Grant, LossReason, SessionId};
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
-use super::calls::Call;
+use super::rpc::Call;
 use super::{Belief, Done, Life, Part};
 use crate::history::{Nanos, Share, What};
 

@@ -6,7 +6,7 @@ use pb::request_op::Request as Op;
 use pb::response_op::Response as OpAnswer;
 use rand::rngs::SmallRng;
 
-use super::evidence::{change_answer, draw};
+use super::edit::{change_answer, draw};
 use super::{Mutate, Mutation, of_keys};
 use crate::check::append;
 use crate::check::effects;

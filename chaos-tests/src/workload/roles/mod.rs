@@ -4,6 +4,8 @@
 //! that happened is given up and removed, until that is certain, and no later one has its name: whatever was still under way
 //! finds no role.
 
+mod tokens;
+
 use std::time::Duration;
 
 use baton_proto::authpb::Permission;
@@ -17,9 +19,9 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::requests::Draw;
+use super::generator::Draw;
 use super::stream::Stream;
-use super::{Context, ask, tokens, users};
+use super::{Context, kv_ops, users};
 use crate::client::{Client, Users};
 use crate::history::{Outcome, Request};
 
@@ -123,12 +125,12 @@ async fn work(mut context: Context, number: u32) {
 fn within_transactions(shelf: &str, value: String, chance: &mut SmallRng) -> Request {
     let key = format!("{shelf}a");
     let op = if chance.random_bool(0.5) {
-        Op::RequestPut(ask::put(&key, value, 0))
+        Op::RequestPut(kv_ops::put(&key, value, 0))
     } else {
-        Op::RequestRange(ask::get(&key))
+        Op::RequestRange(kv_ops::get(&key))
     };
-    let inner = ask::txn([], [op], []);
-    ask::txn([], [Op::RequestTxn(inner)], []).into()
+    let inner = kv_ops::txn([], [op], []);
+    kv_ops::txn([], [Op::RequestTxn(inner)], []).into()
 }
 
 /// A user that watches.

@@ -6,9 +6,9 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use super::evidence::revision_of;
+use super::edit::revision_of;
 use super::{Mutation, of_keys};
-use crate::check::{hashes, leaders, liveness, lives};
+use crate::check::{fault_spans, hashes, leaders, liveness};
 use crate::history::{
     Answer, Error, History, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome, Request,
     WatchEvent,
@@ -180,7 +180,7 @@ fn applied_otherwise(history: &mut History, chance: &mut SmallRng) -> bool {
     let Some((mut again, _)) = compared_hash(history, chance) else {
         return false;
     };
-    again.at = lives::end(history) + 1;
+    again.at = fault_spans::end(history) + 1;
     if let MemberEvent::StateHash { hash, .. } = &mut again.event {
         *hash ^= 1;
     }
@@ -266,7 +266,7 @@ fn hangs(history: &mut History, chance: &mut SmallRng) -> bool {
     let Some(put) = history.operations.iter().find(is_put).cloned() else {
         return false;
     };
-    let (began, last) = (lives::end(history), history.operations.len() as u64);
+    let (began, last) = (fault_spans::end(history), history.operations.len() as u64);
     history.operations.extend((1..40).map(|number| Operation {
         id: last + number,
         called: began + number * SECOND,

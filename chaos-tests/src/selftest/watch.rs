@@ -8,10 +8,10 @@ use bytes::Bytes;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use super::evidence::{floor, revision_of};
+use super::edit::{floor, revision_of};
 use super::{Mutate, Mutation, of_keys};
 use crate::check::compactions::Compactions;
-use crate::check::lives;
+use crate::check::fault_spans;
 use crate::check::watch::CHECKER;
 use crate::history::{History, Member, Nanos, WatchEvent, WatchStep};
 use crate::workload::watch::WORKLOAD;
@@ -193,7 +193,7 @@ fn lose_last(history: &mut History, chance: &mut SmallRng) -> bool {
         return false;
     };
     let end = WatchStep {
-        at: lives::end(history) + STAYS,
+        at: fault_spans::end(history) + STAYS,
         step: WatchEvent::Cancelled,
         ..history.watches[at].clone()
     };

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::deleters::place;
 use super::effects;
-use super::known::Known;
+use super::known_revisions::Known;
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::{Change, Model, covers};
 

@@ -35,10 +35,10 @@ impl Life {
 }
 
 /// The faults of a run, by their number in the plan.
-pub fn lives(history: &History) -> BTreeMap<usize, Life> {
-    let mut lives: BTreeMap<usize, Life> = BTreeMap::new();
+pub fn fault_spans(history: &History) -> BTreeMap<usize, Life> {
+    let mut fault_spans: BTreeMap<usize, Life> = BTreeMap::new();
     for step in &history.faults {
-        let life = lives.entry(step.fault).or_insert_with(|| Life {
+        let life = fault_spans.entry(step.fault).or_insert_with(|| Life {
             kind: step.kind.clone(),
             members: Vec::new(),
             from: step.at,
@@ -71,7 +71,7 @@ pub fn lives(history: &History) -> BTreeMap<usize, Life> {
             Phase::Failed(why) => life.failed = Some(why.clone()),
         }
     }
-    lives
+    fault_spans
 }
 
 /// The last moment at which anything was recorded.

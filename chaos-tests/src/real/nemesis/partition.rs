@@ -11,8 +11,8 @@ use tokio::time::Instant;
 use super::{Act, OnTheNetwork, Trouble, names, need, parties, skip};
 use crate::history::Member;
 use crate::plan::Target;
-use crate::real::crossing::{self, KNOCK};
 use crate::real::net::{PEER_PORTS, Party, Rule, between};
+use crate::real::udp_probe::{self, KNOCK};
 use crate::real::wait::until;
 
 /// How long a path that was opened may take to let something through.
@@ -249,7 +249,7 @@ async fn prove(
     text: &str,
 ) -> Result<(), Trouble> {
     let knocks = pairs.iter().map(|(from, to)| async {
-        let open = crossing::send(*from, *to, KNOCK).await?.arrived > 0;
+        let open = udp_probe::send(*from, *to, KNOCK).await?.arrived > 0;
         let path = format!("{} to {}", from.address(), to.address());
         anyhow::Ok(open.then_some(path))
     });
@@ -276,7 +276,7 @@ async fn healed(
 ) -> Result<(), Trouble> {
     let began = Instant::now();
     for (from, to) in pairs {
-        while crossing::send(*from, *to, KNOCK).await?.arrived == 0 {
+        while udp_probe::send(*from, *to, KNOCK).await?.arrived == 0 {
             if network.has_company() {
                 act.healed(format!(
                     "its rules are gone{text}; another fault holds the network"

@@ -6,10 +6,10 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use rand::Rng;
 
-use super::roles::ROLES;
-use super::{Context, ask, users, watch};
+use super::ROLES;
 use crate::client::{Client, Tokens, Users};
 use crate::history::Outcome;
+use crate::workload::{Context, kv_ops, users, watch};
 
 /// The longest pause between two guests.
 const PAUSE: Duration = Duration::from_millis(1500);
@@ -54,7 +54,7 @@ async fn welcome(context: &Context, root: &mut Client, name: &str) -> bool {
     context.dial = context.dial.with_users(Users::Tokens(Tokens::default()));
     let mut guest = context.client_of_user(ROLES, root.member(), name);
     let mut tries = 0;
-    while !matches!(guest.call(ask::get("roles/a/a")).await, Outcome::Ok(_)) {
+    while !matches!(guest.call(kv_ops::get("roles/a/a")).await, Outcome::Ok(_)) {
         tries += 1;
         if tries == TRIES {
             return true;
@@ -71,9 +71,9 @@ async fn welcome(context: &Context, root: &mut Client, name: &str) -> bool {
     for member in 1..=context.members {
         root.move_to(member);
         // A member that answers this has heard of the change.
-        if matches!(root.call(ask::get("roles/a/a")).await, Outcome::Ok(_)) {
+        if matches!(root.call(kv_ops::get("roles/a/a")).await, Outcome::Ok(_)) {
             guest.move_to(member);
-            guest.call(ask::get("roles/a/a")).await;
+            guest.call(kv_ops::get("roles/a/a")).await;
         }
     }
     true

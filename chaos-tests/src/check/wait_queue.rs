@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::witness::Witness;
+use super::event_log::Witness;
 use crate::model::FIRST_REVISION;
 
 /// A key in a line, from its creation to its end.

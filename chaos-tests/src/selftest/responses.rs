@@ -7,10 +7,10 @@ use bytes::Bytes;
 use pb::range_request::SortTarget;
 use rand::rngs::SmallRng;
 
-use super::evidence::{change_answer, draw, model};
+use super::edit::{change_answer, draw, model};
 use super::{Mutation, of_keys};
 use crate::check::effects::{self, Kind};
-use crate::check::known::Known;
+use crate::check::known_revisions::Known;
 use crate::check::{linearizable, real_time, revisions};
 use crate::history::{
     Answer, History, MemberEvent, MemberStep, Nanos, Operation, Outcome, Request,
