@@ -1,4 +1,4 @@
-//! A barrier: three wait at a closed gate, and go when it is opened.
+//! A barrier: three tasks block until it is opened.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

@@ -1,4 +1,4 @@
-//! A configuration that is changed while the program runs.
+//! Live configuration: a change takes effect without a restart.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

@@ -1,4 +1,4 @@
-//! A double barrier: three members begin together and end together, twice; and one that waits in vain.
+//! A double barrier: three members enter and leave together twice, then one member times out.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

@@ -1,4 +1,4 @@
-//! An election: two candidates, an observer, and work that stops with the leadership.
+//! Leader election: two candidates, an observer, and work that stops when leadership is lost.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

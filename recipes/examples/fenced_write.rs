@@ -1,4 +1,4 @@
-//! A holder that was paused too long finds its fenced write refused, and its unfenced one done.
+//! Fencing: after a long pause, a holder's fenced write is rejected while its unfenced write succeeds.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

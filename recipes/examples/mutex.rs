@@ -1,4 +1,4 @@
-//! A lock: two workers, one at a time, in the order they came.
+//! A lock: two workers acquire it in FIFO order.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

@@ -1,4 +1,4 @@
-//! A queue with priorities: a worker that waits gets the best job there is, not the one that woke it.
+//! A priority queue: a waiting worker claims the highest-priority job, not the job that woke it.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

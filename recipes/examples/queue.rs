@@ -1,4 +1,4 @@
-//! A queue: jobs go to one worker at a time, come back if that one dies, and leave when they are acknowledged.
+//! A job queue: a job has one worker at a time, is redelivered if the worker crashes, and is deleted when acknowledged.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

@@ -1,4 +1,4 @@
-//! A service: a client calls it by its name, while instances come and go. The service here is the store's own.
+//! Service discovery: a client calls a service by name while instances come and go. The instances are Baton servers.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

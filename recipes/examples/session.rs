@@ -1,4 +1,4 @@
-//! A session: how its lease is kept, what it tells, and how it is taken up by another process.
+//! A session: lease renewal, state changes, and resumption by another process.
 
 #![allow(clippy::print_stdout, reason = "it tells what happens")]
 

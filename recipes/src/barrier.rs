@@ -1,12 +1,12 @@
-//! A gate: closed, everyone waits; opened, everyone goes.
+//! Barriers: waiters block while a key exists.
 
 use baton_client::mvccpb::event::EventType;
-use baton_client::{Client, Compare, Delete, Error, Get, Put, Txn, Watch, WatchError};
+use baton_client::{Client, Delete, Error, Get, Txn, Watch, WatchError};
+use baton_recipes_core::{barrier, txn};
 
-use crate::answers::revision;
 use crate::name::check_unreserved;
-use crate::patience::{passes, watch_passes};
-use crate::session::Retry;
+use crate::response::{pairs, revision};
+use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 
 /// A gate: while it is closed, everyone waits; when it is opened, everyone goes on.
 ///
@@ -51,13 +51,11 @@ impl Barrier {
     /// # Errors
     /// See [`Error`]. If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
     pub async fn close(&self) -> Result<i64, Error> {
-        let txn = Txn::new()
-            .when(Compare::absent(&self.name))
-            .then(Put::new(&self.name, ""))
-            .or_else(Get::key(&self.name));
-        let answer = self.client.txn(txn).await?;
-        let revision = revision(answer.header.as_ref());
-        let stored = crate::answers::pairs(&answer, 0).first();
+        let key = self.name.clone().into();
+        let request = txn::or_get(barrier::close(&key), &key);
+        let response = self.client.txn(Txn { request }).await?;
+        let revision = revision(response.header.as_ref());
+        let stored = pairs(&response, 0).first();
         Ok(stored.map_or(revision, |pair| pair.create_revision))
     }
 
@@ -67,8 +65,8 @@ impl Barrier {
     /// # Errors
     /// See [`Error`]. If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
     pub async fn open(&self) -> Result<i64, Error> {
-        let answer = self.client.delete(Delete::key(&self.name)).await?;
-        Ok(revision(answer.header.as_ref()))
+        let response = self.client.delete(Delete::key(&self.name)).await?;
+        Ok(revision(response.header.as_ref()))
     }
 
     /// Whether the barrier is closed now.
@@ -76,8 +74,8 @@ impl Barrier {
     /// # Errors
     /// See [`Error`].
     pub async fn is_closed(&self) -> Result<bool, Error> {
-        let answer = self.client.get(Get::key(&self.name).keys_only()).await?;
-        Ok(!answer.kvs.is_empty())
+        let response = self.client.get(Get::key(&self.name).keys_only()).await?;
+        Ok(!response.kvs.is_empty())
     }
 
     /// Waits until the barrier is open. Returns a revision at which it was: the current one if it is open already,
@@ -90,34 +88,29 @@ impl Barrier {
     /// # Errors
     /// Those that waiting can't cure, such as a missing permission, and any failure of the first read.
     pub async fn wait(&self) -> Result<i64, Error> {
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         let mut first = true;
         loop {
-            let answer = match self.client.get(Get::key(&self.name).keys_only()).await {
-                Ok(answer) => answer,
-                Err(error) if first || !passes(&error) => return Err(error),
+            let response = match self.client.get(Get::key(&self.name).keys_only()).await {
+                Ok(response) => response,
+                Err(error) if first || !is_transient(&error) => return Err(error),
                 Err(error) => {
                     tracing::debug!(barrier = self.name, %error, "cannot read whether it is open");
-                    retry.pause().await;
+                    backoff.pause().await;
                     continue;
                 }
             };
             first = false;
-            let revision = revision(answer.header.as_ref());
-            if answer.kvs.is_empty() {
+            let revision = revision(response.header.as_ref());
+            if response.kvs.is_empty() {
                 return Ok(revision);
             }
             match self.opened_after(revision).await {
                 Ok(opened) => return Ok(opened),
-                Err(error) if !watch_passes(&error) => {
-                    return Err(match error {
-                        WatchError::Failed(error) => error,
-                        other => Error::Malformed(other.to_string()),
-                    });
-                }
+                Err(error) if !is_transient_watch(&error) => return Err(watch_failure(error)),
                 Err(error) => {
                     tracing::debug!(barrier = self.name, %error, "the watch ended: looking again");
-                    retry.pause().await;
+                    backoff.pause().await;
                 }
             }
         }

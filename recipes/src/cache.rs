@@ -1,8 +1,7 @@
-//! All keys with a prefix, kept in memory and up to date.
+//! An in-memory copy of a key prefix, kept current by a watch.
 //!
-//! A task reads them at a revision and watches from there. If the watch ends, because history it needs was compacted, it
-//! reads them again. Readers notice nothing of that but what is different: each has a list of the keys that changed since
-//! it last asked, with the pairs as it knows them. So a slow reader costs memory for keys, not for changes.
+//! A task lists the keys and watches from that revision, and lists them again after a compaction. Each subscriber has a set
+//! of changed keys with the values it last saw, so a slow subscriber costs memory per key, not per change.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -16,10 +15,9 @@ use baton_client::{Client, Error, Get, Notification, Watch, WatchError, Watcher,
 use bytes::Bytes;
 use tokio::sync::watch;
 
-use crate::answers::revision;
-use crate::owned::Task;
-use crate::patience::{passes, watch_passes};
-use crate::session::Retry;
+use crate::response::revision;
+use crate::retry::{Backoff, is_transient, is_transient_watch};
+use crate::task::Task;
 
 /// All keys that begin with a prefix, kept in memory and up to date. Reading it sends nothing.
 ///
@@ -104,13 +102,13 @@ impl Cache {
             prefix: Bytes::copy_from_slice(prefix.as_ref()),
             state: watch::Sender::default(),
         });
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         let watcher = loop {
             match shared.begin().await {
                 Ok(watcher) => break watcher,
                 Err(WatchError::Failed(error)) => return Err(error),
                 // Compacted between the read and the watch.
-                Err(_) => retry.pause().await,
+                Err(_) => backoff.pause().await,
             }
         };
         let task = Task::spawn(follow(shared.clone(), watcher));
@@ -169,7 +167,7 @@ impl Cache {
     pub async fn wait_for(&self, revision: i64) -> Result<(), Error> {
         let shared = &self.handle.shared;
         let mut state = shared.state.subscribe();
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         loop {
             let shown = async {
                 let _ = state.wait_for(|state| state.revision >= revision).await;
@@ -177,7 +175,7 @@ impl Cache {
             tokio::select! {
                 biased;
                 () = shown => return Ok(()),
-                () = retry.pause() => {}
+                () = backoff.pause() => {}
             }
             // The revision may have changed other keys only, of which nothing is heard here.
             let newest = Get::prefix(&shared.prefix)
@@ -186,7 +184,7 @@ impl Cache {
                 .keys_only();
             match shared.client.get(newest).await {
                 Ok(newest) => shared.state.send_modify(|state| state.compare(&newest)),
-                Err(error) if passes(&error) => tracing::debug!("a cache waits: {error}"),
+                Err(error) if is_transient(&error) => tracing::debug!("a cache waits: {error}"),
                 Err(error) => return Err(error),
             }
         }
@@ -268,10 +266,10 @@ impl State {
 impl Shared {
     /// Reads all pairs, and watches from there.
     async fn begin(&self) -> Result<Watcher, WatchError> {
-        let answer = self.client.get(Get::prefix(&self.prefix)).await?;
-        let revision = revision(answer.header.as_ref());
+        let response = self.client.get(Get::prefix(&self.prefix)).await?;
+        let revision = revision(response.header.as_ref());
         self.state
-            .send_modify(|state| state.replace(answer.kvs, revision));
+            .send_modify(|state| state.replace(response.kvs, revision));
         let watch = Watch::prefix(&self.prefix).from(revision + 1).progress();
         self.client.watch(watch).await
     }
@@ -287,19 +285,19 @@ async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
             Err(error) => error,
         };
         let prefix = String::from_utf8_lossy(&shared.prefix);
-        if watch_passes(&error) {
+        if is_transient_watch(&error) {
             tracing::debug!(%prefix, "a cache reads its keys again: {error}");
         } else {
             tracing::warn!(%prefix, "a cache stays as it is until its keys can be read again: {error}");
         }
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         watcher = loop {
             error = match shared.begin().await {
                 Ok(watcher) => break watcher,
                 Err(error) => error,
             };
             tracing::debug!(%prefix, "a cache cannot read its keys: {error}");
-            retry.pause().await;
+            backoff.pause().await;
         };
     }
 }

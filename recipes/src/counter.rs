@@ -1,18 +1,18 @@
-//! Numbers that many change, and ids that nobody gets twice.
+//! Atomic counters, and sequences of unique IDs.
 
 use std::ops::Range;
 use std::sync::Arc;
 
-use baton_client::mvccpb::KeyValue;
-use baton_client::pb::compare::CompareResult;
-use baton_client::{Compare, Get, Put, Txn};
-use tokio::sync::Mutex as Turn;
+use baton_client::{Get, Txn};
+use baton_recipes_core::counter::{self, CounterError};
+use baton_recipes_core::txn::or_get;
+use bytes::Bytes;
+use tokio::sync::Mutex;
 
-use crate::answers::pairs;
-use crate::name::RESERVED;
-use crate::names::check_segment;
-use crate::once::{Lanes, Once};
-use crate::owned::owned_by_a_task;
+use crate::dedup::{Lanes, Once};
+use crate::name::check_segment;
+use crate::response::pairs;
+use crate::task::run_detached;
 use crate::{Error, Session};
 
 /// A number that many can change. Every addition counts exactly once, whatever happens to requests and answers.
@@ -26,9 +26,9 @@ pub struct Counter {
 #[derive(Debug)]
 struct Inner {
     session: Session,
-    key: String,
-    /// Callers of this process take turns: only those of others can be in the way.
-    turn: Turn<()>,
+    key: Bytes,
+    /// Serializes this process's additions, so that only other processes can cause a conflict.
+    turn: Mutex<()>,
     lanes: Lanes,
 }
 
@@ -42,8 +42,8 @@ impl Session {
         Ok(Counter {
             inner: Arc::new(Inner {
                 session: self.clone(),
-                key: format!("{RESERVED}/counter/{}", name.as_ref()),
-                turn: Turn::new(()),
+                key: counter::key(name.as_ref()),
+                turn: Mutex::new(()),
                 lanes: Lanes::default(),
             }),
         })
@@ -69,27 +69,19 @@ impl Session {
     }
 }
 
-fn number(found: Option<&KeyValue>) -> Result<i64, Error> {
-    let Some(found) = found else {
-        return Ok(0);
-    };
-    let value = String::from_utf8_lossy(&found.value);
-    value.parse().map_err(|_| {
-        Error::Invalid(format!(
-            "the key {:?} of a counter has no number but {value:?}: somebody else wrote it",
-            String::from_utf8_lossy(&found.key)
-        ))
-    })
-}
-
 impl Counter {
     /// The number now.
     ///
     /// # Errors
     /// [`Error::Client`] if there is no answer.
     pub async fn get(&self) -> Result<i64, Error> {
-        let answer = self.inner.session.client().get(&*self.inner.key).await?;
-        number(answer.kvs.first())
+        let response = self
+            .inner
+            .session
+            .client()
+            .get(Get::key(&self.inner.key))
+            .await?;
+        counter::value(response.kvs.first()).map_err(|error| self.inner.invalid(error, 0))
     }
 
     /// Adds `much` to the counter and returns the sum. Used for IDs, the call reserves the range `sum - much..sum`, which
@@ -103,29 +95,37 @@ impl Counter {
     /// answer.
     pub async fn add(&self, much: i64) -> Result<i64, Error> {
         let inner = self.inner.clone();
-        owned_by_a_task(async move { inner.add(much).await }).await
+        run_detached(async move { inner.add(much).await }).await
     }
 }
 
 impl Inner {
+    fn invalid(&self, error: CounterError, delta: i64) -> Error {
+        Error::Invalid(match error {
+            CounterError::NotAnInteger(value) => format!(
+                "the key {:?} of a counter has no number but {:?}: somebody else wrote it",
+                String::from_utf8_lossy(&self.key),
+                String::from_utf8_lossy(&value)
+            ),
+            CounterError::Overflow => format!("adding {delta} makes the counter overflow"),
+        })
+    }
+
     async fn add(&self, much: i64) -> Result<i64, Error> {
         let _turn = self.turn.lock().await;
         let session = self.session.shared();
-        let read = || session.client.get(&*self.key);
-        let answer = session.until_answered("to read a counter", read).await?;
-        let mut found = answer.kvs.into_iter().next();
+        let read = || session.client.get(Get::key(&self.key));
+        let response = session.until_answered("to read a counter", read).await?;
+        let mut found = response.kvs.into_iter().next();
         loop {
-            let sum = number(found.as_ref())?.checked_add(much).ok_or_else(|| {
-                Error::Invalid(format!("adding {much} makes the counter overflow"))
-            })?;
-            let seen = found.map_or(0, |found| found.mod_revision);
-            let txn = Txn::new()
-                .when(Compare::mod_revision(&self.key, CompareResult::Equal, seen))
-                .then(Put::new(&self.key, sum.to_string()))
-                .or_else(Get::key(&self.key));
+            let added = counter::add(&self.key, found.as_ref(), much);
+            let (sum, request) = added.map_err(|error| self.invalid(error, much))?;
+            let txn = Txn {
+                request: or_get(request, &self.key),
+            };
             match self.lanes.run(session, txn, false).await? {
                 Once::Done(_) => return Ok(sum),
-                Once::NotDone(answer) => found = pairs(&answer, 0).first().cloned(),
+                Once::NotDone(response) => found = pairs(&response, 0).first().cloned(),
             }
         }
     }
@@ -138,7 +138,7 @@ impl Inner {
 pub struct Sequence {
     counter: Counter,
     block: u32,
-    rest: Arc<Turn<Range<i64>>>,
+    rest: Arc<Mutex<Range<i64>>>,
 }
 
 impl Sequence {

@@ -1,18 +1,16 @@
-//! Starting something at set times, once among all processes that would.
-//!
-//! A key has the time that was started last. Whoever finds that the next one has come takes a lock, looks again, and writes
-//! the time there before it starts. So each time is started once, and the next run begins when the one before is over.
+//! Singleton cron jobs: schedules and the catch-up policy. [`baton_recipes_core::cron`] describes the protocol.
 
 use std::ops::Deref;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
-use baton_client::{Compare, Get, Put, Txn};
+use baton_client::{Get, Txn};
+use baton_recipes_core::{cron, parse_decimal};
+use bytes::Bytes;
 use chrono::{DateTime, Local, TimeZone, Utc};
 use croner::Direction;
 
-use crate::answers::pairs;
-use crate::name::RESERVED;
+use crate::response::pairs;
 use crate::wall_clock::{now, system_time};
 use crate::{Error, Grant, Mutex, MutexGuard, Name, Session};
 
@@ -186,32 +184,30 @@ impl Cron {
         }
     }
 
-    fn key(&self) -> String {
-        format!("{RESERVED}/cron/{}", self.mutex.name())
+    fn key(&self) -> Bytes {
+        cron::key(self.mutex.name().as_str())
     }
 
     /// The time that was started last, or the first time somebody asked.
     async fn started(&self) -> Result<u64, Error> {
         let shared = self.session.shared();
         let key = self.key();
-        let txn = Txn::new()
-            .when(Compare::absent(&key))
-            .then(Put::new(&key, now().as_secs().to_string()))
-            .then(Get::key(&key))
-            .or_else(Get::key(&key));
+        let txn = Txn {
+            request: cron::initialize(&key, now().as_secs()),
+        };
         let read = || shared.client.get(Get::key(&key));
         let mut found = shared.until_answered("to look for a time", read).await?.kvs;
         if found.is_empty() {
-            let answer = shared
+            let response = shared
                 .txn_until_answered("to set a beginning", &txn)
                 .await?;
             found = (0..2)
-                .flat_map(|index| pairs(&answer, index).to_vec())
+                .flat_map(|index| pairs(&response, index).to_vec())
                 .collect();
         }
-        let value = found.first().map(|found| &found.value[..]);
-        let value = value.and_then(|value| std::str::from_utf8(value).ok()?.parse().ok());
+        let value = found.first().and_then(|found| parse_decimal(&found.value));
         value.ok_or_else(|| {
+            let key = String::from_utf8_lossy(&key);
             let error = format!("the key {key} has no time: remove it");
             baton_client::Error::Malformed(error).into()
         })

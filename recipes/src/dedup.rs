@@ -1,19 +1,18 @@
-//! Transactions that take effect once, though answers get lost and copies arrive late.
+//! Deduplicates transactions, so that retrying one after a lost response is safe.
 //!
-//! A transaction whose answer is lost can be sent again only if the second copy does nothing where the first was done.
-//! For a lock, the name of its key sees to that. For a job it does not: a job may have been done and removed before
-//! the second copy comes, which would push it anew. So each such transaction has a number. It runs on a *lane*, a key
-//! of the session whose version counts the transactions that ran on it. Each compares the version and raises it; a
-//! copy finds it raised, and its sender learns from that that the transaction was done, and at which revision.
+//! A lock's key makes its transaction idempotent. A job's key does not: the job may be acknowledged and deleted before the
+//! retry arrives. Such a transaction runs on a *lane*, a session key whose version is a sequence number. Each transaction
+//! compares and increments the version. A duplicate finds it incremented and reads the outcome and revision of the original.
 
 use baton_client::pb::compare::CompareResult;
 use baton_client::simulation::chance;
 use baton_client::{Compare, Error as ClientError, Get, Outcome, Put, Txn, pb};
+use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
 
-use crate::answers::{nested, pairs, revision};
-use crate::patience::passes;
-use crate::session::{Retry, Shared};
+use crate::response::{nested, pairs, revision};
+use crate::retry::{Backoff, is_transient};
+use crate::session::Shared;
 use crate::{Error, LossReason};
 
 /// What became of a transaction.
@@ -45,17 +44,14 @@ struct Lane {
 impl Lane {
     fn new(session: &Shared) -> Self {
         Self {
-            key: crate::name::lane(session.id, unique()),
+            // Random, because a process that resumes a session must not reuse lanes that may have a transaction in flight.
+            key: keys::lane(session.id.lease(), chance()),
             used: 0,
         }
     }
 }
 
-/// A number that nobody else chooses. A process that goes on with the session of another must not take over its
-/// lanes: a transaction of the other may still be under way.
-pub(crate) fn unique() -> u64 {
-    chance()
-}
+pub(crate) use baton_client::simulation::chance as unique; // TEMP-ALIAS
 
 impl Lanes {
     /// Sends a transaction, whose other list of operations only reads, until it is known whether it was done, as long as the session lives.
@@ -125,33 +121,33 @@ impl Lane {
             .then(self.raise(session, DONE))
             .or_else(not_done);
         let mut lost = session.lost();
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         // A copy was sent of which it is not known what became of it.
         let mut unknown = None;
-        let answer = loop {
+        let response = loop {
             if let Some(reason) = lost.now() {
                 return Err(unknown_or(unknown, Error::Lost(reason)));
             }
-            let answer = tokio::select! {
+            let response = tokio::select! {
                 biased;
                 reason = &mut lost => {
                     // This copy may have been done, too.
                     let reason = format!("{reason} before there was an answer");
                     return Err(unknown.unwrap_or(ClientError::Unknown { reason }).into());
                 }
-                answer = session.client.txn(txn.clone()) => answer,
+                response = session.client.txn(txn.clone()) => response,
             };
-            match answer {
-                Ok(answer) => break answer,
+            match response {
+                Ok(response) => break response,
                 Err(error) if error.outcome() == Outcome::Unknown => unknown = Some(error),
-                Err(error) if passes(&error) => {
+                Err(error) if is_transient(&error) => {
                     tracing::debug!(session = %session.id, "a transaction is sent once more: {error}");
                 }
                 // That this copy is refused does not tell what became of the other.
                 Err(_) if must_be_known && unknown.is_some() => {
                     let again = || session.client.txn(txn.clone());
                     match session.until_settled(again).await {
-                        Ok(answer) => break answer,
+                        Ok(response) => break response,
                         Err(error) => return Err(unknown_or(unknown, error)),
                     }
                 }
@@ -169,21 +165,21 @@ impl Lane {
             tokio::select! {
                 biased;
                 reason = &mut lost => return Err(unknown_or(unknown, Error::Lost(reason))),
-                () = retry.pause() => {}
+                () = backoff.pause() => {}
             }
         };
-        if answer.succeeded {
+        if response.succeeded {
             self.used += 1;
-            let done = Once::Done(revision(answer.header.as_ref()));
-            return Ok((done, Some(answer)));
+            let done = Once::Done(revision(response.header.as_ref()));
+            return Ok((done, Some(response)));
         }
-        let Some(counted) = nested(&answer, lane) else {
+        let Some(counted) = nested(&response, lane) else {
             let reason = "a transaction's answer lacks an operation's".to_owned();
             return Err(ClientError::Malformed(reason).into());
         };
         if counted.succeeded {
             self.used += 1;
-            return Ok((Once::NotDone(answer), None));
+            return Ok((Once::NotDone(response), None));
         }
         let ran = pairs(counted, 0).first();
         let Some(ran) = ran.filter(|ran| ran.version == self.used + 1) else {
@@ -195,7 +191,7 @@ impl Lane {
         let once = if ran.value == DONE {
             Once::Done(ran.mod_revision)
         } else {
-            Once::NotDone(answer)
+            Once::NotDone(response)
         };
         Ok((once, None))
     }

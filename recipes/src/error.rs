@@ -1,4 +1,4 @@
-//! What can go wrong.
+//! The error type of all recipes.
 
 use std::time::Duration;
 

@@ -1,12 +1,13 @@
-//! Groups: who is there, and news of who comes and goes.
+//! Group membership: joining, listing and watching.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_client::Client;
+use baton_recipes_core::discovery;
 use bytes::Bytes;
 
-use crate::names::{check_path, check_segment};
+use crate::name::{check_path, check_segment};
 use crate::presence::Presence;
 use crate::{Cache, Changes, Error, KeyChange};
 
@@ -64,7 +65,7 @@ impl Group {
     /// server can be reached, this waits: for a time limit, use `tokio::time::timeout`.
     pub async fn join(&self, member: &str, value: impl AsRef<[u8]>) -> Result<Membership, Error> {
         check_segment("group's member", member)?;
-        let key = format!("{}/{member}", self.name);
+        let key = discovery::key(&self.name, member);
         let value = Bytes::copy_from_slice(value.as_ref());
         let presence = Presence::begin(&self.client, key, value, self.ttl).await?;
         Ok(Membership { presence })
@@ -75,7 +76,7 @@ impl Group {
     /// # Errors
     /// [`Error::Client`] if they can't be read at first. After that, it never fails.
     pub async fn members(&self) -> Result<GroupMembers, Error> {
-        let prefix = format!("{}/", self.name);
+        let prefix = discovery::prefix(&self.name);
         let cache = Cache::open(&self.client, &prefix).await?;
         Ok(GroupMembers {
             prefix,
@@ -156,7 +157,7 @@ impl GroupMembers {
     /// Everyone who is there, by name, with what they tell the others. Sends nothing.
     pub fn all(&self) -> BTreeMap<String, Bytes> {
         let pairs = self.cache.snapshot().pairs.into_iter();
-        let members = pairs.map(|pair| (self.name(&pair.key), pair.value));
+        let members = pairs.map(|pair| (discovery::id(&self.prefix, &pair.key), pair.value));
         members.collect()
     }
 
@@ -176,7 +177,7 @@ impl GroupMembers {
     }
 
     fn event(&self, key: KeyChange) -> Option<MemberEvent> {
-        let member = self.name(&key.key);
+        let member = discovery::id(&self.prefix, &key.key);
         let value_before = key.before.map(|pair| pair.value);
         match key.now.map(|pair| pair.value) {
             None => Some(MemberEvent::Left { member }),
@@ -185,10 +186,5 @@ impl GroupMembers {
             Some(value) if value_before.as_ref() == Some(&value) => None,
             Some(value) => Some(MemberEvent::Updated { member, value }),
         }
-    }
-
-    fn name(&self, key: &[u8]) -> String {
-        let name = key.get(self.prefix.len()..).unwrap_or_default();
-        String::from_utf8_lossy(name).into_owned()
     }
 }

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Client, Get, Refusal, Txn, pb};
+use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use crate::answers::reads;
-use crate::name::{session_key, session_prefix};
-use crate::{Error, SessionId};
+use crate::Error;
+use crate::response::reads;
 
 /// Maximum number of concurrent reads of single labels.
 const CONCURRENT_READS: usize = 16;
@@ -26,7 +26,7 @@ impl Labels {
         txn: Txn,
     ) -> Result<(pb::TxnResponse, Self), Error> {
         match client
-            .txn(txn.clone().then(Get::prefix(session_prefix())))
+            .txn(txn.clone().then(Get::prefix(keys::SESSIONS)))
             .await
         {
             Ok(mut response) => {
@@ -42,7 +42,7 @@ impl Labels {
         let response = client.txn(txn).await?;
         let found = reads(response.clone()).flatten();
         let leases: BTreeSet<_> = found.map(|pair| pair.lease).filter(|id| *id != 0).collect();
-        let read = |lease| client.get(session_key(SessionId::from_lease(lease)));
+        let read = |lease| client.get(keys::session(lease));
         let mut results = stream::iter(leases)
             .map(read)
             .buffer_unordered(CONCURRENT_READS);

@@ -1,14 +1,13 @@
-//! Waiting until a number of things have happened.
+//! Countdown latches: waiters block until a number of participants have arrived.
 
 use baton_client::mvccpb::event::EventType;
-use baton_client::{Client, Compare, Delete, Get, Put, Txn, Watch, WatchError, pb};
+use baton_client::{Client, Delete, Get, Txn, Watch, WatchError};
+use baton_recipes_core::latch::{self, Latch};
 
 use crate::Error;
-use crate::answers::{reads, revision};
-use crate::name::RESERVED;
-use crate::names::check_segment;
-use crate::patience::{passes, watch_passes};
-use crate::session::Retry;
+use crate::name::check_segment;
+use crate::response::{reads, revision};
+use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 
 /// Counts down to zero, and lets everyone go then: for waiting until ten parts are done, or three servers are up.
 ///
@@ -44,8 +43,8 @@ impl CountdownLatch {
         &self.name
     }
 
-    fn key(&self, rest: &str) -> String {
-        format!("{RESERVED}/latch/{}/{rest}", self.name)
+    fn keys(&self) -> Latch<'_> {
+        Latch(&self.name)
     }
 
     /// Says that this one has arrived, and returns how many are missing. If it had arrived before, nothing changes.
@@ -56,25 +55,9 @@ impl CountdownLatch {
     /// [`Error::Invalid`] if `who` is empty or contains a `/`, or if others wait for another number; [`Error::Client`].
     pub async fn arrive(&self, who: &str) -> Result<u32, Error> {
         check_segment("name that arrives", who)?;
-        let count = self.key("count");
-        let first = Put::new(&count, self.count.to_string());
-        let txn = Txn::new()
-            .when(Compare::absent(&count))
-            .then(first)
-            .then(Put::new(self.key(&format!("arrived/{who}")), ""))
-            .or_else(
-                Txn::new()
-                    .when(self.is_agreed())
-                    .then(Put::new(self.key(&format!("arrived/{who}")), "")),
-            );
-        self.client.txn(txn).await?;
+        let request = self.keys().arrive(who, self.count);
+        self.client.txn(Txn { request }).await?;
         Ok(self.look().await?.0)
-    }
-
-    /// That the others count to the same number.
-    fn is_agreed(&self) -> Compare {
-        let equal = pb::compare::CompareResult::Equal;
-        Compare::value(self.key("count"), equal, self.count.to_string())
     }
 
     /// How many are missing.
@@ -88,11 +71,11 @@ impl CountdownLatch {
     /// How many are missing, and as of which revision.
     async fn look(&self) -> Result<(u32, i64), Error> {
         let txn = Txn::new()
-            .then(Get::key(self.key("count")))
-            .then(Get::prefix(self.key("arrived/")).keys_only());
-        let answer = self.client.txn(txn).await?;
-        let revision = revision(answer.header.as_ref());
-        let mut reads = reads(answer);
+            .then(Get::key(self.keys().count_key()))
+            .then(Get::prefix(self.keys().arrivals_prefix()).keys_only());
+        let response = self.client.txn(txn).await?;
+        let revision = revision(response.header.as_ref());
+        let mut reads = reads(response);
         let count = reads.next().and_then(|mut found| found.pop());
         if let Some(count) = count
             && count.value != self.count.to_string()
@@ -104,8 +87,8 @@ impl CountdownLatch {
                 self.count
             )));
         }
-        let arrived = u32::try_from(reads.next().unwrap_or_default().len()).unwrap_or(u32::MAX);
-        Ok((self.count.saturating_sub(arrived), revision))
+        let arrived = reads.next().unwrap_or_default().len();
+        Ok((latch::missing(self.count, arrived), revision))
     }
 
     /// Waits until nobody is missing.
@@ -116,23 +99,20 @@ impl CountdownLatch {
     /// # Errors
     /// Those that waiting can't cure, such as another number, and any failure of the first look.
     pub async fn wait(&self) -> Result<(), Error> {
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         let (mut missing, mut seen) = self.look().await?;
         while missing > 0 {
             match self.arrivals(missing, seen).await {
                 Ok(()) => {}
-                Err(error) if watch_passes(&error) => {
+                Err(error) if is_transient_watch(&error) => {
                     tracing::debug!(latch = self.name, "looking again: {error}");
-                    retry.pause().await;
+                    backoff.pause().await;
                 }
-                Err(WatchError::Failed(error)) => return Err(error.into()),
-                Err(error) => {
-                    return Err(baton_client::Error::Malformed(error.to_string()).into());
-                }
+                Err(error) => return Err(watch_failure(error).into()),
             }
             (missing, seen) = loop {
                 match self.look().await {
-                    Err(Error::Client(error)) if passes(&error) => retry.pause().await,
+                    Err(Error::Client(error)) if is_transient(&error) => backoff.pause().await,
                     look => break look?,
                 }
             };
@@ -142,7 +122,9 @@ impl CountdownLatch {
 
     /// Waits until so many have arrived behind a revision, or it is reset.
     async fn arrivals(&self, missing: u32, seen: i64) -> Result<(), WatchError> {
-        let watch = Watch::prefix(self.key("")).from(seen + 1).progress();
+        let watch = Watch::prefix(self.keys().prefix())
+            .from(seen + 1)
+            .progress();
         let mut watcher = self.client.watch(watch).await?;
         let mut left = missing;
         while left > 0 {
@@ -163,7 +145,9 @@ impl CountdownLatch {
     /// # Errors
     /// See [`Error`]. If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
     pub async fn reset(&self) -> Result<(), Error> {
-        self.client.delete(Delete::prefix(self.key(""))).await?;
+        self.client
+            .delete(Delete::prefix(self.keys().prefix()))
+            .await?;
         Ok(())
     }
 }

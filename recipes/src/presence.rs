@@ -1,7 +1,7 @@
-//! Keys that are there while their owner is.
+//! Ephemeral keys that are kept alive by a lease, for service instances and group members.
 //!
-//! Unlike a hold, a presence is never lost: nobody else gets what it has, so nothing has to stop at a deadline. If the
-//! server was out of reach, its lease is renewed if it still exists. Otherwise the key is put again with a new one.
+//! Unlike a lock, such a key excludes no other client, so its owner has no deadline. After an outage the lease is renewed if
+//! it still exists; otherwise the key is written again with a new lease.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use baton_client::{BootInstant, Client, Compare, Error as ClientError, Get, Put,
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::answers::{pairs, revision};
-use crate::patience::passes;
-use crate::session::{Retry, revoke};
+use crate::response::{pairs, revision};
+use crate::retry::{Backoff, is_transient};
+use crate::session::revoke;
 use crate::timer::Alarm;
 use crate::{Error, LossReason};
 
@@ -36,7 +36,7 @@ impl Presence {
         value: Bytes,
         ttl: Duration,
     ) -> Result<Self, Error> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let (commands, receiver) = mpsc::unbounded_channel();
         let keeper = Keeper {
             client: client.clone(),
@@ -50,33 +50,35 @@ impl Presence {
             is_there: false,
             waiting: vec![reply],
             alarm: Alarm::new(),
-            retry: Retry::new(),
+            backoff: Backoff::new(),
         };
         tokio::spawn(keeper.run(receiver));
         let presence = Self { commands };
-        answered(answer).await?;
+        answered(response).await?;
         Ok(presence)
     }
 
     /// The key gets this value, whether anybody awaits that or not.
     pub(crate) fn set(&self, value: Bytes) -> impl Future<Output = Result<(), Error>> + use<> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let _ = self.commands.send(Command::Set(value, reply));
-        answered(answer)
+        answered(response)
     }
 
     /// Returns once the key is gone.
     pub(crate) async fn end(self) -> Result<(), Error> {
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let _ = self.commands.send(Command::End(reply));
-        answered(answer).await
+        answered(response).await
     }
 }
 
-async fn answered(answer: oneshot::Receiver<Result<(), ClientError>>) -> Result<(), Error> {
+async fn answered(response: oneshot::Receiver<Result<(), ClientError>>) -> Result<(), Error> {
     // Its task ends without an answer only if the runtime shuts down.
-    let answer = answer.await.map_err(|_| Error::Lost(LossReason::Closed))?;
-    Ok(answer?)
+    let response = response
+        .await
+        .map_err(|_| Error::Lost(LossReason::Closed))?;
+    Ok(response?)
 }
 
 struct Keeper {
@@ -96,7 +98,7 @@ struct Keeper {
     /// Told when it is.
     waiting: Vec<Reply>,
     alarm: Alarm,
-    retry: Retry,
+    backoff: Backoff,
 }
 
 impl Keeper {
@@ -136,7 +138,7 @@ impl Keeper {
             match self.put().await {
                 Ok(()) => {
                     self.is_there = true;
-                    self.retry = Retry::new();
+                    self.backoff = Backoff::new();
                     for reply in self.waiting.drain(..) {
                         let _ = reply.send(Ok(()));
                     }
@@ -146,12 +148,12 @@ impl Keeper {
             }
         };
         tracing::debug!(key = self.key, "to keep a key there, once more: {error}");
-        if !passes(&error) {
+        if !is_transient(&error) {
             for reply in self.waiting.drain(..) {
                 let _ = reply.send(Err(error.clone()));
             }
         }
-        self.retry.pause().await;
+        self.backoff.pause().await;
     }
 
     async fn renew(&mut self) -> Result<(), ClientError> {
@@ -195,12 +197,12 @@ impl Keeper {
                 .then(Put::new(&self.key, &self.value).lease(lease))
                 .or_else(Get::key(&self.key).keys_only());
             match self.client.txn(txn).await {
-                Ok(answer) if answer.succeeded => {
-                    self.seen = revision(answer.header.as_ref());
+                Ok(response) if response.succeeded => {
+                    self.seen = revision(response.header.as_ref());
                     return Ok(());
                 }
-                Ok(answer) => {
-                    let found = pairs(&answer, 0).first();
+                Ok(response) => {
+                    let found = pairs(&response, 0).first();
                     self.seen = found.map_or(0, |pair| pair.mod_revision);
                 }
                 Err(error) if error.refusal().is_some_and(|it| it.is_lease_not_found()) => {

@@ -1,4 +1,4 @@
-//! Reading transactions' answers.
+//! Accessors for the results in a transaction's response.
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::pb;

@@ -1,10 +1,32 @@
-//! Going on after failures that pass.
+//! Classification of transient errors, and exponential backoff.
+
+use std::time::Duration;
 
 use baton_client::{Code, Error as ClientError, WatchError};
 
-/// Whether the same request may be answered another time: no member could be reached, none leads, or the
-/// connection broke. Everything else (no permission, no such lease, nonsense) is answered the same for ever.
-pub(crate) fn passes(error: &ClientError) -> bool {
+pub(crate) use {is_transient as passes, is_transient_watch as watch_passes}; // TEMP-ALIAS
+
+const BACKOFF_FIRST: Duration = Duration::from_millis(20);
+/// Longest pause between two attempts.
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// Exponential backoff between attempts.
+pub(crate) struct Backoff(Duration);
+
+impl Backoff {
+    pub(crate) fn new() -> Self {
+        Self(BACKOFF_FIRST)
+    }
+
+    pub(crate) async fn pause(&mut self) {
+        tokio::time::sleep(self.0).await;
+        self.0 = (self.0 * 2).min(BACKOFF_MAX);
+    }
+}
+
+/// Whether a retry may succeed: no member was reachable, there was no leader, or the connection broke. Other errors, such as
+/// a denied permission or an expired lease, are permanent.
+pub(crate) fn is_transient(error: &ClientError) -> bool {
     match error {
         ClientError::Unavailable { .. } | ClientError::Unknown { .. } => true,
         ClientError::Refused(refusal) => matches!(
@@ -20,10 +42,18 @@ pub(crate) fn passes(error: &ClientError) -> bool {
     }
 }
 
-/// Whether a new read and a new watch may fare better: all but what [`passes`] never does.
-pub(crate) fn watch_passes(error: &WatchError) -> bool {
+/// Whether a new read and a new watch may succeed, as they do after a compaction.
+pub(crate) fn is_transient_watch(error: &WatchError) -> bool {
     match error {
-        WatchError::Failed(error) => passes(error),
+        WatchError::Failed(error) => is_transient(error),
         _ => true,
+    }
+}
+
+/// Converts the permanent failure of a watch.
+pub(crate) fn watch_failure(error: WatchError) -> ClientError {
+    match error {
+        WatchError::Failed(error) => error,
+        other => ClientError::Malformed(other.to_string()),
     }
 }

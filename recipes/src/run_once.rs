@@ -1,11 +1,11 @@
-//! Work that is done one time, whoever does it.
+//! One-time tasks: one caller runs the task under a lock, and all callers get its result.
 
 use baton_client::{Delete, Get};
+use baton_recipes_core::run_once;
 use bytes::Bytes;
 
 use crate::hold::Kind;
-use crate::name::RESERVED;
-use crate::names::check_segment;
+use crate::name::check_segment;
 use crate::{Acquire, Error, Grant, MutexGuard, Name, Session};
 
 /// Work that is done one time, such as a migration. The first to come does it; everyone else waits for it, and gets its
@@ -39,17 +39,17 @@ impl RunOnce {
         &self.name
     }
 
-    fn key(&self, rest: &str) -> String {
-        format!("{RESERVED}/once/{}/{rest}", self.name)
-    }
-
     /// The result; `None` if the work isn't done.
     ///
     /// # Errors
     /// [`Error::Client`] if there is no answer.
     pub async fn result(&self) -> Result<Option<Bytes>, Error> {
         let client = self.session.client();
-        let found = client.get(Get::key(self.key("result"))).await?.kvs.pop();
+        let found = client
+            .get(Get::key(run_once::result_key(&self.name)))
+            .await?
+            .kvs
+            .pop();
         Ok(found.map(|found| found.value))
     }
 
@@ -72,7 +72,7 @@ impl RunOnce {
         if let Some(result) = self.result().await? {
             return Ok(result);
         }
-        let line = Name::from(self.key("line"));
+        let line = Name::from(run_once::lock(&self.name));
         let turn: Acquire<MutexGuard> = Acquire::new(&self.session, &line, Kind::Once);
         let turn = turn.await?;
         // It may have been done while this one waited.
@@ -87,7 +87,7 @@ impl RunOnce {
         };
         let result = Bytes::copy_from_slice(result.as_ref());
         let session = self.session.shared();
-        let key = self.key("result");
+        let key = run_once::result_key(&self.name);
         // Nobody else writes it meanwhile, so it can be written again until that is known.
         let keep = || async {
             match turn.put(&key, &result).await {
@@ -104,7 +104,7 @@ impl RunOnce {
     /// # Errors
     /// See [`Error`]. If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
     pub async fn forget(&self) -> Result<(), Error> {
-        let result = Delete::key(self.key("result"));
+        let result = Delete::key(run_once::result_key(&self.name));
         self.session.client().delete(result).await?;
         Ok(())
     }

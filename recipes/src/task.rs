@@ -1,4 +1,4 @@
-//! Work that goes on when its caller is gone, and work that doesn't.
+//! Spawned tasks: detached from their caller for cancellation safety, or aborted on drop.
 
 use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
@@ -6,9 +6,11 @@ use tokio::task::AbortHandle;
 use crate::Error;
 use crate::LossReason;
 
+pub(crate) use run_detached as owned_by_a_task; // TEMP-ALIAS
+
 /// Runs to the end whatever becomes of the caller. What it results in is dropped if the caller is gone, so that a guard
 /// undoes what was done for nobody.
-pub(crate) async fn owned_by_a_task<T: Send + 'static, E: From<Error> + Send + 'static>(
+pub(crate) async fn run_detached<T: Send + 'static, E: From<Error> + Send + 'static>(
     work: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Result<T, E> {
     let (sender, receiver) = oneshot::channel();

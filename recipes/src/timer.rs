@@ -1,4 +1,4 @@
-//! Waiting for an instant of a clock that goes on while the machine is suspended.
+//! A timer on `CLOCK_BOOTTIME`, which keeps counting while the machine is suspended.
 
 use std::time::Duration;
 

@@ -1,20 +1,20 @@
-//! Transactions that read, decide and write, and are done again if others were faster.
+//! Optimistic read-modify-write transactions (software transactional memory), retried on conflict.
 //!
-//! All reads are of one revision, so a transaction never sees half of another one. At the end, one request makes all writes
-//! if nothing that was read has changed since. It is numbered (see `once.rs`), so that it can be sent again when its answer
-//! is lost.
+//! All reads use one snapshot revision. The commit applies all writes if no key in the read set has changed. It is
+//! deduplicated (see `dedup.rs`), so it can be retried after a lost response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::pb::compare::CompareResult;
+use baton_client::simulation::chance;
 use baton_client::{Client, Compare, Delete, Get, Op, Put, Txn};
 use bytes::Bytes;
 use parking_lot::Mutex as Lock;
 
-use crate::answers::revision;
-use crate::once::{Lanes, Once, unique};
+use crate::dedup::{Lanes, Once};
+use crate::response::revision;
 use crate::{Error, Session};
 
 /// Between tries: a random time up to this, which doubles.
@@ -101,7 +101,7 @@ impl Transactions {
                     return Ok(value);
                 }
             }
-            let random = (unique() % 1000) as u32;
+            let random = (chance() % 1000) as u32;
             tokio::time::sleep(longest * random / 1000).await;
             longest = (longest * 2).min(PAUSE_MAX);
         }
@@ -195,10 +195,10 @@ impl Transaction {
                 }
                 steps.revision
             };
-            let answer = self.client.get(Get::key(&key).revision(at)).await;
+            let response = self.client.get(Get::key(&key).revision(at)).await;
             let mut steps = self.steps.lock();
-            let answer = match answer {
-                Ok(answer) => answer,
+            let response = match response {
+                Ok(response) => response,
                 Err(error) => {
                     steps.is_outdated |= error.refusal().is_some_and(|it| it.is_compacted());
                     return Err(error.into());
@@ -209,9 +209,9 @@ impl Transaction {
                 continue;
             }
             if at == 0 {
-                steps.revision = revision(answer.header.as_ref());
+                steps.revision = revision(response.header.as_ref());
             }
-            let found = answer.kvs.into_iter().next();
+            let found = response.kvs.into_iter().next();
             let read = Read {
                 mod_revision: found.as_ref().map_or(0, |pair| pair.mod_revision),
                 value: found.map(|pair| pair.value),

@@ -1,4 +1,4 @@
-//! The time of day, for what people set to one. Clocks of machines differ, and are set now and then.
+//! Wall-clock time, for schedules and delays. It differs between machines and can jump.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 

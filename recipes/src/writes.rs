@@ -1,4 +1,4 @@
-//! Writes that are done under a hold, and would stand in its line.
+//! Rejects fenced writes that would modify the lock's own wait queue.
 
 use baton_client::{Txn, pb, prefix_end};
 use pb::request_op::Request;

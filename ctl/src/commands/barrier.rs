@@ -1,4 +1,4 @@
-//! Barriers: gates that scripts wait at.
+//! `batonctl barrier`: closes, opens and waits at barriers.
 
 use std::time::Duration;
 

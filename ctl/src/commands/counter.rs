@@ -1,4 +1,4 @@
-//! Counters: numbers that scripts on many machines add to.
+//! `batonctl counter`: reads and increments atomic counters.
 
 use clap::Subcommand;
 

@@ -1,6 +1,7 @@
-//! All values under a prefix, whenever one of them changes.
+//! `batonctl follow`: prints the values under a prefix after every change.
 
 use baton_recipes::{Cache, Snapshot};
+use baton_recipes_core::config::setting;
 use clap::Args;
 
 use super::hold::code_of;
@@ -43,8 +44,7 @@ impl Follow {
         json_line(|json| {
             json.object(|json| {
                 for pair in &snapshot.pairs {
-                    let name = std::str::from_utf8(&pair.key[self.prefix.len()..]);
-                    if let (Ok(name), Ok(value)) = (name, std::str::from_utf8(&pair.value)) {
+                    if let Some((name, value)) = setting(&self.prefix, pair) {
                         json.field(name).text(value);
                     }
                 }

@@ -1,4 +1,4 @@
-//! Groups: who is there.
+//! `batonctl group`: joins, lists and watches groups.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;

@@ -1,4 +1,4 @@
-//! Latches: scripts wait until a number of things have happened.
+//! `batonctl latch`: countdown latches.
 
 use std::time::Duration;
 

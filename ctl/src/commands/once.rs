@@ -1,4 +1,4 @@
-//! Running a command one time, whoever does it.
+//! `batonctl once`: runs a one-time task on one of several machines.
 
 use std::cell::Cell;
 use std::ffi::OsString;

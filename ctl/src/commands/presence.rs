@@ -1,4 +1,4 @@
-//! Being there for others to find, for as long as a command runs.
+//! Keeps a service instance or a group member registered while a command runs.
 
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt;

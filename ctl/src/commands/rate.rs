@@ -1,4 +1,4 @@
-//! Running commands at a rate that all machines keep to together.
+//! `batonctl rate`: runs a command under a cluster-wide rate limit.
 
 use std::ffi::OsString;
 use std::time::Duration;

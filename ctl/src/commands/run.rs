@@ -1,4 +1,4 @@
-//! Running a command at set times, on one of several machines.
+//! `batonctl run`: runs a cron job on one of several machines.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;

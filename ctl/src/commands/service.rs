@@ -1,4 +1,4 @@
-//! Services: the programs that offer them, and where they are.
+//! `batonctl service`: service registration and discovery.
 
 use std::ffi::OsString;
 use std::time::Duration;

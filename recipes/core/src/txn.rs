@@ -96,3 +96,43 @@ pub fn when(compare: Vec<Compare>, success: Vec<RequestOp>) -> TxnRequest {
         failure: Vec::new(),
     }
 }
+
+/// Transaction that writes `key` without a lease if it was last modified at `revision`.
+pub fn compare_and_swap(key: &Bytes, revision: i64, value: Bytes) -> TxnRequest {
+    when(vec![if_modified(key, revision)], vec![put(key, value, 0)])
+}
+
+/// Makes a transaction read `key` if a condition fails.
+pub fn or_get(mut txn: TxnRequest, key: &Bytes) -> TxnRequest {
+    txn.failure.push(get(key));
+    txn
+}
+
+/// Returns the range end of all keys that start with `prefix`.
+///
+/// # Panics
+/// If `prefix` is empty or ends with the byte 0xff. UTF-8 never contains that byte.
+pub fn prefix_end(prefix: &[u8]) -> Bytes {
+    let mut end = prefix.to_vec();
+    let last = end.last_mut().expect("a prefix is not empty");
+    *last = last.checked_add(1).expect("a prefix is text");
+    end.into()
+}
+
+/// Request that reads all keys that start with `prefix`. See [`prefix_end`].
+pub fn prefix(prefix: &Bytes) -> RangeRequest {
+    RangeRequest {
+        key: prefix.clone(),
+        range_end: prefix_end(prefix),
+        ..RangeRequest::default()
+    }
+}
+
+/// Request that deletes all keys that start with `prefix`. See [`prefix_end`].
+pub fn delete_prefix(prefix: &Bytes) -> DeleteRangeRequest {
+    DeleteRangeRequest {
+        key: prefix.clone(),
+        range_end: prefix_end(prefix),
+        prev_kv: false,
+    }
+}

@@ -1,4 +1,4 @@
-//! The last good configuration, in a file.
+//! A local file that holds the last valid configuration.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! Configuration: the keys with a prefix as one typed value, replaced as a whole when they change.
+//! Live configuration: the keys under a prefix, deserialized into one value that is replaced atomically.
 
 mod last_good;
 mod values;
@@ -9,11 +9,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use baton_client::Client;
+use baton_recipes_core::config::setting;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
-use crate::owned::Task;
-use crate::session::Retry;
+use crate::retry::Backoff;
+use crate::task::Task;
 use crate::{Cache, Error, Snapshot};
 use last_good::LastGood;
 
@@ -227,17 +228,16 @@ impl<T: DeserializeOwned> Source<T> {
     }
 
     fn texts(&self, snapshot: Snapshot) -> Result<Texts, Error> {
-        let pairs = snapshot.pairs.into_iter().map(|pair| {
-            let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec());
-            let key = pair.key.get(self.prefix.len()..).unwrap_or_default();
-            match (text(key), text(&pair.value)) {
-                (Ok(key), Ok(value)) => Ok((key, value)),
-                _ => Err(Error::Config(format!(
+        let pairs = snapshot
+            .pairs
+            .iter()
+            .map(|pair| match setting(&self.prefix, pair) {
+                Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
+                None => Err(Error::Config(format!(
                     "{}: this is no UTF-8 text",
                     String::from_utf8_lossy(&pair.key)
                 ))),
-            }
-        });
+            });
         pairs.collect()
     }
 
@@ -274,11 +274,11 @@ impl<T: DeserializeOwned> Source<T> {
         mut used: Texts,
         state: watch::Sender<State<T>>,
     ) {
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         let cache = match cache {
             Some(cache) => cache,
             None => loop {
-                retry.pause().await;
+                backoff.pause().await;
                 if let Ok(cache) = Cache::open(&client, &self.prefix).await {
                     break cache;
                 }

@@ -1,4 +1,4 @@
-//! Reading keys and their texts into a type. The type says what a text is: `25` is a number for a number, and a string for a
+//! A serde deserializer for configuration keys. The target type decides how a value is parsed: `25` can be a number or a
 //! string.
 
 use std::collections::{BTreeMap, btree_map};

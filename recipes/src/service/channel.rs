@@ -1,4 +1,4 @@
-//! gRPC channels that find the instances of a service by its name.
+//! A load-balancing gRPC channel over the instances of a service.
 
 use std::collections::BTreeMap;
 

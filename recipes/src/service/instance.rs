@@ -1,10 +1,9 @@
-//! What is known of an instance, and how it is stored.
+//! A service instance, and its conversion to and from the stored record.
 
 use std::collections::BTreeMap;
 
+use baton_recipes_core::discovery::{self, Record};
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 use crate::Error;
 
@@ -59,34 +58,6 @@ impl<S: AsRef<str>> From<S> for Instance {
     }
 }
 
-/// The value of the key. `Op`, `Addr` and `Metadata` are etcd's, and the rest is passed over by its clients. An instance that
-/// takes no calls has no `Addr`, so that these don't call it either.
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Stored {
-    #[serde(default)]
-    op: u8,
-    #[serde(default)]
-    addr: String,
-    #[serde(default)]
-    metadata: Value,
-    #[serde(default = "one")]
-    weight: u32,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    unready: Option<Unready>,
-}
-
-fn one() -> u32 {
-    1
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Unready {
-    address: String,
-    status: String,
-}
-
 impl Instance {
     /// An instance that is called at this address, which is also its id.
     pub fn new(address: impl Into<String>) -> Self {
@@ -131,63 +102,38 @@ impl Instance {
     /// # Errors
     /// [`Error::Invalid`] if nobody could call it.
     pub(super) fn encode(&self) -> Result<Bytes, Error> {
-        if self.address.is_empty() {
-            return Err(Error::Invalid(
-                "an instance needs an address: give it one such as 10.0.0.7:8080".to_owned(),
-            ));
-        }
-        let is_ready = self.status == Status::Ready;
-        let stored = Stored {
-            op: 0,
-            addr: if is_ready {
-                self.address.clone()
-            } else {
-                String::new()
-            },
-            metadata: match self.metadata.is_empty() {
-                true => Value::Null,
-                false => self
-                    .metadata
-                    .iter()
-                    .map(|(name, value)| (name.clone(), value.clone()))
-                    .collect(),
-            },
-            weight: self.weight,
-            unready: (!is_ready).then(|| Unready {
-                address: self.address.clone(),
-                status: self.status.to_string(),
-            }),
+        let status = match self.status {
+            Status::Ready => discovery::Status::Ready,
+            Status::Draining => discovery::Status::Draining,
+            Status::Failing => discovery::Status::Failing,
         };
-        let encoded = serde_json::to_vec(&stored);
-        Ok(encoded
-            .map_err(|error| Error::Invalid(error.to_string()))?
-            .into())
+        let record = Record::new(discovery::Instance {
+            id: String::new(),
+            address: self.address.clone(),
+            weight: Some(self.weight),
+            status: status.into(),
+            metadata: self.metadata.clone(),
+        });
+        record.as_ref().map(Record::encode).ok_or_else(|| {
+            Error::Invalid(
+                "an instance needs an address: give it one such as 10.0.0.7:8080".to_owned(),
+            )
+        })
     }
 
-    /// None if the value is nothing that etcd's clients would take for an instance either.
+    /// Returns `None` if the value is not a valid instance.
     pub(super) fn decode(id: &str, value: &[u8]) -> Option<Self> {
-        let stored: Stored = serde_json::from_slice(value).ok()?;
-        let (address, status) = match stored.unready {
-            None => (stored.addr, Status::Ready),
-            Some(unready) if unready.status == "draining" => (unready.address, Status::Draining),
-            Some(unready) => (unready.address, Status::Failing),
-        };
-        let metadata = match stored.metadata {
-            Value::Object(members) => members
-                .into_iter()
-                .map(|(name, value)| match value {
-                    Value::String(text) => (name, text),
-                    other => (name, other.to_string()),
-                })
-                .collect(),
-            _ => BTreeMap::new(),
-        };
-        (!address.is_empty()).then(|| Self {
-            id: id.to_owned(),
-            address,
-            weight: stored.weight,
-            status,
-            metadata,
+        let stored = Record::decode(value)?.into_instance(id.to_owned())?;
+        Some(Self {
+            status: match stored.status() {
+                discovery::Status::Ready => Status::Ready,
+                discovery::Status::Draining => Status::Draining,
+                discovery::Status::Failing => Status::Failing,
+            },
+            weight: stored.weight(),
+            id: stored.id,
+            address: stored.address,
+            metadata: stored.metadata,
         })
     }
 }
@@ -206,35 +152,6 @@ mod tests {
             let instance = instance.clone().status(status);
             let stored = instance.encode().unwrap();
             assert_eq!(Instance::decode("a", &stored), Some(instance));
-        }
-    }
-
-    #[test]
-    fn etcds_clients_find_the_address_only_while_it_takes_calls() {
-        let addr = |instance: Instance| {
-            let stored: Value = serde_json::from_slice(&instance.encode().unwrap()).unwrap();
-            assert_eq!(stored["Op"], 0);
-            stored["Addr"].clone()
-        };
-        assert_eq!(addr("a:1".into()), "a:1");
-        assert_eq!(addr(Instance::new("a:1").status(Status::Draining)), "");
-    }
-
-    #[test]
-    fn what_etcds_clients_store_is_taken_and_nonsense_is_not() {
-        let stored = br#"{"Op":0,"Addr":"1.2.3.4:5","Metadata":{"n":1,"s":"t"}}"#;
-        let instance = Instance::decode("e1", stored).unwrap();
-        assert_eq!((&*instance.address, instance.weight), ("1.2.3.4:5", 1));
-        assert_eq!(
-            (&*instance.metadata["n"], &*instance.metadata["s"]),
-            ("1", "t")
-        );
-        for nonsense in ["", "1.2.3.4:5", "{}", r#"{"Addr":""}"#, "[]"] {
-            assert_eq!(
-                Instance::decode("e1", nonsense.as_bytes()),
-                None,
-                "{nonsense}"
-            );
         }
     }
 }

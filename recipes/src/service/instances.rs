@@ -1,19 +1,16 @@
-//! The instances of a service, as they come and go.
+//! A watched list of a service's instances, with weighted random selection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use baton_client::Client;
+use baton_client::simulation::chance;
+use baton_recipes_core::discovery;
 use tokio::sync::watch;
 
 use super::{Instance, Status};
-use crate::once::unique;
-use crate::owned::Task;
+use crate::task::Task;
 use crate::{Cache, Change, Changes, Error};
-
-/// After a change, how long the next ones are collected: when many instances restart, they are told together.
-const PAUSE: Duration = Duration::from_millis(100);
 
 /// The instances of a service, kept up to date. Reading them sends nothing.
 ///
@@ -44,7 +41,7 @@ impl std::fmt::Debug for Instances {
 
 impl Instances {
     pub(super) async fn open(client: &Client, name: &str) -> Result<Self, Error> {
-        let prefix = format!("{name}/");
+        let prefix = discovery::prefix(name);
         let mut changes = Cache::open(client, &prefix).await?.changes();
         let mut found = Found {
             prefix,
@@ -66,7 +63,7 @@ impl Instances {
 
     /// One of those that take new calls: a random one, but more often one with more weight. None if there is none.
     pub fn pick(&self) -> Option<Instance> {
-        self.view.borrow().pick(unique()).cloned()
+        self.view.borrow().pick(chance()).cloned()
     }
 
     /// Waits until anything has changed since the last call, or since this was opened or cloned.
@@ -97,8 +94,7 @@ struct Found {
 impl Found {
     fn take(&mut self, change: Change) {
         for key in change.keys {
-            let id = key.key.get(self.prefix.len()..).unwrap_or_default();
-            let id = String::from_utf8_lossy(id).into_owned();
+            let id = discovery::id(&self.prefix, &key.key);
             let now = key.now.as_ref();
             let instance = now.and_then(|pair| Instance::decode(&id, &pair.value));
             if let (Some(pair), None) = (now, &instance) {
@@ -136,7 +132,7 @@ async fn follow(mut found: Found, mut changes: Changes, view: watch::Sender<View
             *view = new;
             is_new
         });
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(discovery::UPDATE_INTERVAL).await;
     }
 }
 

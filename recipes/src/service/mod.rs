@@ -1,6 +1,4 @@
-//! Services: the programs that offer one register where they are, and those that need it find them.
-//!
-//! The keys are those of etcd's `naming/endpoints`, so that Go's gRPC resolver and this share them.
+//! Service registration and discovery. The keys are those of etcd's `naming/endpoints`, which Go's gRPC resolver reads.
 
 mod channel;
 mod instance;
@@ -10,10 +8,11 @@ use std::time::Duration;
 
 use baton_client::pb::compare::CompareResult;
 use baton_client::{Client, Compare, Put, Txn};
+use baton_recipes_core::discovery;
 use parking_lot::Mutex as Lock;
 
 use crate::Error;
-use crate::names::{check_path, check_segment};
+use crate::name::{check_path, check_segment};
 use crate::presence::Presence;
 
 pub use instance::{Instance, Status};
@@ -76,7 +75,7 @@ impl Service {
         let instance = instance.into();
         check_segment("service's instance", &instance.id)?;
         let value = instance.encode()?;
-        let key = format!("{}/{}", self.name, instance.id);
+        let key = discovery::key(&self.name, &instance.id);
         let presence = Presence::begin(&self.client, key, value, self.ttl).await?;
         Ok(Registration {
             presence,
@@ -96,7 +95,7 @@ impl Service {
     /// [`Error::Invalid`] if the id can't be one, [`Error::Client`] if the server refuses.
     pub async fn set_status(&self, id: &str, status: Status) -> Result<bool, Error> {
         check_segment("service's instance", id)?;
-        let key = format!("{}/{id}", self.name);
+        let key = discovery::key(&self.name, id);
         loop {
             let found = self.client.get(&*key).await?.kvs.pop();
             let instance = found.as_ref();

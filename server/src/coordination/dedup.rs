@@ -1,7 +1,7 @@
-//! Calls that may be sent again. They take effect once, whichever member is asked the second time, and get their first answer.
+//! Deduplication of calls with a request ID. A retry on any member has no further effect and gets the first response.
 //!
-//! What a call writes depends on what it has read. So where it is sent again, it must neither read nor write once more: what it
-//! wrote first says what it did, together with a note that only this call understands.
+//! A call's write depends on its reads, so a retry must repeat neither. The state machine remembers the result of the first
+//! write together with a *note*, from which the call rebuilds its response.
 
 use std::borrow::Cow;
 
@@ -16,7 +16,7 @@ use crate::base::chaos::{Mutant, planted};
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
 
-/// What a write says of the answer to its call, for when that is sent again. Most often it is the answer.
+/// Attaches the note that is remembered with a write. Usually the note is the call's response.
 pub(crate) fn noting<'a>(caller: &'a Caller, note: &impl Message) -> Cow<'a, Caller> {
     let mut caller = Cow::Borrowed(caller);
     if caller.call.is_some()
@@ -27,7 +27,7 @@ pub(crate) fn noting<'a>(caller: &'a Caller, note: &impl Message) -> Cow<'a, Cal
     caller
 }
 
-/// The caller of a part of a call that writes several times. No client can give it the name that it has.
+/// Returns the caller for one of several writes of a call. Its request ID contains NUL, which no client can send.
 pub(crate) fn part(caller: &Caller, number: usize) -> Cow<'_, Caller> {
     let mut caller = Cow::Borrowed(caller);
     if number > 0 && !caller.retry_id.is_empty() {
@@ -38,7 +38,7 @@ pub(crate) fn part(caller: &Caller, number: usize) -> Cow<'_, Caller> {
 }
 
 impl Coordinator {
-    /// Admits a call that changes something, which may have a name. `what` tells calls from each other that look the same.
+    /// Admits a write that may have a request ID. `what` distinguishes RPCs whose requests have the same encoding.
     pub(crate) fn admit_change<T: Message>(
         &self,
         what: &str,
@@ -59,7 +59,7 @@ impl Coordinator {
         Ok((caller, request))
     }
 
-    /// Does what a call asks for, unless that has been done. Its answer is what was [noted](noting) then.
+    /// Runs `work` unless the call is a retry, in which case the remembered [note](noting) is the response.
     pub(crate) async fn once<A: Message + Default>(
         &self,
         caller: &Caller,
@@ -69,7 +69,7 @@ impl Coordinator {
             .await
     }
 
-    /// The same for a call whose answer `again` makes from what came of it first.
+    /// Like [`once`](Self::once), but `again` builds the response of a retry from the remembered result.
     pub(crate) async fn once_or<A>(
         &self,
         caller: &Caller,
@@ -87,8 +87,8 @@ impl Coordinator {
         if let Some(answer) = first()? {
             return Ok(answer);
         }
-        // Until now this member may not have heard of it. Whatever it found then, such as a job that is gone, is what the call
-        // itself did.
+        // This member may only now have applied the first attempt. If so, whatever `work` found, such as a deleted job, is
+        // the effect of that attempt.
         let answer = work.await;
         match first() {
             Ok(Some(first)) => Ok(first),
@@ -98,7 +98,7 @@ impl Coordinator {
     }
 }
 
-/// What a transaction answered, with what was noted.
+/// Returns the note and the response of a remembered transaction.
 pub(crate) fn txn<N: Message + Default>(
     first: Remembered,
 ) -> Option<(N, baton_proto::etcdserverpb::TxnResponse)> {

@@ -1,44 +1,36 @@
-//! A configuration, or any other few keys with text, as one answer: now, and again whenever one of them changes.
-
-use std::collections::BTreeMap;
+//! The Follow RPC: streams all values under a small prefix, and again after each change.
 
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use baton_recipes_core::config::{FOLLOW_BYTES_MAX, FOLLOW_KEYS_MAX, setting};
+use baton_recipes_core::txn;
 use baton_state_machine::KeyRange;
-use tokio::sync::mpsc;
 use tokio::time::timeout;
-use tonic::Status;
 
-use super::Coordinator;
-use super::SILENCE_MAX;
-use super::wait_queue::News;
+use super::wait_queue::ChangeListener;
+use super::{Coordinator, KEEPALIVE_INTERVAL, Responses};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
-/// Each answer has all of them.
-const KEYS_MAX: i64 = 1000;
-const BYTES_MAX: usize = 1 << 20;
-
-/// Answers until the client is gone.
+/// Streams snapshots until the client disconnects.
 pub(crate) async fn follow(
     coordinator: &Coordinator,
     caller: &Caller,
     prefix: &str,
-    answers: &mpsc::Sender<Result<pb::FollowResponse, Status>>,
+    responses: &Responses<pb::FollowResponse>,
 ) -> Result<(), RpcError> {
     let core = &coordinator.core;
-    let mut end = prefix.as_bytes().to_vec();
-    // No text has a byte that could not be greater.
-    *end.last_mut().ok_or(RpcError::KeyNotProvided)? += 1;
+    if prefix.is_empty() {
+        return Err(RpcError::KeyNotProvided);
+    }
     let all = RangeRequest {
-        key: prefix.to_owned().into(),
-        range_end: end.into(),
-        limit: KEYS_MAX,
-        ..RangeRequest::default()
+        limit: FOLLOW_KEYS_MAX,
+        ..txn::prefix(&prefix.to_owned().into())
     };
-    // What changes after this is announced, however long the first answer takes.
-    let news = News::of_range(core, &KeyRange::new(all.key.clone(), all.range_end.clone()));
+    // Subscribe before the first read, so that no change is missed.
+    let changes =
+        ChangeListener::of_range(core, &KeyRange::new(all.key.clone(), all.range_end.clone()));
     core.read_barrier().await?;
     let caller = &coordinator.established(caller)?;
     loop {
@@ -48,20 +40,18 @@ pub(crate) async fn follow(
             .iter()
             .map(|kv| kv.key.len() + kv.value.len())
             .sum();
-        if found.more || bytes > BYTES_MAX {
+        if found.more || bytes > FOLLOW_BYTES_MAX {
             return Err(RpcError::TooMuchToFollow);
         }
-        let text = |bytes: &[u8]| std::str::from_utf8(bytes).ok().map(str::to_owned);
-        let values: BTreeMap<_, _> = found
-            .kvs
-            .iter()
-            .filter_map(|kv| Some((text(&kv.key[prefix.len()..])?, text(&kv.value)?)))
+        let settings = found.kvs.iter().filter_map(|kv| setting(prefix, kv));
+        let values = settings
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .collect();
-        let answer = pb::FollowResponse { values, revision };
-        if answers.send(Ok(answer)).await.is_err() {
+        let response = pb::FollowResponse { values, revision };
+        if responses.send(Ok(response)).await.is_err() {
             return Ok(());
         }
-        // After so long, the same again will do.
-        let _ = timeout(SILENCE_MAX, news.next()).await;
+        // On a timeout, the same snapshot serves as a keepalive.
+        let _ = timeout(KEEPALIVE_INTERVAL, changes.next()).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Who held what, and when.
+//! The hold history RPCs: an audit log of past lock holders.
 
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::{Caller, KeepHistory, StoredHold};
@@ -9,9 +9,9 @@ use super::Coordinator;
 use super::check_lock;
 use crate::rpc::error::RpcError;
 
-/// The most that are remembered.
+/// Maximum number of holds to retain.
 const COUNT_MAX: u32 = 100_000;
-/// Holds in an answer.
+/// Maximum number of holds in a response.
 const PAGE: usize = 1000;
 
 pub(crate) async fn keep(
@@ -28,7 +28,7 @@ pub(crate) async fn keep(
     Ok(())
 }
 
-/// Whoever may read the line of a lock may know who held it.
+/// Returns a page of past holds. It requires read permission on the lock's wait queue.
 pub(crate) async fn read(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -68,7 +68,7 @@ fn past(number: u64, hold: &StoredHold) -> pb::PastHold {
         value: text(&hold.value),
         from_ms: hold.from.cast_signed(),
         until_ms: hold.until.cast_signed(),
-        // Their numbers are the same.
+        // The stored enum and the API's enum have the same values.
         end: hold.end,
     }
 }

@@ -2,16 +2,17 @@
 
 pub(crate) mod acquire;
 pub(crate) mod barrier;
-pub(crate) mod counting;
+pub(crate) mod counter;
 pub(crate) mod deadlock;
 pub(crate) mod dedup;
+pub(crate) mod discovery;
 pub(crate) mod duplicate_calls;
 pub(crate) mod follow;
 pub(crate) mod history;
 pub(crate) mod hold;
 pub(crate) mod holders;
 pub(crate) mod job_queue;
-pub(crate) mod jobs;
+pub(crate) mod latch;
 pub(crate) mod observe;
 pub(crate) mod permission;
 pub(crate) mod presence;
@@ -26,28 +27,31 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
+use baton_recipes_core::name;
 use bytes::Bytes;
+use tokio::sync::mpsc;
+use tonic::Status;
 
 use crate::core::{Core, scan};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::validate::{check_unreserved, check_unreserved_lock};
 use job_queue::Taking;
-use wait_queue::Line;
+use wait_queue::WaitQueues;
 
 /// The state that a member's recipe calls share. Cloning is cheap.
 #[derive(Clone)]
 pub(crate) struct Coordinator {
     pub rpc: Context,
     pub core: Core,
-    pub line: Line,
+    pub line: WaitQueues,
     pub taking: Arc<Taking>,
 }
 
 impl Coordinator {
     /// Returns the coordinator and its background work, which the caller must poll.
     pub(crate) fn new(rpc: Context) -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let (line, work) = Line::new(rpc.core.clone());
+        let (line, work) = WaitQueues::new(rpc.core.clone());
         let coordinator = Self {
             core: rpc.core.clone(),
             rpc,
@@ -58,8 +62,16 @@ impl Coordinator {
     }
 }
 
-/// So often there is an answer at least where somebody follows something. Whoever hears nothing for longer has lost the connection.
-const SILENCE_MAX: Duration = Duration::from_secs(10);
+/// Longest time between two responses of a stream. A client that hears nothing for longer has lost its connection.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The sending half of a response stream.
+type Responses<T> = mpsc::Sender<Result<T, Status>>;
+
+/// Validates the name of a counter, a latch, a participant or a member.
+pub(crate) fn check_segment(name: &str) -> Result<(), RpcError> {
+    name::check_segment(name).map_err(|_| RpcError::InvalidSegment)
+}
 
 /// Validates the name of an election, a service or a group.
 fn check_name(name: String) -> Result<String, RpcError> {
@@ -73,15 +85,12 @@ fn check_lock(name: String) -> Result<String, RpcError> {
     check_directory(name)
 }
 
-/// With a trailing slash, the keys of a name would lie among those of another name.
 fn check_directory(name: String) -> Result<String, RpcError> {
-    match name.is_empty() || name.ends_with('/') {
-        true => Err(RpcError::InvalidName),
-        false => Ok(name),
-    }
+    name::check_path(&name).map_err(|_| RpcError::InvalidName)?;
+    Ok(name)
 }
 
-/// One key, as this member knows it.
+/// Reads one key from this member's state, without a read barrier.
 async fn read(
     coordinator: &Coordinator,
     caller: &Caller,

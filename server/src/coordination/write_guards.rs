@@ -1,4 +1,4 @@
-//! Guards: prefixes that only the holder of a lock may write under.
+//! The write guard RPCs. A write guard restricts writes under a prefix to the holder of a lock.
 
 use baton_proto::log::{AddGuard, Caller, RemoveGuard};
 use baton_proto::v1 as pb;
@@ -7,7 +7,7 @@ use super::Coordinator;
 use super::check_lock;
 use crate::rpc::error::RpcError;
 
-/// Longest prefix, and longest name of a lock: they are keys of the state store.
+/// Maximum length of a prefix and of a lock name, which become keys in the state store.
 const BYTES_MAX: usize = 4096;
 
 pub(crate) async fn add(

@@ -1,6 +1,4 @@
-//! The one table from what can go wrong to what the client is told.
-//!
-//! Clients match errors by their text and decide by the code whether to retry: both are API.
+//! Maps every RPC error to its gRPC code and message. Both are API: clients match the message and retry by the code.
 
 use std::sync::Arc;
 

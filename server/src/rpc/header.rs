@@ -1,4 +1,4 @@
-//! The header every response begins with.
+//! Builds response headers.
 
 use baton_proto::etcdserverpb::ResponseHeader;
 

@@ -1,4 +1,4 @@
-//! What is checked before a request is looked at: the member's role and the request's metadata.
+//! Admission of a call by the member's role and the gRPC metadata, and the conditions that end a stream.
 
 use std::future::pending;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Whether an answer went out.
+//! A callback that runs when a response has been written to the connection.
 
 use std::fmt;
 use std::sync::Arc;

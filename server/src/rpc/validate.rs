@@ -1,4 +1,4 @@
-//! What can be said of a request by looking at it alone.
+//! Stateless validation of requests.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use baton_state_machine::reserved::RESERVED;
+use baton_recipes_core::name::{is_reserved, is_reserved_lock};
 use bytes::Bytes;
 
 use super::error::RpcError;
@@ -229,8 +229,7 @@ fn deleted_until(delete: &DeleteRangeRequest) -> End {
 /// Refuses the name of an election, a service, a group or a barrier if its keys would be reserved keys, where they could
 /// pass for the jobs or permits of another recipe.
 pub(crate) fn check_unreserved(name: &[u8]) -> Result<(), RpcError> {
-    let root = RESERVED.trim_end_matches('/');
-    match name == root.as_bytes() || name.starts_with(RESERVED.as_bytes()) {
+    match is_reserved(name) {
         true => Err(RpcError::ReservedName(String::from_utf8_lossy(name).into())),
         false => Ok(()),
     }
@@ -238,11 +237,9 @@ pub(crate) fn check_unreserved(name: &[u8]) -> Result<(), RpcError> {
 
 /// The same for a lock. Accepts the lock of the once recipe, which clients without a library acquire by name.
 pub(crate) fn check_unreserved_lock(name: &[u8]) -> Result<(), RpcError> {
-    let once = name.strip_prefix(RESERVED.as_bytes());
-    let once = once.and_then(|name| name.strip_prefix(b"once/")?.strip_suffix(b"/line"));
-    match once {
-        Some(once) if !once.is_empty() && !once.contains(&b'/') => Ok(()),
-        _ => check_unreserved(name),
+    match is_reserved_lock(name) {
+        true => check_unreserved(name),
+        false => Ok(()),
     }
 }
 

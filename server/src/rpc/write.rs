@@ -1,4 +1,4 @@
-//! The one way in which a client's request changes the state.
+//! The write path of client requests: quota check, validation, backpressure and Raft proposal.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;

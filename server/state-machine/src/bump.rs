@@ -4,14 +4,12 @@
 //! the new revision and deletes it again. This needs no new kind of row, survives a backup, and keeps the history readable.
 
 use baton_proto::etcdserverpb::PutRequest;
+pub use baton_recipes_core::REVISION_BUMP_KEY;
 use bytes::Bytes;
 
 use crate::archive::Answering;
 use crate::revision::{Changes, NextRevision};
 use crate::{RevisionEvents, State};
-
-/// The marker key. Its value is the ID of the diverged member in hexadecimal, or 0 after a disaster recovery.
-pub const REVISION_BUMP_KEY: &[u8] = b"baton.recipes/revision-bump";
 
 /// No bump goes beyond this revision, so that later writes cannot overflow.
 const REVISION_MAX: i64 = i64::MAX / 2;

@@ -2,16 +2,14 @@
 
 use baton_proto::etcdserverpb::PutRequest;
 use baton_proto::log::Invalidate;
+use baton_recipes_core::wait_queue::keys;
+use baton_recipes_core::{RESERVED, counter, parse_decimal, txn};
 use bytes::Bytes;
 
 use crate::archive::Answering;
 use crate::entry::with_value;
-use crate::holds::RECIPES;
 use crate::revision::{Changes, NextRevision};
-use crate::{ApplyError, KeyRange, Lease, Response, State, place};
-
-/// Directory of all counters and sequences.
-const COUNTERS: &[u8] = b"baton.recipes/counter";
+use crate::{ApplyError, KeyRange, Lease, Response, State};
 
 impl State {
     /// Applies regardless of alarms and write guards, because the cluster is not safe to use without it.
@@ -37,12 +35,13 @@ impl State {
 
     /// Skips values that are not integers. A counter saturates, so that further additions fail instead of repeating.
     fn bump_counters(&mut self, amount: i64, answering: Answering<'_>, changes: &mut Changes) {
-        let parse = |value: &[u8]| std::str::from_utf8(value).ok()?.parse::<i64>().ok();
-        let counters = self.index.live(&KeyRange::directory(COUNTERS));
+        let all = txn::prefix(&counter::PREFIX.into());
+        let all = KeyRange::new(all.key, all.range_end);
+        let counters = self.index.live(&all);
         let puts = counters.filter_map(|counter| {
             let visible = self.index.get(counter.key())?;
             let lease = visible.0.lease;
-            let value = with_value(visible, answering.archive, parse)?;
+            let value = with_value(visible, answering.archive, parse_decimal::<i64>)?;
             Some(PutRequest {
                 key: Bytes::copy_from_slice(counter.key()),
                 value: value.saturating_add(amount).to_string().into(),
@@ -61,7 +60,7 @@ impl State {
 
 /// Whether a lease owns an entry in a wait queue (`<name>/<lease>`) or a recipe key, such as a job claim.
 fn holds_or_waits(id: i64, lease: &Lease) -> bool {
-    let suffix = place(b"", id);
-    let is_hold = |key: &Bytes| key.ends_with(&suffix) || key.starts_with(RECIPES);
+    let suffix = keys::waiter(b"", id);
+    let is_hold = |key: &Bytes| key.ends_with(&suffix) || key.starts_with(RESERVED.as_bytes());
     lease.keys.iter().any(is_hold)
 }

@@ -7,15 +7,13 @@ use std::collections::BTreeSet;
 
 use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
+use baton_recipes_core::GRANT_RECORDS;
 use clap::{Args, ValueEnum};
 
 use super::recipe_keys::{Kind, Range, Scope, key};
 use crate::cli::Context;
 use crate::failure::{Failure, Result};
 use crate::output::Answer;
-
-/// Prefix of the records, followed by `<kind>/name/<name>` or `<kind>/prefix/<name>`.
-const RECORDS: &str = "baton.recipes/grants/";
 
 /// A role, and the recipes that it may use.
 #[derive(Args, Debug)]
@@ -105,7 +103,7 @@ impl RecipeGrant {
 fn record(scope: &Scope) -> Range {
     let by = if scope.is_prefix { "prefix" } else { "name" };
     key(&format!(
-        "{RECORDS}{}/{by}/{}",
+        "{GRANT_RECORDS}{}/{by}/{}",
         scope.kind.name(),
         scope.name
     ))
@@ -114,7 +112,7 @@ fn record(scope: &Scope) -> Range {
 /// Returns the grant that a permission records, if it is a record.
 fn recorded(permission: &Permission) -> Option<Scope> {
     let record = std::str::from_utf8(&permission.key).ok()?;
-    let (kind, rest) = record.strip_prefix(RECORDS)?.split_once('/')?;
+    let (kind, rest) = record.strip_prefix(GRANT_RECORDS)?.split_once('/')?;
     let (by, name) = rest.split_once('/')?;
     Some(Scope {
         kind: Kind::from_str(kind, false).ok()?,

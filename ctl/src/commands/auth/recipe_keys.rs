@@ -3,15 +3,11 @@
 use std::collections::BTreeSet;
 
 use baton_client::prefix_end;
+use baton_recipes_core::name::{escape, is_reserved};
+use baton_recipes_core::wait_queue::keys::{CANDIDATES, RELEASE_REQUESTS, SEMAPHORES, SESSIONS};
+use baton_recipes_core::{RESERVED, counter, cron, double_barrier, latch, rate_limiter, run_once};
 use bytes::Bytes;
 use clap::ValueEnum;
-
-/// Prefix of the keys that recipes keep for themselves.
-const RESERVED: &str = "baton.recipes/";
-/// Prefix of the keys through which a holder is asked to release, followed by the name of what it holds.
-const RELEASE_REQUESTS: &str = "baton.recipes/release-requests/";
-/// The server reads a permission on this key as access to the user's own session keys, whose names contain only a lease ID.
-const OWN_SESSIONS: &str = "baton.recipes/sessions";
 
 /// A key and a range end, as in a permission.
 pub type Range = (Bytes, Bytes);
@@ -90,8 +86,8 @@ impl Scope {
         let (kind, name) = (self.kind.name(), &self.name);
         let rule = if name.is_empty() {
             "must not be empty"
-        } else if format!("{name}/").starts_with(RESERVED) {
-            "must not be under the reserved prefix \"baton.recipes/\""
+        } else if is_reserved(name.as_bytes()) {
+            &format!("must not be under the reserved prefix {RESERVED:?}")
         } else if name.contains('/') && !self.kind.allows_slash() {
             "must not contain \"/\""
         } else if name.ends_with('/') && !self.is_prefix && self.kind != Kind::Barrier {
@@ -104,7 +100,8 @@ impl Scope {
 
     /// Returns the ranges on which a role needs read and write permission.
     pub fn ranges(&self) -> BTreeSet<Range> {
-        let mut ranges = BTreeSet::from([key(OWN_SESSIONS)]);
+        // The server reads a permission on this key as access to the user's own session keys.
+        let mut ranges = BTreeSet::from([key(SESSIONS.trim_end_matches('/'))]);
         let kinds = Kind::value_variants().iter().copied();
         let kinds = kinds.filter(|kind| self.kind == Kind::All || self.kind == *kind);
         // Without this filter, the prefix `a/` would match all keys of the queue `a`.
@@ -131,19 +128,16 @@ impl Scope {
         };
         match kind {
             Kind::Lock => held(""),
-            Kind::Election => {
-                let escaped = name.replace('%', "%25").replace('/', "%2F");
-                [held(""), directory("baton.recipes/candidates/", &escaped)].concat()
-            }
-            Kind::Semaphore => held("baton.recipes/semaphore/"),
+            Kind::Election => [held(""), directory(CANDIDATES, &escape(name))].concat(),
+            Kind::Semaphore => held(SEMAPHORES),
             Kind::Queue => directory("baton.recipes/queue/", name),
             Kind::Barrier => single(""),
-            Kind::DoubleBarrier => directory("baton.recipes/double-barrier/", name),
-            Kind::Latch => directory("baton.recipes/latch/", name),
-            Kind::Counter => single("baton.recipes/counter/"),
-            Kind::Rate => single("baton.recipes/rate/"),
-            Kind::Once => held("baton.recipes/once/"),
-            Kind::Cron => [held(""), single("baton.recipes/cron/")].concat(),
+            Kind::DoubleBarrier => directory(double_barrier::PREFIX, name),
+            Kind::Latch => directory(latch::PREFIX, name),
+            Kind::Counter => single(counter::PREFIX),
+            Kind::Rate => single(rate_limiter::PREFIX),
+            Kind::Once => held(run_once::PREFIX),
+            Kind::Cron => [held(""), single(cron::PREFIX)].concat(),
             Kind::Service | Kind::Group | Kind::Config => directory("", name),
             Kind::All => Vec::new(),
         }

@@ -1,5 +1,5 @@
-//! `baton.v1.Baton`: what etcd has no calls for. It shares its locks, elections, queues and barriers with the lock and election
-//! services and with all clients that keep them in keys.
+//! The `baton.v1.Baton` service. Handlers admit a call and delegate to `coordination`. The recipes use the same keys as
+//! etcd's lock and election services and the client libraries.
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
@@ -14,16 +14,16 @@ use tonic::{Request, Response, Status};
 
 use crate::base::ack_timeout::SilenceMax;
 use crate::base::core_thread::patient;
-use crate::coordination::counting::{self, Latch};
 use crate::coordination::hold::Hold;
-use crate::coordination::job_queue::{New, Queue};
-use crate::coordination::presence::Directory;
-use crate::coordination::{Coordinator, barrier, dedup, follow, history, jobs, write_guards};
+use crate::coordination::job_queue::{New, Queue, poll};
+use crate::coordination::{
+    Coordinator, barrier, check_segment, counter, discovery, follow, history, latch, write_guards,
+};
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
 
-/// Answers that wait for a client to read.
-const ANSWERS_MAX: usize = 4;
+/// Number of responses that a stream buffers for a slow client.
+const RESPONSE_BUFFER: usize = 4;
 
 /// The service.
 pub(super) struct Baton {
@@ -37,7 +37,7 @@ impl Baton {
         }
     }
 
-    /// Admits a call that is answered for as long as the client wants, until the last of these says why it ends.
+    /// Admits a server-streaming call. The returned future resolves with the error that must end the stream.
     fn streaming<T>(
         &self,
         request: &Request<T>,
@@ -65,7 +65,7 @@ impl Baton {
         Ok((self.coordinator.clone(), caller, end))
     }
 
-    /// Answers a call that may be sent again.
+    /// Runs a call unless it is a retry, which gets the first response.
     async fn once<A: Message + Default>(
         &self,
         caller: &Caller,
@@ -75,20 +75,20 @@ impl Baton {
     }
 }
 
-/// Has a task answer a call, for as long as the client wants to know.
-macro_rules! answering {
-    ($end:expr, |$answers:ident| $call:expr) => {{
-        let ($answers, receiver) = mpsc::channel(ANSWERS_MAX);
+/// Serves a response stream from a task until the client disconnects.
+macro_rules! spawn_stream {
+    ($end:expr, |$responses:ident| $call:expr) => {{
+        let ($responses, receiver) = mpsc::channel(RESPONSE_BUFFER);
         let end = $end;
         tokio::spawn(patient(async move {
             let ended = tokio::select! {
                 biased;
-                () = $answers.closed() => return,
+                () = $responses.closed() => return,
                 error = end => Err(error),
                 ended = $call => ended,
             };
             if let Err(error) = ended {
-                let _ = $answers.send(Err(error.into())).await;
+                let _ = $responses.send(Err(error.into())).await;
             }
         }));
         Response::new(ReceiverStream::new(receiver))
@@ -106,7 +106,7 @@ impl pb::baton_server::Baton for Baton {
         let core = &self.coordinator.core;
         let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
-        // Its own task: where nobody waits for it any more, the lease ends as soon as it is there.
+        // A separate task, so that the lease is revoked again if the call is cancelled during the grant.
         let opening = tokio::spawn(patient(Hold::open(
             self.coordinator.clone(),
             caller,
@@ -114,8 +114,8 @@ impl pb::baton_server::Baton for Baton {
         )));
         let hold = opening.await.unwrap_or(Err(RpcError::Stopped))?;
         let silence_max = SilenceMax(hold.session.ttl);
-        let (answers, receiver) = mpsc::channel(ANSWERS_MAX);
-        tokio::spawn(hold.serve(answers, end));
+        let (responses, receiver) = mpsc::channel(RESPONSE_BUFFER);
+        tokio::spawn(hold.serve(responses, end));
         let mut response = Response::new(ReceiverStream::new(receiver));
         response.extensions_mut().insert(silence_max);
         Ok(response)
@@ -225,7 +225,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::CountRequest>,
     ) -> Result<Response<pb::CountResponse>, Status> {
         let (caller, request) = self.coordinator.admit_change("Count", request)?;
-        let counted = self.coordinator.count(&caller, request);
+        let counted = counter::count(&self.coordinator, &caller, request);
         self.once(&caller, counted).await
     }
 
@@ -234,13 +234,9 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ArriveAtLatchRequest>,
     ) -> Result<Response<pb::ArriveAtLatchResponse>, Status> {
         let (caller, request) = self.coordinator.admit_change("ArriveAtLatch", request)?;
-        let arrived = self.coordinator.arrive(&caller, request);
-        let missing = self
-            .coordinator
-            .once_or(&caller, dedup::txn, arrived)
-            .await?;
-        let missing = counting::missing_after(missing);
-        Ok(Response::new(pb::ArriveAtLatchResponse { missing }))
+        Ok(Response::new(
+            latch::arrive(&self.coordinator, &caller, request).await?,
+        ))
     }
 
     async fn reset_latch(
@@ -248,7 +244,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ResetLatchRequest>,
     ) -> Result<Response<pb::ResetLatchResponse>, Status> {
         let (caller, request) = self.coordinator.admit_change("ResetLatch", request)?;
-        let reset = self.coordinator.reset_latch(&caller, request.latch);
+        let reset = latch::reset(&self.coordinator, &caller, &request.latch);
         self.once(&caller, reset.map_ok(|()| pb::ResetLatchResponse {}))
             .await
     }
@@ -260,12 +256,13 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::WaitAtLatchRequest>,
     ) -> Result<Response<Self::WaitAtLatchStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
-        let pb::WaitAtLatchRequest { latch, count } = request.into_inner();
-        let latch = Latch::new(latch, count)?;
-        Ok(answering!(end, |answers| latch.wait(
+        let request = request.into_inner();
+        check_segment(&request.latch)?;
+        Ok(spawn_stream!(end, |responses| latch::wait(
             &coordinator,
             &caller,
-            &answers
+            &request,
+            &responses
         )))
     }
 
@@ -274,9 +271,9 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::FindServiceRequest>,
     ) -> Result<Response<pb::FindServiceResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
-        let service = Directory::new(request.into_inner().service)?;
+        let service = discovery::service(request.into_inner().service)?;
         Ok(Response::new(
-            service.find(&self.coordinator, &caller).await?,
+            service.list(&self.coordinator, &caller).await?,
         ))
     }
 
@@ -287,11 +284,11 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::FindServiceRequest>,
     ) -> Result<Response<Self::WatchServiceStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
-        let service = Directory::new(request.into_inner().service)?;
-        Ok(answering!(end, |answers| service.watch_instances(
+        let service = discovery::service(request.into_inner().service)?;
+        Ok(spawn_stream!(end, |responses| service.watch(
             &coordinator,
             &caller,
-            &answers
+            &responses
         )))
     }
 
@@ -300,7 +297,7 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ListGroupRequest>,
     ) -> Result<Response<pb::ListGroupResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
-        let group = Directory::new(request.into_inner().group)?;
+        let group = discovery::group(request.into_inner().group)?;
         Ok(Response::new(group.list(&self.coordinator, &caller).await?))
     }
 
@@ -311,11 +308,11 @@ impl pb::baton_server::Baton for Baton {
         request: Request<pb::ListGroupRequest>,
     ) -> Result<Response<Self::WatchGroupStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
-        let group = Directory::new(request.into_inner().group)?;
-        Ok(answering!(end, |answers| group.watch_members(
+        let group = discovery::group(request.into_inner().group)?;
+        Ok(spawn_stream!(end, |responses| group.watch(
             &coordinator,
             &caller,
-            &answers
+            &responses
         )))
     }
 
@@ -377,7 +374,7 @@ impl pb::baton_server::Baton for Baton {
         let core = &self.coordinator.core;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let (caller, request) = self.coordinator.admit_change("TakeJobs", request)?;
-        let taking = jobs::take(&self.coordinator, caller, request);
+        let taking = poll::take(&self.coordinator, caller, request);
         tokio::select! {
             biased;
             taken = taking => Ok(taken?),
@@ -391,7 +388,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::ExtendJobsResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
         let safe_ms =
-            jobs::extend(&self.coordinator, &caller, request.into_inner().session).await?;
+            poll::extend(&self.coordinator, &caller, request.into_inner().session).await?;
         Ok(Response::new(pb::ExtendJobsResponse { safe_ms }))
     }
 
@@ -577,11 +574,11 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<Self::WaitAtBarrierStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
         let key = barrier::key(request.into_inner())?;
-        Ok(answering!(end, |answers| barrier::wait(
+        Ok(spawn_stream!(end, |responses| barrier::wait(
             &coordinator,
             &caller,
             &key,
-            &answers
+            &responses
         )))
     }
 
@@ -593,11 +590,11 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<Self::FollowStream>, Status> {
         let (coordinator, caller, end) = self.streaming(&request)?;
         let prefix = request.into_inner().prefix;
-        Ok(answering!(end, |answers| follow::follow(
+        Ok(spawn_stream!(end, |responses| follow::follow(
             &coordinator,
             &caller,
             &prefix,
-            &answers
+            &responses
         )))
     }
 }

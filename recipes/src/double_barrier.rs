@@ -1,25 +1,22 @@
-//! A barrier that members enter together and leave together.
-
-mod round;
+//! Double barriers: the reads, watches and cleanup around the state machine in [`baton_recipes_core::double_barrier`].
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_client::pb::compare::CompareResult;
-use baton_client::{Compare, Delete, Get, Put, Txn, Watch, WatchError, Watcher, prefix_end};
+use baton_client::pb::TxnRequest;
+use baton_client::{Get, Txn, Watch, WatchError, Watcher};
+use baton_recipes_core::double_barrier::{EnterStep, Layout, LeaveStep, State, Until};
 use parking_lot::Mutex as Lock;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::answers::revision;
-use crate::names::check_segment;
-use crate::once::{Lanes, Once};
-use crate::owned::owned_by_a_task;
-use crate::patience::{passes, watch_passes};
-use crate::session::{Retry, Shared};
+use crate::dedup::{Lanes, Once};
+use crate::name::check_segment;
+use crate::response::revision;
+use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
+use crate::session::Shared;
+use crate::task::run_detached;
 use crate::{Error, Lost, Session};
-
-use round::{Layout, Round, ToEnter, ToLeave, Until};
 
 /// A barrier for work that a group does together: members begin when all of them have come, and go on when all of them
 /// have left.
@@ -45,7 +42,7 @@ struct Inner {
     me: String,
     lanes: Lanes,
     /// The state read last, to tell who was missing should the server not answer.
-    last: Lock<Round>,
+    last: Lock<State>,
 }
 
 impl fmt::Debug for DoubleBarrier {
@@ -222,42 +219,50 @@ impl DoubleBarrier {
         let inner = &self.inner;
         let (session, size) = (inner.session.shared(), inner.members.size());
         let mut key = MemberKey::new(inner.clone()).await?;
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         loop {
-            let (round, seen) = inner.round().await?;
-            let own = round.own(&inner.me, session.id.lease());
-            let came = key.written.is_some();
+            let (state, seen) = inner.state().await?;
+            let own = state.own(&inner.me, session.id.lease());
+            let registered = key.written.is_some();
             // A session that was resumed has come already.
             if let Some(own) = own {
                 key.written = Some(own.mod_revision);
             }
-            match round.to_enter(&inner.me, session.id.lease(), size, came) {
-                ToEnter::Come => {
-                    key = owned_by_a_task(async move {
-                        key.come(&round).await?;
+            match state.enter_step(&inner.me, session.id.lease(), size, registered) {
+                EnterStep::Register => {
+                    key = run_detached(async move {
+                        key.register(&state).await?;
                         Ok::<_, Error>(key)
                     })
                     .await?;
                 }
-                ToEnter::Ready { roster } => inner.say_ready(&round, &roster, &mut retry).await?,
-                ToEnter::Finish => inner.finish(&round, &mut retry).await?,
-                ToEnter::Inside => {
-                    key.entered = Some(round.guard);
+                EnterStep::MarkReady { roster } => {
+                    inner
+                        .attempt(inner.layout.mark_ready(&state, &roster), &mut backoff)
+                        .await?;
+                }
+                EnterStep::Finish => {
+                    inner
+                        .attempt(inner.layout.finish(&state), &mut backoff)
+                        .await?
+                }
+                EnterStep::Entered => {
+                    key.entered = Some(state.generation_revision);
                     return Ok(Inside {
                         key,
-                        generation: round.generation,
-                        roster: round.ready.unwrap_or_default(),
+                        generation: state.generation,
+                        roster: state.ready.unwrap_or_default(),
                     });
                 }
-                ToEnter::Wait(until) => match inner.wait(&until, seen).await {
-                    Ok(()) => retry = Retry::new(),
-                    Err(error) => inner.watch_failed(error, &mut retry).await?,
+                EnterStep::Wait(until) => match inner.wait(&until, seen).await {
+                    Ok(()) => backoff = Backoff::new(),
+                    Err(error) => inner.watch_failed(error, &mut backoff).await?,
                 },
-                ToEnter::Mismatch { others } => {
+                EnterStep::Mismatch { others } => {
                     return Err(EnterError::Mismatch { own: size, others });
                 }
-                ToEnter::Full { roster } => return Err(EnterError::Full { roster }),
-                ToEnter::Replaced => {
+                EnterStep::Full { roster } => return Err(EnterError::Full { roster }),
+                EnterStep::Replaced => {
                     return Err(EnterError::Replaced {
                         member: inner.me.clone(),
                     });
@@ -276,7 +281,7 @@ impl DoubleBarrier {
         }
         let inner = &self.inner;
         // Those who wait do not follow every arrival; if there is no answer in a second, what was seen last must do.
-        let _ = tokio::time::timeout(Duration::from_secs(1), inner.round()).await;
+        let _ = tokio::time::timeout(Duration::from_secs(1), inner.state()).await;
         let mut here: Vec<String> = {
             let last = inner.last.lock();
             last.members
@@ -347,39 +352,30 @@ impl Inside {
     pub async fn leave(mut self) -> Result<(), Error> {
         let inner = self.key.inner.clone();
         let session = inner.session.shared();
-        let guard = self.key.entered.unwrap_or_default();
-        let mut retry = Retry::new();
+        let (layout, me) = (&inner.layout, &inner.me);
+        let written = self.key.written.unwrap_or_default();
+        let generation_revision = self.key.entered.unwrap_or_default();
+        let mut backoff = Backoff::new();
         loop {
-            let (round, seen) = inner.round().await?;
-            match round.to_leave(&inner.me, session.id.lease(), guard) {
-                ToLeave::Over => {
+            let (state, seen) = inner.state().await?;
+            let request = match state.leave_step(me, session.id.lease(), generation_revision) {
+                LeaveStep::Done => {
                     self.key.written = None;
                     return Ok(());
                 }
-                ToLeave::SayLeft => {
-                    let txn = self.key.mine(&round).then(inner.left());
-                    inner.attempt(txn, &mut retry).await?;
-                }
-                ToLeave::Leave => {
-                    let txn = self.key.mine(&round).then(inner.left());
-                    let gone = Delete::key(inner.layout.member(&inner.me));
-                    inner.attempt(txn.then(gone), &mut retry).await?;
-                }
-                ToLeave::LeaveAsLast => {
-                    let mut txn = self.key.mine(&round);
-                    for (start, end) in inner.layout.other_members(&inner.me) {
-                        txn = txn.when(Compare::absent(start).over(end));
+                LeaveStep::MarkLeft => layout.mark_left(&state, me, written),
+                LeaveStep::Leave => layout.leave(&state, me, written),
+                LeaveStep::LeaveAsLast => layout.leave_as_last(&state, me, written),
+                LeaveStep::Finish => layout.finish(&state),
+                LeaveStep::Wait(member) => {
+                    match inner.wait(&Until::Gone(member), seen).await {
+                        Ok(()) => backoff = Backoff::new(),
+                        Err(error) => inner.watch_failed(error, &mut backoff).await?,
                     }
-                    let gone = Delete::key(inner.layout.member(&inner.me));
-                    let txn = inner.over(&round, txn.then(gone));
-                    inner.attempt(txn, &mut retry).await?;
+                    continue;
                 }
-                ToLeave::Finish => inner.finish(&round, &mut retry).await?,
-                ToLeave::Wait(member) => match inner.wait(&Until::Gone(member), seen).await {
-                    Ok(()) => retry = Retry::new(),
-                    Err(error) => inner.watch_failed(error, &mut retry).await?,
-                },
-            }
+            };
+            inner.attempt(request, &mut backoff).await?;
         }
     }
 }
@@ -399,7 +395,7 @@ impl MemberKey {
     async fn new(inner: Arc<Inner>) -> Result<Self, Error> {
         let session = inner.session.shared();
         session.check_alive()?;
-        let turns = session.turns(&inner.layout.member(&inner.me).into());
+        let turns = session.turns(&String::from_utf8_lossy(&inner.layout.member(&inner.me)).into());
         let mut lost = session.lost();
         let turn = tokio::select! {
             biased;
@@ -415,39 +411,17 @@ impl MemberKey {
     }
 
     /// Writes the key, if the generation is as it was.
-    async fn come(&mut self, round: &Round) -> Result<(), Error> {
+    async fn register(&mut self, state: &State) -> Result<(), Error> {
         let inner = &self.inner;
         let session = inner.session.shared();
-        let key = inner.layout.member(&inner.me);
-        let before = round.members.iter().find(|member| member.id == inner.me);
-        let ready = inner.layout.ready();
-        let as_before = match before {
-            None => Compare::absent(&key),
-            Some(member) => Compare::mod_revision(&key, CompareResult::Equal, member.mod_revision),
-        };
-        let is_ready = match round.ready {
-            None => Compare::absent(&ready),
-            Some(_) => Compare::version(&ready, CompareResult::Greater, 0),
-        };
-        let put = Put::new(&key, inner.members.size().to_string()).lease(session.id.lease());
-        let txn = Txn::new()
-            .when(inner.same_generation(round))
-            .when(is_ready)
-            .when(as_before)
-            .then(put);
-        if let Once::Done(revision) = inner.lanes.run(session, txn, true).await? {
+        let request =
+            inner
+                .layout
+                .register(state, &inner.me, inner.members.size(), session.id.lease());
+        if let Once::Done(revision) = inner.lanes.run(session, Txn { request }, true).await? {
             self.written = Some(revision);
         }
         Ok(())
-    }
-
-    /// A transaction for as long as the key is as it was written, and the generation is this one.
-    fn mine(&self, round: &Round) -> Txn {
-        let key = self.inner.layout.member(&self.inner.me);
-        let written = self.written.unwrap_or_default();
-        Txn::new()
-            .when(self.inner.same_generation(round))
-            .when(Compare::mod_revision(key, CompareResult::Equal, written))
     }
 }
 
@@ -457,26 +431,19 @@ impl Drop for MemberKey {
             return;
         };
         let inner = self.inner.clone();
-        let key = inner.layout.member(&inner.me);
-        let mut txn = Txn::new()
-            .when(Compare::mod_revision(&key, CompareResult::Equal, written))
-            .then(Delete::key(&key));
-        if let Some(guard) = self.entered {
-            let generation = inner.layout.generation();
-            txn = txn
-                .when(Compare::mod_revision(
-                    generation,
-                    CompareResult::Equal,
-                    guard,
-                ))
-                .then(inner.left());
-        }
+        let txn = Txn {
+            request: inner.layout.withdraw(&inner.me, written, self.entered),
+        };
         let turn = self.turn.take();
         self.inner.session.shared().spawn(async move {
             let session = inner.session.shared();
             let request = || session.client.txn(txn.clone());
             if let Err(error) = session.until_settled(request).await {
-                tracing::debug!(key, "goes with its session: {error}");
+                let key = inner.layout.member(&inner.me);
+                tracing::debug!(
+                    key = &*String::from_utf8_lossy(&key),
+                    "goes with its session: {error}"
+                );
             }
             drop(turn);
         });
@@ -489,60 +456,27 @@ impl Inner {
     }
 
     /// The state, and the revision it was read at.
-    async fn round(&self) -> Result<(Round, i64), Error> {
+    async fn state(&self) -> Result<(State, i64), Error> {
         let client = self.session.client();
         let all = || client.get(Get::prefix(self.layout.prefix()));
-        let answer = self.session().until_answered("to look", all).await?;
-        let round = Round::read(&self.layout, &answer.kvs)?;
-        *self.last.lock() = round.clone();
-        Ok((round, revision(answer.header.as_ref())))
-    }
-
-    fn same_generation(&self, round: &Round) -> Compare {
-        let key = self.layout.generation();
-        Compare::mod_revision(key, CompareResult::Equal, round.guard)
-    }
-
-    fn left(&self) -> Put {
-        Put::new(self.layout.left(&self.me), "")
-    }
-
-    /// Counts the generation and removes what belongs to it.
-    fn over(&self, round: &Round, txn: Txn) -> Txn {
-        let count = (round.generation + 1).to_string();
-        txn.then(Put::new(self.layout.generation(), count))
-            .then(Delete::key(self.layout.ready()))
-            .then(Delete::prefix(self.layout.all_left()))
-    }
-
-    async fn finish(&self, round: &Round, retry: &mut Retry) -> Result<(), Error> {
-        let members = self.layout.members();
-        let nobody = Compare::absent(&members).over(prefix_end(&members));
-        let txn = Txn::new().when(self.same_generation(round)).when(nobody);
-        self.attempt(self.over(round, txn), retry).await
-    }
-
-    async fn say_ready(
-        &self,
-        round: &Round,
-        roster: &[String],
-        retry: &mut Retry,
-    ) -> Result<(), Error> {
-        let ready = self.layout.ready();
-        let txn = Txn::new()
-            .when(self.same_generation(round))
-            .when(Compare::absent(&ready))
-            .then(Put::new(ready, roster.join("/")));
-        self.attempt(txn, retry).await
+        let response = self.session().until_answered("to look", all).await?;
+        let state = State::parse(&self.layout, &response.kvs).map_err(|pair| {
+            let key = String::from_utf8_lossy(&pair.key);
+            baton_client::Error::Malformed(format!(
+                "{key} is no key of a double barrier: remove it"
+            ))
+        })?;
+        *self.last.lock() = state.clone();
+        Ok((state, revision(response.header.as_ref())))
     }
 
     /// Sends a change after which the state is read again in any case, so that nothing depends on its outcome.
-    async fn attempt(&self, txn: Txn, retry: &mut Retry) -> Result<(), Error> {
-        match self.session.client().txn(txn).await {
+    async fn attempt(&self, request: TxnRequest, backoff: &mut Backoff) -> Result<(), Error> {
+        match self.session.client().txn(Txn { request }).await {
             Ok(_) => Ok(()),
-            Err(error) if passes(&error) => {
+            Err(error) if is_transient(&error) => {
                 tracing::debug!(barrier = self.name, "looking again: {error}");
-                retry.pause().await;
+                backoff.pause().await;
                 Ok(())
             }
             Err(error) => Err(error.into()),
@@ -550,15 +484,12 @@ impl Inner {
     }
 
     /// A watch that broke is begun again behind a new read.
-    async fn watch_failed(&self, error: WatchError, retry: &mut Retry) -> Result<(), Error> {
-        if !watch_passes(&error) {
-            return Err(match error {
-                WatchError::Failed(error) => error.into(),
-                error => baton_client::Error::Malformed(error.to_string()).into(),
-            });
+    async fn watch_failed(&self, error: WatchError, backoff: &mut Backoff) -> Result<(), Error> {
+        if !is_transient_watch(&error) {
+            return Err(watch_failure(error).into());
         }
         tracing::debug!(barrier = self.name, "looking again: {error}");
-        retry.pause().await;
+        backoff.pause().await;
         Ok(())
     }
 
@@ -587,7 +518,7 @@ impl Inner {
         };
         let either = async {
             match &mut other {
-                Some(other) => happens(other).await,
+                Some(other) => next_event(other).await,
                 None => std::future::pending().await,
             }
         };
@@ -595,14 +526,14 @@ impl Inner {
         tokio::select! {
             biased;
             _ = &mut lost => Ok(()),
-            told = happens(&mut one) => told,
-            told = either => told,
+            event = next_event(&mut one) => event,
+            event = either => event,
         }
     }
 }
 
 /// Waits for an event.
-async fn happens(watcher: &mut Watcher) -> Result<(), WatchError> {
+async fn next_event(watcher: &mut Watcher) -> Result<(), WatchError> {
     while watcher.next().await?.events.is_empty() {}
     Ok(())
 }

@@ -1,0 +1,119 @@
+//! The countdown latch RPCs. A request with a count of 0 uses the stored count.
+
+use baton_proto::etcdserverpb::TxnResponse;
+use baton_proto::etcdserverpb::response_op::Response;
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_recipes_core::latch::{Latch, missing};
+use baton_recipes_core::{parse_decimal, txn};
+use baton_state_machine::KeyRange;
+use tokio::time::timeout;
+
+use super::dedup::{self, noting};
+use super::wait_queue::ChangeListener;
+use super::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_segment, read};
+use crate::core::scan;
+use crate::rpc::error::RpcError;
+
+/// Records an arrival. A retried call gets its first response.
+pub(crate) async fn arrive(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ArriveAtLatchRequest,
+) -> Result<pb::ArriveAtLatchResponse, RpcError> {
+    let arrival = record_arrival(coordinator, caller, request);
+    let (count, response) = coordinator.once_or(caller, dedup::txn, arrival).await?;
+    let missing = match response
+        .responses
+        .last()
+        .and_then(|op| op.response.as_ref())
+    {
+        Some(Response::ResponseRange(arrivals)) => missing(count, arrivals.count),
+        _ => count,
+    };
+    Ok(pb::ArriveAtLatchResponse { missing })
+}
+
+/// Returns the latch's count, and the response of the transaction that counted the arrivals.
+async fn record_arrival(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ArriveAtLatchRequest,
+) -> Result<(u32, TxnResponse), RpcError> {
+    check_segment(&request.latch)?;
+    let latch = Latch(&request.latch);
+    let who = match request.who {
+        who if who.is_empty() => format!("{:016x}", coordinator.rpc.lease_ids.draw()),
+        who => who,
+    };
+    check_segment(&who)?;
+    coordinator.core.read_barrier().await?;
+    loop {
+        let (count, created) = agreed_count(coordinator, caller, latch, request.count).await?;
+        let txn = latch.arrive_and_count(&who, count, created);
+        let response = coordinator.rpc.write(&noting(caller, &count), txn).await?;
+        if response.succeeded {
+            return Ok((count, response));
+        }
+    }
+}
+
+pub(crate) async fn reset(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    name: &str,
+) -> Result<(), RpcError> {
+    check_segment(name)?;
+    let delete = txn::delete_prefix(&Latch(name).prefix());
+    coordinator.rpc.write(caller, delete).await.map(drop)
+}
+
+/// Streams the number of missing participants until it is 0. The caller has validated the latch's name.
+pub(crate) async fn wait(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: &pb::WaitAtLatchRequest,
+    responses: &Responses<pb::WaitAtLatchResponse>,
+) -> Result<(), RpcError> {
+    let latch = Latch(&request.latch);
+    let all = txn::prefix(&latch.prefix());
+    let changes =
+        ChangeListener::of_range(&coordinator.core, &KeyRange::new(all.key, all.range_end));
+    coordinator.core.read_barrier().await?;
+    let caller = &coordinator.established(caller)?;
+    let mut sent = None;
+    while sent != Some(0) {
+        let (count, _) = agreed_count(coordinator, caller, latch, request.count).await?;
+        let (arrivals, _) = scan::range(&coordinator.core, caller, &latch.count_arrivals()).await?;
+        let missing = missing(count, arrivals.count);
+        if sent != Some(missing) {
+            sent = Some(missing);
+            // If the client has disconnected, the call is cancelled anyway.
+            let _ = responses
+                .send(Ok(pb::WaitAtLatchResponse { missing }))
+                .await;
+        } else if timeout(KEEPALIVE_INTERVAL, changes.next()).await.is_err() {
+            sent = None;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the latch's count and the create revision of its key, which is 0 before the first arrival.
+async fn agreed_count(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    latch: Latch<'_>,
+    requested: u32,
+) -> Result<(u32, i64), RpcError> {
+    let Some(stored) = read(coordinator, caller, &latch.count_key()).await? else {
+        return (requested != 0)
+            .then_some((requested, 0))
+            .ok_or(RpcError::LatchCount);
+    };
+    let count = parse_decimal(&stored.value).ok_or(RpcError::StoredNumber)?;
+    match requested == 0 || requested == count {
+        true => Ok((count, stored.create_revision)),
+        false => Err(RpcError::LatchCount),
+    }
+}
