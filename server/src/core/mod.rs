@@ -5,9 +5,9 @@ pub mod admission;
 mod leadership;
 mod members;
 pub mod proposal;
-mod proposing;
+mod propose;
+mod read_barrier;
 pub mod read_index;
-mod reading;
 pub mod scan;
 mod status;
 
@@ -42,7 +42,7 @@ pub use crate::core::read_index::ReadError;
 pub use crate::raft::Leadership;
 pub use leadership::{AskError, TransferError};
 pub use members::MembersError;
-pub use proposing::ProposeError;
+pub use propose::ProposeError;
 pub use status::RaftStatus;
 
 /// Pause while a snapshot of another member takes the place of the state.

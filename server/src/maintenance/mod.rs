@@ -1,6 +1,25 @@
-//! Background jobs: automatic compaction, disk space reclamation and divergence detection.
+//! Background jobs: compaction and divergence detection.
 
-pub mod auto_compact;
+pub mod compaction;
 pub mod corruption_check;
-pub mod reclaimer;
-pub mod rewrite;
+
+pub use compaction::{auto as auto_compact, defrag as reclaimer, rewrite}; // TEMP-ALIAS
+
+use crate::config::{AutoCompaction, DataChecks};
+use crate::core::Core;
+use crate::core::admission::Admission;
+use crate::storage::compactor::Compactor;
+
+/// Runs all background jobs for as long as it is polled.
+pub async fn run(
+    core: &Core,
+    compactor: &Compactor,
+    admission: &Admission,
+    auto_compaction: AutoCompaction,
+    data_checks: DataChecks,
+) {
+    tokio::join!(
+        compaction::run(core, compactor, admission, auto_compaction),
+        corruption_check::run(data_checks, core.clone()),
+    );
+}

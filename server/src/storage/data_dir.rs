@@ -27,8 +27,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Disk;
 use super::fjall_store::{FjallStore, StateError};
+use super::fs_util::sync_dir;
 use super::real_disk::RealDisk;
-use super::tree::sync_dir;
 
 /// Format of the directory that this version writes.
 const FORMAT: u32 = 1;

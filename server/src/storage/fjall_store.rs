@@ -18,8 +18,8 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 
+use super::fs_util::{self, sync_dir};
 use super::state_store::behind;
-use super::tree::{self, sync_dir};
 use super::{
     AllRows, Beside, EachRow, Needed, Replacement, Rows, SCAN_BYTES, Snapshot, StateStore,
     out_of_space,
@@ -430,7 +430,7 @@ impl FjallStore {
         ingest(&open, rows)?;
         // See `begin_journal`.
         open.write_durably([nothing()])?;
-        tree::sync(&open.path)?;
+        fs_util::sync(&open.path)?;
         Ok(open)
     }
 
@@ -606,8 +606,8 @@ fn begin(path: &Path) -> fjall::Result<()> {
     if copy.try_exists()? {
         fs::remove_dir_all(&copy)?;
     }
-    tree::copy(&made, &copy, |from, to| fs::copy(from, to).map(drop))?;
-    tree::sync(&copy)?;
+    fs_util::copy(&made, &copy, |from, to| fs::copy(from, to).map(drop))?;
+    fs_util::sync(&copy)?;
     fs::rename(copy, path)?;
     path.parent().map_or(Ok(()), sync_dir)?;
     Ok(())
@@ -807,7 +807,7 @@ fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<Open> {
             fs::remove_dir_all(&path)?;
         }
         // But for the newest journal, fjall does not change what is in a file.
-        tree::copy(damaged, &path, |from, to| fs::hard_link(from, to))?;
+        fs_util::copy(damaged, &path, |from, to| fs::hard_link(from, to))?;
         fs::remove_file(path.join(&journal))?;
         fs::write(path.join(&journal), &content[..len])?;
         Open::at(path.clone())
@@ -832,7 +832,7 @@ fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<Open> {
         open.replaced.store(true, Ordering::Relaxed);
         return Err(io::Error::other("tables have later batches"));
     }
-    tree::sync(&path)?;
+    fs_util::sync(&path)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     set_current(dir, &name)?;
     set_aside(dir, damaged)?;

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::data_dir::read_identity;
 use super::fjall_store::{self, FjallStore, StateError};
-use super::tree;
+use super::fs_util;
 use super::wal::{LogEntry, LogId, Payload, survey};
 use super::{APPLIED_KEY, MEMBERSHIP_KEY, RealDisk, STATE_HASH_KEY, Snapshot, StateStore};
 
@@ -114,7 +114,7 @@ fn inspect_state(member_dir: &Path) -> io::Result<Value> {
         return Ok(Value::Null);
     };
     let copy = TempDir::new()?;
-    tree::copy(&member_dir.join(&name), &copy.0.join(&name), |from, to| {
+    fs_util::copy(&member_dir.join(&name), &copy.0.join(&name), |from, to| {
         fs::copy(from, to).map(drop)
     })?;
     fs::write(copy.0.join("CURRENT"), &name)?;

@@ -10,6 +10,7 @@ mod data_dir;
 mod disk;
 mod fjall_store;
 pub mod flusher;
+mod fs_util;
 mod inspect;
 mod mem_store;
 mod meta;
@@ -20,7 +21,6 @@ mod sim_disk;
 pub mod state_digest;
 pub mod state_hash;
 mod state_store;
-mod tree;
 pub mod wal;
 
 use std::io;

@@ -130,13 +130,13 @@ points! {
 }
 
 #[cfg(feature = "chaos")]
-mod armed;
-mod bugs;
-#[cfg(feature = "chaos")]
-pub use armed::{arm, by_wall_clock, mutants, point, points, reach, simulate, start};
+mod failpoints;
+mod mutations;
 #[cfg(feature = "chaos")]
 pub use baton_state_machine::planted::plant;
-pub use bugs::{
+#[cfg(feature = "chaos")]
+pub use failpoints::{arm, by_wall_clock, mutants, point, points, reach, simulate, start};
+pub use mutations::{
     ack_before_sync, apply_twice, delay_expiry, guess_revision, look_away, now, positions_apart,
     split_events,
 };

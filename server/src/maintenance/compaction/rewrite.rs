@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use baton_state_machine::{CompactCursor, RowChange, State, rows_before};
 
-use super::reclaimer::{is_mostly_unused, members_before};
+use super::defrag::{is_mostly_unused, members_before};
 use crate::core::Core;
 use crate::core::admission::Admission;
 use crate::storage::Needed;

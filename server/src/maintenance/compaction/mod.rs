@@ -1,0 +1,40 @@
+//! MVCC compaction, from the request to the disk space that it frees.
+//!
+//! | Step | Where | What happens |
+//! |---|---|---|
+//! | Request | A client, or [`auto`] on the leader | Proposes a compaction through Raft |
+//! | Apply | The state machine | Refuses reads below the compact revision from now on. Nothing is removed yet |
+//! | Rewrite | [`rewrite`] | If few rows survive, copies them into a new state store |
+//! | Remove | [`Compactor`] | Trims the index in small batches, and deletes the rows unless the store was rewritten |
+//! | Defragment | [`defrag`] | Merges the store's files if most of their space is still unused |
+//!
+//! Only the first two steps are replicated. Each member runs the others at its own pace.
+
+pub mod auto;
+pub mod defrag;
+pub mod rewrite;
+
+use crate::config::AutoCompaction;
+use crate::core::Core;
+use crate::core::admission::Admission;
+use crate::storage::compactor::Compactor;
+
+/// Runs the background steps for as long as it is polled.
+pub(super) async fn run(
+    core: &Core,
+    compactor: &Compactor,
+    admission: &Admission,
+    mode: AutoCompaction,
+) {
+    tokio::join!(
+        compactor.run(
+            core.state(),
+            core.compacted(),
+            || core.room_to_apply(),
+            |rows, rewritten| rewrite::remove(core, rows, rewritten),
+            |revision| rewrite::write_anew(core, compactor, admission, revision),
+        ),
+        defrag::run(core, compactor),
+        auto::run(mode, core.clone()),
+    );
+}
