@@ -1,4 +1,4 @@
-//! Where an endpoint is.
+//! Parses endpoint addresses.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Requests about users, roles and permissions.
+//! The Auth API: users, roles and permissions.
 
 use baton_proto::authpb;
 use baton_proto::etcdserverpb as pb;

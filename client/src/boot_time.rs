@@ -1,4 +1,4 @@
-//! A clock that goes on while the machine is suspended.
+//! A monotonic clock that keeps counting while the machine is suspended.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The client: what its requests share, and those on keys.
+//! The `Client` type and its KV API.
 
 use std::io;
 use std::sync::Arc;

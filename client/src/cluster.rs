@@ -1,4 +1,4 @@
-//! Requests about members.
+//! The Cluster API: listing and changing members.
 
 use baton_proto::etcdserverpb as pb;
 use pb::cluster_client::ClusterClient;

@@ -1,4 +1,4 @@
-//! One HTTP/2 connection, and whether a request ever left on it.
+//! An HTTP/2 connection that tracks whether a request was sent, which decides whether a retry is safe.
 
 use std::io;
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! What every request goes through: choose an endpoint, send, judge the failure, perhaps again.
+//! The request loop: picks an endpoint, sends, classifies a failure and retries.
 
 use std::sync::Arc;
 use std::time::Duration;

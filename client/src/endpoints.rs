@@ -1,4 +1,4 @@
-//! The endpoints of a client: which is asked, and which are left alone for a while.
+//! Endpoint selection and failover, with backoff for failed endpoints.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! What can go wrong, and whether it is known what happened.
+//! Client errors, and whether the failed request took effect.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Whether the server speaks on a new connection: it counts as open from then on.
+//! Waits for the server's first HTTP/2 bytes before a connection counts as established.
 //!
-//! A client takes the handshake of TLS 1.3 for done before the server has looked at its certificate, and the kernel takes
-//! connections for a server that is suspended. Neither server says a word of HTTP/2, and no request may be lost to them.
+//! A TLS 1.3 client finishes its handshake before the server has verified its certificate, and the kernel accepts connections
+//! for a suspended server. Neither server sends any HTTP/2, and no request may be lost to them.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;

@@ -1,4 +1,4 @@
-//! Guards: prefixes under which only the holder of a lock may write; and who held which lock. etcd has neither.
+//! The write guard and hold history APIs, which etcd does not have.
 
 use baton_proto::v1;
 use v1::baton_client::BatonClient;

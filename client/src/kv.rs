@@ -1,4 +1,4 @@
-//! Requests on keys, as values.
+//! Builders for KV requests and transactions.
 
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;

@@ -89,6 +89,8 @@ mod connection;
 mod core;
 mod endpoints;
 mod error;
+#[doc(hidden)]
+pub mod go;
 mod greeting;
 mod guards;
 mod kv;

@@ -1,7 +1,5 @@
-//! The server's own lock and election services.
-//!
-//! They are what other languages use. `baton-recipes` has locks and elections that also tell when they
-//! are lost, and that write with a fencing token.
+//! The Lock and Election APIs, as clients in other languages use them. The locks and elections of `baton-recipes` add loss
+//! notification and fenced writes.
 
 use std::time::Duration;
 

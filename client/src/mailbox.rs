@@ -1,4 +1,4 @@
-//! What a watcher was told and has not taken yet.
+//! The queue of notifications that a watcher has not consumed yet.
 
 use std::collections::VecDeque;
 

@@ -1,6 +1,5 @@
-//! Requests to one member: its condition, its store, its leadership.
-//!
-//! They go to the endpoint in use. To ask a given one, see [`Client::at`].
+//! The Maintenance API: a member's status, store and leadership. Requests go to the current endpoint; [`Client::at`] selects
+//! another.
 
 use baton_proto::etcdserverpb as pb;
 use pb::alarm_request::AlarmAction;

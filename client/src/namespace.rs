@@ -1,4 +1,4 @@
-//! A prefix before every key, put on by the client and taken off again.
+//! Client-side namespaces: adds a prefix to the keys of requests and strips it from responses.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb;

@@ -1,4 +1,4 @@
-//! How a client connects.
+//! Connection options.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Answers that come in parts.
+//! Server-streamed responses.
 
 use std::time::Duration;
 

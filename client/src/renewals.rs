@@ -1,9 +1,7 @@
-//! The renewals of all sessions of a client, on one stream.
+//! Multiplexes all lease renewals of a client on one keep-alive stream.
 //!
-//! A task owns the stream. It opens it when the first renewal is wanted, sends each renewal as it comes,
-//! and pairs answers with the renewals of the same lease in the order they were sent. When the stream
-//! breaks, or is silent for too long, it opens another one elsewhere and sends again what was not
-//! answered: renewing twice is renewing once.
+//! A task opens the stream on demand and matches responses to the renewals of each lease in FIFO order. If the stream breaks
+//! or times out, the task fails over and resends the pending renewals, which are idempotent.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

@@ -1,6 +1,4 @@
-//! What is safe to repeat: the one place that says it.
-//!
-//! A request has an [`Effect`], its failure a [`Fate`]; [`next`] decides by the two.
+//! The retry policy. [`next`] decides from a request's [`Effect`] and its failure's [`Fate`] whether a retry is safe.
 
 use std::error::Error as _;
 

@@ -1,7 +1,7 @@
-//! Time and chance of a simulation, in the place of the machine's.
+//! Replaces the clock and randomness under deterministic simulation.
 //!
-//! A simulated cluster and all its clients share a thread, and have to do the same again from the same seed. Their time is
-//! tokio's, which stands still while anything works.
+//! A simulated cluster and its clients share one thread and must replay identically from a seed. They use tokio's paused
+//! clock, which advances only when all tasks are idle.
 
 use std::cell::RefCell;
 use std::time::Duration;

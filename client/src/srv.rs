@@ -1,4 +1,4 @@
-//! Where a cluster is reached, from the DNS of its domain.
+//! Discovers endpoints through DNS SRV records.
 
 use std::io;
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Whom to trust, and who one is, on connections that are encrypted.
+//! TLS configuration: trusted CAs and the client certificate.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Who is asking: the token a user and password are exchanged for.
+//! Exchanges a user name and password for an auth token.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Watching keys.
+//! The Watch API.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb;

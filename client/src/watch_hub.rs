@@ -1,8 +1,7 @@
-//! All watches of a client, on one stream.
+//! Multiplexes all watches of a client on one stream.
 //!
-//! A task owns the stream and knows of each watch where it stands: the revision from which on nothing was
-//! told yet. When the stream breaks, or the member loses its leader, it opens another one elsewhere and
-//! begins every watch again from there.
+//! A task tracks the next undelivered revision of each watch. If the stream breaks or the member loses its leader, the task
+//! fails over and resumes every watch from that revision.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;

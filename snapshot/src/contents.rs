@@ -1,4 +1,4 @@
-//! What etcd keeps in its buckets. Numbers in keys and values are big-endian.
+//! The contents of etcd's bbolt buckets. Integers in keys and values are big-endian.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hasher};

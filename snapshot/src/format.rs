@@ -1,4 +1,4 @@
-//! The numbers of a bbolt file. All are little-endian.
+//! The on-disk format of bbolt. Integers are little-endian.
 
 /// Bytes of the header of a page: id, flags, count of elements, further pages that belong to it.
 pub const HEADER: usize = 16;

@@ -1,4 +1,4 @@
-//! What holds whatever is in a database. A test calls it with some inputs, and a target in `tools/fuzz/` with many.
+//! Invariants that must hold for any input file, shared by a test and a fuzz target in `tools/fuzz/`.
 
 use std::path::Path;
 

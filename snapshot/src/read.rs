@@ -1,4 +1,4 @@
-//! Reading a database page by page. Nothing in it is trusted: it may be damaged, or made to do harm.
+//! A bbolt reader for untrusted files, which may be corrupt or malicious.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};

@@ -1,8 +1,8 @@
-//! A snapshot in a new data directory, and the cluster that it is to become.
+//! A restored data directory: a snapshot and the configuration of the new cluster.
 //!
-//! `batonctl snapshot restore` puts it there, and the server takes it in when it first starts. `member/meta.json` says whose
-//! a data directory is; here it has a format that earlier servers do not know. It is there first and complete last, so no
-//! server takes the directory for an empty one, or half a snapshot for a whole one.
+//! `batonctl snapshot restore` writes the directory, and the server imports it on first start. `member/meta.json` identifies
+//! the member, in a format that older servers do not know. It is created first and completed last, so no server mistakes the
+//! directory for an empty one, or a partial snapshot for a complete one.
 
 use std::fs::{self, DirBuilder, DirEntry, File, OpenOptions};
 use std::io::{self, Write};

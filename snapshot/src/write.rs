@@ -1,9 +1,9 @@
-//! Writing a database in a stream.
+//! A streaming bbolt writer.
 //!
-//! Its first page says where the tree of buckets begins and how many pages there are, which is known last. So rows are given
-//! twice: first to learn the [`Layout`], then to write. Those of [`keys`](Writer::keys) are given once: there are too many. It is
-//! enough to know what they take together, for their leaves are nearly full, and the few pages that remain are left free. Each
-//! bucket is a tree that is built from its leaves up, with one open page on each level.
+//! The first page holds the root of the bucket tree and the page count, which are known last. Rows are therefore supplied
+//! twice: once to compute the [`Layout`] and once to write. The rows of [`keys`](Writer::keys) are too many for that and are
+//! supplied once. Their total size is enough, because their leaves are nearly full and the few spare pages are left free.
+//! Each bucket is a B+ tree built bottom-up, with one open page per level.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,4 @@
-//! Snapshots of real etcd servers, and what these servers said they held.
+//! Reads snapshots of real etcd servers and compares them with what those servers reported.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! What is written, read back; and damaged in every way that chance finds.
+//! Round-trip tests of the writer, and tests with randomly corrupted files.
 
 use std::io::Write;
 use std::path::Path;

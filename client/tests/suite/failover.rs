@@ -1,4 +1,4 @@
-//! Several endpoints.
+//! Tests of failover between endpoints.
 
 use baton_client::{Client, Error, Options, Outcome};
 use baton_test_cluster::process::{Program, free_port};

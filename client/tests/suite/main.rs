@@ -1,4 +1,4 @@
-//! The client against real servers: every claim is made of Baton and of etcd.
+//! Integration tests of the client. Each runs against both Baton and etcd.
 
 mod failover;
 mod leases;

@@ -1,4 +1,4 @@
-//! What is asked of members and of the cluster.
+//! Tests of the Cluster and Maintenance APIs.
 
 use baton_client::{Client, pb};
 use baton_test_cluster::process::Program;

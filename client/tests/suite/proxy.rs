@@ -1,4 +1,4 @@
-//! A server's address at which answers can be withheld and connections cut; and servers that only pretend.
+//! A proxy that withholds responses and cuts connections, and fake servers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

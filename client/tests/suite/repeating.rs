@@ -1,4 +1,4 @@
-//! What is repeated, and what is not.
+//! Tests of which requests are retried.
 
 use std::time::Duration;
 

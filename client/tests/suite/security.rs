@@ -1,4 +1,4 @@
-//! Encrypted connections and users.
+//! Tests of TLS and authentication.
 
 use std::sync::{Arc, Mutex};
 
