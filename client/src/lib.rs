@@ -89,8 +89,6 @@ mod connection;
 mod core;
 mod endpoints;
 mod error;
-#[doc(hidden)]
-pub mod go;
 mod greeting;
 mod guards;
 mod kv;
