@@ -15,7 +15,7 @@ use crate::commands::{
     history, kv, latch, lease, lock, maintenance, man, member, mirror, once, queue, rate, run,
     semaphore, service, snapshot, txn, version, watch, why,
 };
-use crate::failure::{BAD_ARGUMENTS, Failure, Result};
+use crate::error::{BAD_ARGUMENTS, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::help;
 use crate::output::{self, Output, complain};

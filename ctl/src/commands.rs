@@ -44,7 +44,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
 use bytes::Bytes;
 
-use crate::failure::{BAD_FEATURE, Failure, Result};
+use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
 
 /// An argument's bytes, which need not be text.

@@ -11,7 +11,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, Parser};
 use prost::Message;
 use tonic::Status;
 
-use crate::failure::{BAD_FEATURE, Failure, Result};
+use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
 use crate::output::{Format, Output};
 

@@ -4,18 +4,21 @@
 mod built;
 mod cli;
 mod commands;
-mod failure;
+mod error;
 mod flags;
 mod go;
-mod guard;
 mod help;
 mod output;
 mod progress;
 mod signals;
 mod supervise;
+mod supervisor;
 mod terminal;
 
 use std::process::ExitCode;
+
+use error as failure; // TEMP-ALIAS
+use supervisor as guard; // TEMP-ALIAS
 
 fn main() -> ExitCode {
     // Abort even in builds that unwind: a command must not keep running under a lock whose renewal task has panicked.
@@ -24,7 +27,7 @@ fn main() -> ExitCode {
         report(panic);
         std::process::abort();
     }));
-    if let Some(code) = guard::run_if_asked() {
+    if let Some(code) = supervisor::run_if_asked() {
         return ExitCode::from(code);
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -37,7 +40,7 @@ fn main() -> ExitCode {
             runtime.shutdown_background();
             outcome
         }
-        Err(error) => Err(failure::Failure::from(error)),
+        Err(error) => Err(error::Failure::from(error)),
     };
     output::wait_until_told();
     match outcome {

@@ -19,7 +19,7 @@ use prost::Message;
 
 pub use json::{Object, Value};
 
-use crate::failure::{BAD_FEATURE, Failure, Result};
+use crate::error::{BAD_FEATURE, Failure, Result};
 
 /// How answers are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -233,7 +233,7 @@ pub fn print(bytes: impl AsRef<[u8]>) -> Result<()> {
         .write_all(bytes.as_ref())
         .and_then(|()| stdout.flush());
     written.map_err(|error| match error.kind() {
-        ErrorKind::BrokenPipe => Failure::silent(crate::failure::ERROR),
+        ErrorKind::BrokenPipe => Failure::silent(crate::error::ERROR),
         _ => Failure::error(format!("cannot print: {error}")),
     })
 }

@@ -10,11 +10,11 @@ use futures_util::future::BoxFuture;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::commands::OTHER_KEYS;
-use crate::failure::{Failure, Result};
+use crate::error::{Failure, Result};
 use crate::go;
-use crate::guard::{Cause, Deadline, Guard, Manner, Order, Report, Under, now, rounded};
 use crate::output::tell;
 use crate::signals::Signals;
+use crate::supervisor::{Cause, Deadline, Guard, Manner, Order, Report, Under, now, rounded};
 
 /// What is told on standard error.
 #[derive(Clone, Copy, Debug)]

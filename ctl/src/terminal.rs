@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
-use crate::failure::{Failure, Result};
+use crate::error::{Failure, Result};
 
 /// Exit code of one who was interrupted.
 const INTERRUPTED: u8 = 130;

@@ -7,7 +7,7 @@ use clap::Subcommand;
 use pb::alarm_request::AlarmAction;
 
 use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::error::{Failure, Result};
 use crate::output::Answer;
 
 /// List and clear alarms (NOSPACE, CORRUPT)

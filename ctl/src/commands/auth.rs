@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 
 use super::{bytes, range_start, text};
 use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, Answer};
 use crate::terminal;

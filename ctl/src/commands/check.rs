@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tonic::codegen::{Service, http};
 
 use crate::cli::Context;
-use crate::failure::{BAD_FEATURE, ERROR, Failure, INVALID_INPUT, Result};
+use crate::error::{BAD_FEATURE, ERROR, Failure, INVALID_INPUT, Result};
 use crate::go;
 use crate::output;
 use crate::progress::waiting;

@@ -3,7 +3,7 @@
 use clap::Args;
 use clap_complete::Shell;
 
-use crate::failure::Result;
+use crate::error::Result;
 use crate::output;
 
 /// Print a shell completion script

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::cli::Context;
-use crate::failure::{ERROR, Failure, Result};
+use crate::error::{ERROR, Failure, Result};
 use crate::go;
 use crate::output::{Answer, Format, Health, complain};
 use crate::progress::waiting;

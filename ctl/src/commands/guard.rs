@@ -3,7 +3,7 @@
 use clap::Subcommand;
 
 use crate::cli::Context;
-use crate::failure::Result;
+use crate::error::Result;
 use crate::output::{self, Column, json_line, table_or_columns};
 
 /// Make the server reject writes under a prefix from anyone but a lock's holder

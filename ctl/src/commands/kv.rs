@@ -14,7 +14,7 @@ use pb::response_op::Response;
 use super::fence::{Fence, fenced, unexpected};
 use super::{bytes, is_serializable, range_start, text};
 use crate::cli::Context;
-use crate::failure::{BAD_FEATURE, Failure, Result};
+use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
 use crate::output::{self, Answer, Format, complain};
 use crate::progress::waiting;

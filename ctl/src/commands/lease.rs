@@ -12,7 +12,7 @@ use tonic::{Status, Streaming};
 
 use super::{lease_id, text};
 use crate::cli::Context;
-use crate::failure::{BAD_CONNECTION, Failure, Result, status_text};
+use crate::error::{BAD_CONNECTION, Failure, Result, status_text};
 use crate::go;
 use crate::output::{Answer, Format, complain};
 

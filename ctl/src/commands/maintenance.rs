@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::{endpoint, text};
 use crate::cli::Context;
-use crate::failure::{ERROR, Failure, Result};
+use crate::error::{ERROR, Failure, Result};
 use crate::go;
 use crate::output::{self, Answer, complain};
 use crate::progress::waiting;

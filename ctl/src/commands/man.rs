@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use crate::failure::Result;
+use crate::error::Result;
 
 /// Write the man pages to a directory
 #[derive(Args, Debug)]

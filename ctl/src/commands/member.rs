@@ -8,7 +8,7 @@ use clap::Subcommand;
 use super::replace::replace;
 use super::{is_serializable, text};
 use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::Answer;
 

@@ -12,7 +12,7 @@ use clap::Args;
 use super::hold::code_of;
 use super::{bytes, text};
 use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, complain};
 use crate::signals::Signals;

@@ -7,7 +7,7 @@ use baton_proto::etcdserverpb as pb;
 use tokio::time::Instant;
 
 use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::error::{Failure, Result};
 use crate::output::{Answer, complain};
 use crate::progress::waiting;
 

@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 use super::hold::code_of;
 use super::member::check_url;
 use crate::cli::Context;
-use crate::failure::{Failure, INTERRUPTED, Result};
+use crate::error::{Failure, INTERRUPTED, Result};
 use crate::go;
 use crate::output::{self, Answer, complain};
 use crate::progress::{Progress, waiting};

@@ -11,7 +11,7 @@ use pb::request_op::Request;
 
 use super::{kv, words};
 use crate::cli::Context;
-use crate::failure::{BAD_ARGUMENTS, Failure, INVALID_INPUT, Result};
+use crate::error::{BAD_ARGUMENTS, Failure, INVALID_INPUT, Result};
 use crate::flags;
 use crate::go;
 use crate::output::{self, Answer};

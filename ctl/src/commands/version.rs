@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::built;
-use crate::failure::Result;
+use crate::error::Result;
 use crate::output;
 
 /// The etcd API this program speaks.

@@ -21,7 +21,7 @@ use tonic::{Code, Request, Status, Streaming};
 
 use super::{bytes, kv, words};
 use crate::cli::Context;
-use crate::failure::{ERROR, Failure, INTERRUPTED, INVALID_INPUT, Result, status_text};
+use crate::error::{ERROR, Failure, INTERRUPTED, INVALID_INPUT, Result, status_text};
 use crate::flags;
 use crate::go;
 use crate::output::{self, Answer, complain};

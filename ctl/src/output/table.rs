@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_snapshot::Summary;
 
 use super::{Answer, Column, Health, put, put_line, unsupported};
-use crate::failure::Result;
+use crate::error::Result;
 use crate::go;
 
 /// Titles and rows.

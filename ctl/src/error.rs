@@ -104,7 +104,7 @@ impl From<baton_client::Error> for Failure {
             }
             Unavailable { waited, last } => Self::error(format!(
                 "context deadline exceeded: no endpoint could be reached within {}: {last}\n{}",
-                crate::go::duration(crate::guard::rounded(waited)),
+                crate::go::duration(crate::supervisor::rounded(waited)),
                 if last.contains("etcdserver: no leader") {
                     START_MAJORITY
                 } else if last.contains("client certificate") {
