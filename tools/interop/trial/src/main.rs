@@ -24,12 +24,12 @@
     reason = "runs real processes"
 )]
 
-mod configurations;
-mod history;
-mod meetings;
-mod numbers;
-mod rates;
-mod works;
+mod barrier;
+mod config;
+mod counter;
+mod exclusion;
+mod once;
+mod rate_limit;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -42,12 +42,12 @@ use anyhow::{Context, Result, bail};
 use clap::Parser;
 use rustix::time::{ClockId, clock_gettime};
 
-use configurations::{Seen, are_whole_and_in_order};
-use history::{Hold, handoffs};
-use meetings::{Meeting, are_complete};
-use numbers::{Numbers, are_given_once};
-use rates::{Permit, are_within};
-use works::{Word, are_done_once};
+use barrier::{Meeting, are_complete};
+use config::{Seen, are_whole_and_in_order};
+use counter::{Numbers, are_given_once};
+use exclusion::{Hold, handoffs};
+use once::{Word, are_done_once};
+use rate_limit::{Permit, are_within};
 
 #[derive(Parser)]
 #[command(name = "trial", about = "Contenders of any make for one name")]

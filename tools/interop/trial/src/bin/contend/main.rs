@@ -7,8 +7,8 @@
     reason = "shares a clock with other processes"
 )]
 
-mod meet;
-mod share;
+mod barrier;
+mod shared_state;
 
 use std::fmt::Display;
 use std::time::{Duration, UNIX_EPOCH};
@@ -47,10 +47,10 @@ async fn main() -> Result<()> {
     let session = Session::open(&client, Duration::from_secs(6)).await?;
     match way.as_str() {
         "cron" => return cron(session, name, turns).await,
-        "meet" => return meet::by_recipes(&client, session, name, turns).await,
-        "service" => return share::a_service(&client, name, turns).await,
-        "rate" => return share::a_rate(&client, name, turns).await,
-        "config" => return share::a_configuration(session, name, turns).await,
+        "meet" => return barrier::by_recipes(&client, session, name, turns).await,
+        "service" => return shared_state::a_service(&client, name, turns).await,
+        "rate" => return shared_state::a_rate(&client, name, turns).await,
+        "config" => return shared_state::a_configuration(session, name, turns).await,
         _ => {}
     }
     for turn in 0..turns + usize::from(stays) {
@@ -163,12 +163,12 @@ async fn hold(kind: &str, endpoints: &str, name: &str, turns: usize, stays: bool
         .await?;
     let mut baton = BatonClient::new(channel);
     match kind {
-        "meet" => return meet::by_calls(baton, name, turns).await,
-        "service" => return share::a_service_by_calls(baton, name, turns).await,
+        "meet" => return barrier::by_calls(baton, name, turns).await,
+        "service" => return shared_state::a_service_by_calls(baton, name, turns).await,
         "config" => {
             let client = connect(endpoints.split(','))?;
             let session = Session::open(&client, Duration::from_secs(6)).await?;
-            return share::a_configuration_by_calls(baton, session, name, turns).await;
+            return shared_state::a_configuration_by_calls(baton, session, name, turns).await;
         }
         _ => {}
     }
