@@ -1,11 +1,10 @@
 //! Answers in JSON, byte for byte as etcd writes them.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use baton_proto::log::{V2Action, V2Event, V2Node};
 
 use super::error::{self, Refusal};
-use crate::telemetry::logging::civil_time;
 
 /// What happened, in a line. A quiet one leaves out to what.
 pub(super) fn event(event: &V2Event, is_quiet: bool) -> Vec<u8> {
@@ -156,9 +155,8 @@ pub(super) fn quote(value: &[u8], text: &mut String) {
 
 /// A time of nanoseconds since 1970 as in RFC 3339, in UTC and as short as it can be.
 pub(super) fn time_text(nanos: u64) -> String {
-    let time = Duration::from_nanos(nanos);
-    let whole = civil_time(time);
-    let fraction = format!(".{:09}", time.subsec_nanos());
-    let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
-    format!("{whole}{fraction}Z")
+    let time =
+        humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(nanos)).to_string();
+    let shortest = time.trim_end_matches(['Z', '0']).trim_end_matches('.');
+    format!("{shortest}Z")
 }

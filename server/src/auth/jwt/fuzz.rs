@@ -44,7 +44,7 @@ pub fn key(der: &[u8]) {
         let file = KeyFile(Pem::new(tag, der));
         if let Some((_, key)) = file.public_key() {
             assert!(key.len() <= der.len());
-            assert!(rsa_bytes(key).is_none_or(|bytes| bytes < key.len()));
+            assert!(rsa_bytes(&key).is_none_or(|bytes| bytes < key.len()));
         }
         if let Some((private, public)) = file.sec1() {
             assert!(private.len() + public.len() < der.len());

@@ -9,7 +9,7 @@ use ring::signature::{
 };
 
 use super::JwtOptions;
-use super::key_file::{self, KeyFile};
+use super::key_file::{self, KeyFile, KeyType};
 
 /// A secret or a pair of keys, for one way of signing.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ pub(super) enum PrivateKey {
 
 /// A way of signing with a pair of keys.
 struct Method {
-    kind: Kind,
+    key_type: KeyType,
     signing: Signing,
     verification: &'static dyn VerificationAlgorithm,
 }
@@ -43,29 +43,14 @@ enum Signing {
     Ed25519,
 }
 
-/// The keys that a [`Method`] takes.
-struct Kind {
-    name: &'static str,
-    /// How files of public keys name it.
-    id: &'static [u8],
+fn describe(key_type: KeyType) -> &'static str {
+    match key_type {
+        KeyType::Rsa => "an RSA key of 2048 to 4096 bits",
+        KeyType::P256 => "an EC key on the curve P-256",
+        KeyType::P384 => "an EC key on the curve P-384",
+        KeyType::Ed25519 => "an Ed25519 key",
+    }
 }
-
-const RSA: Kind = Kind {
-    name: "an RSA key of 2048 to 4096 bits",
-    id: key_file::RSA,
-};
-const P256: Kind = Kind {
-    name: "an EC key on the curve P-256",
-    id: b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07",
-};
-const P384: Kind = Kind {
-    name: "an EC key on the curve P-384",
-    id: b"\x06\x07\x2a\x86\x48\xce\x3d\x02\x01\x06\x05\x2b\x81\x04\x00\x22",
-};
-const ED25519: Kind = Kind {
-    name: "an Ed25519 key",
-    id: b"\x06\x03\x2b\x65\x70",
-};
 
 /// ring has no curve P-521, so there is no `ES512`.
 const METHODS: &str =
@@ -83,7 +68,7 @@ fn secret_method(name: &str) -> Option<hmac::Algorithm> {
 fn method(name: &str) -> Option<Method> {
     use ring_signature as ring;
     let rsa = |encoding, verification: &'static RsaParameters| Method {
-        kind: RSA,
+        key_type: KeyType::Rsa,
         signing: Signing::Rsa(encoding),
         verification,
     };
@@ -95,17 +80,17 @@ fn method(name: &str) -> Option<Method> {
         "PS384" => rsa(&ring::RSA_PSS_SHA384, &ring::RSA_PSS_2048_8192_SHA384),
         "PS512" => rsa(&ring::RSA_PSS_SHA512, &ring::RSA_PSS_2048_8192_SHA512),
         "ES256" => Method {
-            kind: P256,
+            key_type: KeyType::P256,
             signing: Signing::Ecdsa(&ring::ECDSA_P256_SHA256_FIXED_SIGNING),
             verification: &ring::ECDSA_P256_SHA256_FIXED,
         },
         "ES384" => Method {
-            kind: P384,
+            key_type: KeyType::P384,
             signing: Signing::Ecdsa(&ring::ECDSA_P384_SHA384_FIXED_SIGNING),
             verification: &ring::ECDSA_P384_SHA384_FIXED,
         },
         "EdDSA" => Method {
-            kind: ED25519,
+            key_type: KeyType::Ed25519,
             signing: Signing::Ed25519,
             verification: &ring::ED25519,
         },
@@ -131,7 +116,7 @@ impl Key {
             format!("sign-method={name} is not supported: it has to be {METHODS}")
         })?;
         let not_taken = |path: &str, why: &str| {
-            let takes = method.kind.name;
+            let takes = describe(method.key_type);
             format!("{path} is not what sign-method={name} takes, {takes}: {why}")
         };
         let private = options.private_key.map(|path| {
@@ -236,19 +221,19 @@ impl Method {
 
     /// As ring has it. It would not say what is wrong with it, but refuse every signature.
     fn public_key(&self, file: &KeyFile) -> Result<Vec<u8>, &'static str> {
-        let (id, key) = file.public_key().ok_or("it cannot be read")?;
-        if id != self.kind.id {
+        let (key_type, key) = file.public_key().ok_or("it cannot be read")?;
+        if key_type != Some(self.key_type) {
             return Err("it is of another kind");
         }
         let is_usable = match self.signing {
             Signing::Rsa(_) => {
-                key_file::rsa_bytes(key).is_some_and(|bytes| (256..=1024).contains(&bytes))
+                key_file::rsa_bytes(&key).is_some_and(|bytes| (256..=1024).contains(&bytes))
             }
             Signing::Ecdsa(_) => key.first() == Some(&4),
             Signing::Ed25519 => key.len() == 32,
         };
         if is_usable {
-            Ok(key.to_vec())
+            Ok(key)
         } else {
             Err("its size or its form is another")
         }

@@ -1,15 +1,39 @@
 //! Keys in files, in the forms that openssl and Go write.
 
 use pem::Pem;
+use x509_parser::asn1_rs::{Any, Class, FromDer, Tag};
+use x509_parser::oid_registry::{
+    OID_EC_P256, OID_KEY_TYPE_EC_PUBLIC_KEY, OID_NIST_EC_P384, OID_PKCS1_RSAENCRYPTION,
+    OID_SIG_ED25519,
+};
+use x509_parser::prelude::{AlgorithmIdentifier, SubjectPublicKeyInfo, X509Certificate};
+use x509_parser::public_key::RSAPublicKey;
 
-/// How a file with a public key names RSA.
-pub(super) const RSA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00";
+/// A supported key algorithm.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyType {
+    Rsa,
+    P256,
+    P384,
+    Ed25519,
+}
 
-// What DER calls its elements.
-const BIT_STRING: u8 = 0x03;
-pub(super) const OCTET_STRING: u8 = 0x04;
-const FIELD_0: u8 = 0xa0;
-const FIELD_1: u8 = 0xa1;
+impl KeyType {
+    fn of(id: &AlgorithmIdentifier<'_>) -> Option<Self> {
+        let Some(parameters) = &id.parameters else {
+            return (id.algorithm == OID_SIG_ED25519).then_some(Self::Ed25519);
+        };
+        if id.algorithm == OID_PKCS1_RSAENCRYPTION {
+            return (parameters.tag() == Tag::Null).then_some(Self::Rsa);
+        }
+        match parameters.as_oid().ok()? {
+            _ if id.algorithm != OID_KEY_TYPE_EC_PUBLIC_KEY => None,
+            curve if curve == OID_EC_P256 => Some(Self::P256),
+            curve if curve == OID_NIST_EC_P384 => Some(Self::P384),
+            _ => None,
+        }
+    }
+}
 
 /// The bytes of a file.
 pub(super) fn read(path: &str) -> Result<Vec<u8>, String> {
@@ -67,63 +91,49 @@ impl KeyFile {
         if !self.0.tag().starts_with("EC ") {
             return None;
         }
-        let parts = inside(self.der())?;
-        let private = find(parts, OCTET_STRING)?;
-        Some((private, bits(find(parts, FIELD_1)?)?))
+        let is_public = |it: &Any<'_>| it.class() == Class::ContextSpecific && it.tag() == Tag(1);
+        let public = fields(self.der()).find(is_public)?.data;
+        // The first byte of a bit string counts its unused bits.
+        let public = Any::from_der(public).ok()?.1.data.strip_prefix(&[0])?;
+        Some((octet_string(self.der())?, public))
     }
 
-    /// The kind of a public key, and the key.
-    pub fn public_key(&self) -> Option<(&[u8], &[u8])> {
+    /// Returns the public key's type (`None` if unsupported) and its bytes, in the encoding that ring expects.
+    pub fn public_key(&self) -> Option<(Option<KeyType>, Vec<u8>)> {
         let der = self.der();
-        if self.is_pkcs1() {
-            return Some((RSA, der));
-        }
-        let parts = if self.0.tag() == "CERTIFICATE" {
-            // The version may be missing. Then come number, algorithm, issuer, validity, subject, and the key.
-            let fields = elements(inside(inside(der)?)?);
-            fields.filter(|(tag, _)| *tag != FIELD_0).nth(5)?.1
+        let info = if self.is_pkcs1() {
+            return Some((Some(KeyType::Rsa), der.to_vec()));
+        } else if self.0.tag() == "CERTIFICATE" {
+            X509Certificate::from_der(der)
+                .ok()?
+                .1
+                .tbs_certificate
+                .subject_pki
         } else {
-            inside(der)?
+            SubjectPublicKeyInfo::from_der(der).ok()?.1
         };
-        Some((inside(parts)?, bits(parts)?))
+        let key = &info.subject_public_key;
+        (key.unused_bits == 0).then(|| (KeyType::of(&info.algorithm), key.data.to_vec()))
     }
 }
 
-/// How many bytes an RSA key has, as it is counted.
+/// Returns the length of the modulus of a PKCS#1 public key, without its sign byte.
 pub(super) fn rsa_bytes(public_key: &[u8]) -> Option<usize> {
-    let modulus = inside(inside(public_key)?)?;
+    let modulus = RSAPublicKey::from_der(public_key).ok()?.1.modulus;
     Some(modulus.strip_prefix(&[0]).unwrap_or(modulus).len())
 }
 
-/// Elements of DER that follow each other, each with its tag, up to the first that is broken.
-fn elements(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    std::iter::from_fn(move || {
-        let (&[tag, length], rest) = der.split_first_chunk()?;
-        let (length, rest) = if length < 0x80 {
-            (usize::from(length), rest)
-        } else {
-            let (bytes, rest) = rest.split_at_checked(usize::from(length & 0x7f))?;
-            let byte =
-                |length: usize, byte: &u8| Some(length.checked_mul(256)? + usize::from(*byte));
-            (bytes.iter().try_fold(0, byte)?, rest)
-        };
-        let (contents, rest) = rest.split_at_checked(length)?;
-        der = rest;
-        Some((tag, contents))
-    })
+/// Returns the first octet string of a DER sequence: the private key, in SEC1 and in PKCS#8.
+pub(super) fn octet_string(sequence: &[u8]) -> Option<&[u8]> {
+    Some(
+        fields(sequence)
+            .find(|it| it.tag() == Tag::OctetString)?
+            .data,
+    )
 }
 
-/// What the first element has in it.
-pub(super) fn inside(der: &[u8]) -> Option<&[u8]> {
-    elements(der).next().map(|(_, contents)| contents)
-}
-
-pub(super) fn find(der: &[u8], tag: u8) -> Option<&[u8]> {
-    let found = elements(der).find(|(found, _)| *found == tag);
-    found.map(|(_, contents)| contents)
-}
-
-/// The first string of bits, which is one of bytes.
-fn bits(der: &[u8]) -> Option<&[u8]> {
-    find(der, BIT_STRING)?.strip_prefix(&[0])
+/// Iterates over the fields of a DER sequence, up to the first malformed one.
+fn fields(sequence: &[u8]) -> impl Iterator<Item = Any<'_>> {
+    let first = Any::from_der(sequence).and_then(|(_, outer)| Any::from_der(outer.data));
+    std::iter::successors(first.ok(), |&(rest, _)| Any::from_der(rest).ok()).map(|(_, field)| field)
 }

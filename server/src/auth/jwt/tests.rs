@@ -5,7 +5,7 @@ use rand::{Rng, SeedableRng};
 use rcgen::{CertificateParams, KeyPair, PublicKeyData, SignatureAlgorithm};
 use tempfile::TempDir;
 
-use super::key_file::{OCTET_STRING, find, inside};
+use super::key_file::octet_string;
 use super::*;
 
 const RSA: &str = include_str!("../testdata/rsa.pem");
@@ -55,8 +55,7 @@ fn key_pair(method: &str) -> KeyPair {
 
 /// The form of a private key that was there before PKCS#8, which wraps it.
 fn inner_key(key: &KeyPair) -> &[u8] {
-    let wrapped = inside(key.serialized_der()).and_then(|parts| find(parts, OCTET_STRING));
-    wrapped.expect("a key")
+    octet_string(key.serialized_der()).expect("a key")
 }
 
 /// One with a secret, for which tests can make any token.
