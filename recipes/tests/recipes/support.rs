@@ -14,8 +14,8 @@ use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::kept::Kept;
 use crate::proxy::{Fate, Proxy};
+use crate::server_pool::Kept;
 
 /// What turns a hang into a failure.
 pub fn limit() -> Duration {
@@ -235,7 +235,7 @@ macro_rules! on_both {
             $(
                 #[test]
                 fn $claim() {
-                    crate::kept::try_on(crate::support::baton(), super::$claim);
+                    crate::server_pool::try_on(crate::support::baton(), super::$claim);
                 }
             )*
         }
@@ -243,7 +243,7 @@ macro_rules! on_both {
             $(
                 #[test]
                 fn $claim() {
-                    crate::kept::try_on(crate::support::etcd(), super::$claim);
+                    crate::server_pool::try_on(crate::support::etcd(), super::$claim);
                 }
             )*
         }

@@ -5,7 +5,7 @@ use baton_test_cluster::client::Client;
 use bytes::Bytes;
 use tonic::{Code, Streaming};
 
-use crate::line::{
+use crate::support::{
     PATIENCE, Site, campaign, grant, line_at, refusal, revoke, token, until_line_has, until_line_is,
 };
 

@@ -23,7 +23,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::{Code, IntoRequest, Streaming};
 
-use crate::line::{
+use crate::support::{
     PATIENCE, Site, grant, line, line_at, revoke, unlock, until_line_has, until_line_is,
 };
 
@@ -749,9 +749,9 @@ async fn whoever_would_wait_for_itself_is_refused_with_the_circle() {
     let (_a, session) = holder(client, "a").await;
     // A client of etcd's lock service has one lock and waits for another.
     let lease = grant(client, 600).await;
-    let held = crate::line::lock(client, "b", lease).answer().await;
+    let held = crate::support::lock(client, "b", lease).answer().await;
     held.expect("it is free");
-    let _waits = crate::line::lock(client, "a", lease);
+    let _waits = crate::support::lock(client, "a", lease);
     until_line_has(client, "a", 2).await;
     let circle = format!(
         "session {session} waits for \"b\", and session {lease} is before it; \

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::baton;
 use crate::hold::{Call, lock};
 use crate::hold_permissions::every_kind;
-use crate::line::{Site, until_line_has};
+use crate::support::{Site, until_line_has};
 
 /// A TTL that does not run out during a test.
 const HOUR_MS: u32 = 3_600_000;

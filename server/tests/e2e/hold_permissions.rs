@@ -11,10 +11,10 @@ use baton_test_cluster::process::poll_again;
 use prost::Message;
 use tonic::{Code, Request, Status};
 
-use crate::authority::{ask, guard, log_in};
 use crate::baton;
 use crate::hold::{Call, lock};
-use crate::line::{PATIENCE, Site};
+use crate::rpc_permissions::{ask, guard, log_in};
+use crate::support::{PATIENCE, Site};
 
 /// May read and write `k/` and nothing else.
 const USER: &str = "both";

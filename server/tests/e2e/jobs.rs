@@ -8,7 +8,7 @@ use baton_test_cluster::client::Client;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::line::{Site, revoke};
+use crate::support::{Site, revoke};
 
 fn queue() -> String {
     "mails".to_owned()

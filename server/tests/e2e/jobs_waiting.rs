@@ -8,8 +8,8 @@ use baton_proto::v1::job;
 use baton_test_cluster::client::Client;
 use serde_json::json;
 
-use crate::line::{Call, Site, until_line_has};
-use crate::once::{ask, named};
+use crate::idempotency::{ask, named};
+use crate::support::{Call, Site, until_line_has};
 
 const LINE: &str = "baton.recipes/queue/mails/line";
 /// Longer than any test takes: nothing is free because a time limit is over.

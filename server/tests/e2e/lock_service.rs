@@ -14,7 +14,7 @@ use baton_test_cluster::process::poll_again;
 use bytes::Bytes;
 use tonic::{Code, Request};
 
-use crate::line::{
+use crate::support::{
     Call, PATIENCE, Site, campaign, grant, line_at, lock, refusal, revoke, token, unlock,
     until_line_has, until_line_is, until_written_again,
 };

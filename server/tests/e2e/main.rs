@@ -6,46 +6,46 @@
     reason = "a test says when it is skipped and what it measured"
 )]
 
-mod authority;
 mod browser;
+mod certificate_rotation;
 mod contract;
 mod data_checks;
-mod descriptors;
 mod disaster_recovery;
 mod discovery;
 mod election_service;
 mod etcdctl;
+mod etcdctl_failover;
+mod file_descriptors;
 mod gateway;
-mod guards;
 mod hold;
 mod hold_disconnect;
 mod hold_permissions;
-mod hold_storm;
-mod hostile;
+mod hold_stress;
 mod http_endpoints;
+mod idempotency;
 mod jobs;
 mod jobs_waiting;
 mod lifecycle;
-mod line;
-mod line_cluster;
-mod line_storms;
 mod lock_service;
-mod locks;
+mod malformed_requests;
 mod members;
 mod noisy_neighbour;
-mod once;
 mod packaging;
+mod permission_changes;
 mod released;
-mod renewal;
 mod route_permissions;
+mod rpc_permissions;
 mod signed_tokens;
 mod simple_tokens;
+mod support;
 mod tls;
 mod ui;
 mod upgrade;
-mod users;
 mod v2;
+mod wait_queue_failover;
+mod wait_queue_stress;
 mod watch;
+mod write_guards;
 
 use baton_test_cluster::process::Program;
 

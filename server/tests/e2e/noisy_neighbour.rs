@@ -15,9 +15,9 @@ use prost::Message;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Request;
 
-use crate::authority::{ask, guard, log_in};
 use crate::baton;
 use crate::http_endpoints::{http1, send};
+use crate::rpc_permissions::{ask, guard, log_in};
 
 const TTL: Duration = Duration::from_secs(3);
 const TXN: &str = "/etcdserverpb.KV/Txn";

@@ -1,7 +1,7 @@
 //! Permissions on every RPC and HTTP route, for no user, a narrow role and root.
 //!
 //! The routes come from the protobuf descriptors and the server's routing tables, so a new one fails until it has a row here.
-//! `authority.rs` covers read-only and write-only roles and invalid tokens.
+//! `rpc_permissions.rs` covers read-only and write-only roles and invalid tokens.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -27,8 +27,8 @@ use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint};
 use tower::{ServiceExt, service_fn};
 
-use crate::authority::{add_user, ask, log_in};
 use crate::baton;
+use crate::rpc_permissions::{add_user, ask, log_in};
 
 /// The callers that may use a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

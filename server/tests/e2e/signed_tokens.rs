@@ -6,8 +6,8 @@ use bytes::Bytes;
 use pb::auth_client::AuthClient;
 use tonic::{Request, Status};
 
-use crate::authority::{add_user, log_in};
 use crate::baton;
+use crate::rpc_permissions::{add_user, log_in};
 
 const KEY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/auth/testdata/rsa.pem");
 

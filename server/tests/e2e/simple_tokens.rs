@@ -3,8 +3,8 @@
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::Cluster;
 
-use crate::authority::{ask, guard, log_in};
 use crate::baton;
+use crate::rpc_permissions::{ask, guard, log_in};
 
 /// Clients log in at one member and go on at another, which may hear of the token later than of the request.
 #[tokio::test]

@@ -13,7 +13,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::baton;
-use crate::descriptors::{CROWD, crowd, limited};
+use crate::file_descriptors::{CROWD, crowd, limited};
 
 fn flag(name: &str, path: PathBuf) -> String {
     format!("--{name}={}", path.display())

@@ -14,8 +14,8 @@ use baton_proto::etcdserverpb::{AlarmType, RangeResponse};
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use batond::base::feature_level::LEVEL;
 
-use crate::authority::guard;
 use crate::baton;
+use crate::rpc_permissions::guard;
 
 const WORKERS: usize = 8;
 

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use crate::hold::{Call, lock};
-use crate::line::{PATIENCE, Site, line};
+use crate::support::{PATIENCE, Site, line};
 
 struct Language {
     /// The tag of its code blocks.

@@ -4,7 +4,7 @@ use baton_test_cluster::process::Member;
 use serde_json::{Value, json};
 
 use crate::gateway::post;
-use crate::line::Site;
+use crate::support::Site;
 
 /// A call with this name.
 pub async fn named(member: &Member, path: &str, name: &str, body: &Value) -> (u16, Value) {

@@ -11,8 +11,8 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use crate::hold::{Call, push, until_leases_are};
-use crate::line::Site;
-use crate::line_storms::calls;
+use crate::support::Site;
+use crate::wait_queue_stress::calls;
 
 const JOBS: usize = 20;
 const PERMITS: u32 = 3;

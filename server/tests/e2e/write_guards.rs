@@ -9,7 +9,7 @@ use baton_test_cluster::client::Client;
 use tonic::{Code, Request};
 
 use crate::gateway::post;
-use crate::line::{Site, grant, lock, refusal, revoke, token};
+use crate::support::{Site, grant, lock, refusal, revoke, token};
 
 async fn put(client: &Client, token: Option<i64>) -> (Code, String) {
     let mut put = Request::new(PutRequest {

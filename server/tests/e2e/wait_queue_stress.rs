@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::baton;
 use crate::http_endpoints::metrics;
-use crate::line::{
+use crate::support::{
     Call, PATIENCE, Site, campaign, grant, line, lock, standing, unlock, until_line_has,
     until_line_is,
 };

@@ -15,10 +15,10 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use crate::authority::{USERS, ask, guard, log_in};
 use crate::baton;
 use crate::http_endpoints::http1;
-use crate::line::PATIENCE;
+use crate::rpc_permissions::{USERS, ask, guard, log_in};
+use crate::support::PATIENCE;
 
 /// A member whose users have to say who they are.
 struct Guarded {

@@ -11,7 +11,7 @@ use tokio::process::Command;
 use tokio::time::Instant;
 use tonic::{Code, Response};
 
-use crate::line::{
+use crate::support::{
     Call, Site, campaign, grant, line, lock, refusal, renew, token, unlock, until_line_has,
     until_line_is,
 };
