@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use baton_client::{Code, Error as ClientError, WatchError};
 
-pub(crate) use {is_transient as passes, is_transient_watch as watch_passes}; // TEMP-ALIAS
+pub(crate) use is_transient_watch as watch_passes; // TEMP-ALIAS
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 /// Longest pause between two attempts.

@@ -11,7 +11,7 @@ use baton_recipes_core::name::{is_reserved, is_reserved_lock};
 use bytes::Bytes;
 
 use super::error::RpcError;
-use crate::watch::ranges::{End, Ranges};
+use crate::watch::ranges::{Ranges, UpperBound};
 
 /// How deep transactions may be nested. Decoders refuse messages nested deeper than a hundred levels,
 /// a transaction takes two, and what is accepted here still has to be decoded as part of a log entry.
@@ -155,12 +155,12 @@ fn txn_ops(
 #[derive(Default)]
 struct Changes<'a> {
     puts: BTreeSet<&'a [u8]>,
-    deleted: Vec<(&'a Bytes, End)>,
+    deleted: Vec<(&'a Bytes, UpperBound)>,
     index: Ranges,
 }
 
 impl<'a> Changes<'a> {
-    fn delete(&mut self, start: &'a Bytes, end: End) {
+    fn delete(&mut self, start: &'a Bytes, end: UpperBound) {
         self.index.insert(start, &end, 0);
         self.deleted.push((start, end));
     }
@@ -215,14 +215,14 @@ fn changes(ops: &[RequestOp]) -> Result<Changes<'_>, RpcError> {
 
 /// An end of one zero byte means "to the last key" when it is executed, but here it is taken as it
 /// stands, before every key: such a deletion covers nothing. Clients rely on being let through.
-fn deleted_until(delete: &DeleteRangeRequest) -> End {
+fn deleted_until(delete: &DeleteRangeRequest) -> UpperBound {
     if delete.range_end.is_empty() {
         let mut after = Vec::with_capacity(delete.key.len() + 1);
         after.extend_from_slice(&delete.key);
         after.push(0);
-        End::Before(after.into())
+        UpperBound::Before(after.into())
     } else {
-        End::Before(delete.range_end.clone())
+        UpperBound::Before(delete.range_end.clone())
     }
 }
 
