@@ -5,6 +5,7 @@ use rand::rngs::SmallRng;
 
 use crate::fault;
 use crate::generate::{self, Wish};
+use crate::plan::Target::{All, Follower, Leader, Majority};
 use crate::plan::{
     DiskKind, Fault, FileKind, Gate, Load, Plan, PlannedFault, Server, Target, Workload, in_turn,
 };
@@ -19,21 +20,18 @@ pub fn quick(seed: u64) -> Vec<Plan> {
         Append, Barrier, Election, Lease, Lock, Maintenance, Members, Queue, Recipes, Register,
         Roles, Watch as Watching,
     };
-    let leader = Target::Leader;
     let runs = [
         Aim {
             name: "leaders-die",
             members: 3,
             workloads: &[Register, Watching, Roles],
             faults: vec![
-                Fault::Kill { target: leader },
+                Fault::Kill { target: Leader },
                 Fault::KillLoop {
-                    target: leader,
+                    target: Leader,
                     period_ms: 1200,
                 },
-                Fault::Kill {
-                    target: Target::All,
-                },
+                Fault::Kill { target: All },
             ],
             hold_ms: 2500,
             gates: &[
@@ -48,13 +46,13 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             members: 3,
             workloads: &[Register, Lock],
             faults: vec![
-                Fault::Isolate { target: leader },
+                Fault::Isolate { target: Leader },
                 Fault::OneWay {
-                    target: leader,
+                    target: Leader,
                     inbound: true,
                 },
                 Fault::OneWay {
-                    target: leader,
+                    target: Leader,
                     inbound: false,
                 },
             ],
@@ -67,9 +65,9 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             members: 3,
             workloads: &[Register, Members],
             faults: vec![
-                Fault::Isolate { target: leader },
-                Fault::Kill { target: leader },
-                Fault::PowerCut { target: leader },
+                Fault::Isolate { target: Leader },
+                Fault::Kill { target: Leader },
+                Fault::PowerCut { target: Leader },
             ],
             hold_ms: 2000,
             gates: &[("members/changes", 5)],
@@ -79,11 +77,9 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             members: 3,
             workloads: &[Register, Lease, Recipes],
             faults: vec![
-                Fault::Pause { target: leader },
-                Fault::Pause {
-                    target: Target::All,
-                },
-                Fault::Pause { target: leader },
+                Fault::Pause { target: Leader },
+                Fault::Pause { target: All },
+                Fault::Pause { target: Leader },
             ],
             hold_ms: 3000,
             gates: &[
@@ -97,17 +93,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             name: "power-fails-alone",
             members: 1,
             workloads: &[Register, Append],
-            faults: vec![
-                Fault::PowerCut {
-                    target: Target::All,
-                },
-                Fault::PowerCut {
-                    target: Target::All,
-                },
-                Fault::PowerCut {
-                    target: Target::All,
-                },
-            ],
+            faults: vec![Fault::PowerCut { target: All }; 3],
             hold_ms: 1000,
             gates: &[("faults/power_cut proved", 3)],
         },
@@ -116,13 +102,9 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             members: 3,
             workloads: &[Register, Queue],
             faults: vec![
-                Fault::PowerCut {
-                    target: Target::All,
-                },
-                Fault::PowerCut { target: leader },
-                Fault::PowerCut {
-                    target: Target::Majority,
-                },
+                Fault::PowerCut { target: All },
+                Fault::PowerCut { target: Leader },
+                Fault::PowerCut { target: Majority },
             ],
             hold_ms: 2000,
             gates: &[("faults/power_cut proved", 3), ("queue/claims", 20)],
@@ -133,13 +115,9 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             workloads: &[Register, Watching, Maintenance],
             faults: vec![
                 Fault::Compact { behind: 0 },
-                Fault::Isolate {
-                    target: Target::Follower,
-                },
+                Fault::Isolate { target: Follower },
                 Fault::MoveLeader,
-                Fault::Defragment {
-                    target: Target::All,
-                },
+                Fault::Defragment { target: All },
                 Fault::RollingRestart,
             ],
             hold_ms: 2000,
@@ -154,13 +132,13 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             members: 3,
             workloads: &[Register, Append],
             faults: vec![
-                Fault::DiskFull { target: leader },
+                Fault::DiskFull { target: Leader },
                 Fault::FlipBits {
-                    target: Target::Follower,
+                    target: Follower,
                     file: FileKind::Log,
                     bits: 5,
                 },
-                Fault::DiskHang { target: leader },
+                Fault::DiskHang { target: Leader },
             ],
             hold_ms: 2500,
             gates: &[
@@ -174,11 +152,9 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             members: 5,
             workloads: &[Register, Election, Barrier],
             faults: vec![
-                Fault::Reset {
-                    target: Target::All,
-                },
+                Fault::Reset { target: All },
                 Fault::Flap {
-                    target: leader,
+                    target: Leader,
                     period_ms: 300,
                 },
                 Fault::Ring,
@@ -435,12 +411,8 @@ fn who_comes_to(point: &str, chance: &mut SmallRng) -> Target {
 fn brings_to(point: &str) -> Option<Fault> {
     let (part, _) = point.split_once('.')?;
     match part {
-        "vote" | "truncate" => Some(Fault::Isolate {
-            target: Target::Leader,
-        }),
-        "snapshot" | "install" | "replace" => Some(Fault::Isolate {
-            target: Target::Follower,
-        }),
+        "vote" | "truncate" => Some(Fault::Isolate { target: Leader }),
+        "snapshot" | "install" | "replace" => Some(Fault::Isolate { target: Follower }),
         "compact" => Some(Fault::Compact { behind: 0 }),
         _ => None,
     }

@@ -9,7 +9,7 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};
 
-use crate::history::Member;
+use crate::units::Member;
 
 /// Whom a fault is about. Resolved when the fault is made; the history says to whom.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -132,7 +132,7 @@ pub struct Draw {
 macro_rules! faults {
     ($(
         $(#[$doc:meta])*
-        $name:ident $({ $($(#[$field_doc:meta])* $field:ident: $type:ty,)* })? in $family:ident {
+        $name:ident $({ $($(#[$field_doc:meta])* $field:ident: $type:ty),* $(,)? })? in $family:ident {
             $(real($likely:literal, $members:literal, $hold_ms:expr) $(|$c:ident| $made:tt)?)?
             $(simulated($place:literal, $sim_members:literal, $sim_hold_ms:expr) $(|$sim_c:ident| $sim_made:tt)?)*
             $(not_simulated($why:literal))?
@@ -141,6 +141,7 @@ macro_rules! faults {
         /// Everything that can be done to a cluster.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case", deny_unknown_fields)]
+        #[allow(missing_docs, reason = "`target` always selects the affected members")]
         pub enum Fault {
             $($(#[$doc])* $name $({ $($(#[$field_doc])* $field: $type,)* })?,)*
         }
@@ -203,16 +204,12 @@ macro_rules! draw {
 
 faults! {
     /// Nothing gets between the target and the other members.
-    Isolate {
-        /// Who is alone, or together on one side.
-        target: Target,
-    } in Cut {
+    Isolate { target: Target } in Cut {
         real(60, 3, 800..=6000) |c| { target: someone(c) }
         simulated(0, 3, 500..=5000) |c| { target: someone(c) }
     }
     /// The target hears nothing from other members, or is not heard by them.
     OneWay {
-        /// Who.
         target: Target,
         /// Whether it is the target that hears nothing.
         inbound: bool,
@@ -221,18 +218,12 @@ faults! {
         simulated(1, 3, 500..=5000) |c| { target: someone(c), inbound: c.random() }
     }
     /// Nobody gets through to the target's peer address; the connections that it makes itself go on.
-    AnswersNobody {
-        /// Who.
-        target: Target,
-    } in Cut {
+    AnswersNobody { target: Target } in Cut {
         real(20, 3, 800..=5000) |c| { target: someone(c) }
         not_simulated("a simulated link is cut for all its connections")
     }
     /// The target and one other do not see each other; everybody else sees both.
-    CutLink {
-        /// Who.
-        target: Target,
-    } in Cut {
+    CutLink { target: Target } in Cut {
         real(20, 3, 800..=5000) |c| { target: someone(c) }
     }
     /// Two halves that see each other only through one member.
@@ -246,16 +237,12 @@ faults! {
         simulated(3, 5, 500..=5000)
     }
     /// Clients do not get through to the target.
-    CutClients {
-        /// Whom.
-        target: Target,
-    } in Cut {
+    CutClients { target: Target } in Cut {
         real(20, 1, 500..=4000) |c| { target: some(c, 8) }
         simulated(4, 1, 300..=3000) |c| { target: some(c, 6) }
     }
     /// The target is isolated and joined again, over and over.
     Flap {
-        /// Who.
         target: Target,
         /// How long each state lasts, in milliseconds.
         period_ms: u64,
@@ -304,7 +291,6 @@ faults! {
     }
     /// The target's link is slow.
     SlowLink {
-        /// Whose.
         target: Target,
         /// Kilobits per second.
         kbit: u64,
@@ -313,26 +299,17 @@ faults! {
         simulated(9, 3, 500..=4000) |c| { target: someone(c), kbit: c.random_range(64..2000) }
     }
     /// Every connection of the target is reset.
-    Reset {
-        /// Whose.
-        target: Target,
-    } in Link {
+    Reset { target: Target } in Link {
         real(25, 1, 300..=1000) |c| { target: some(c, 8) }
         simulated(10, 3, 50..=500) |c| { target: some(c, 6) }
     }
     /// SIGKILL; started again when healed.
-    Kill {
-        /// Who.
-        target: Target,
-    } in Process {
+    Kill { target: Target } in Process {
         real(60, 1, 100..=4000) |c| { target: some(c, 8) }
         simulated(13, 1, 50..=3000) |c| { target: some(c, 6) }
     }
     /// SIGKILL while it starts, over and over.
-    KillInStartUp {
-        /// Who.
-        target: Target,
-    } in Process {
+    KillInStartUp { target: Target } in Process {
         real(20, 1, 1500..=4000) |c| { target: someone(c) }
         simulated(17, 1, 500..=3000) |c| { target: someone(c) }
     }
@@ -347,24 +324,17 @@ faults! {
         simulated(18, 1, 1000..=5000) |c| { target: someone(c), period_ms: c.random_range(50..2000) }
     }
     /// SIGTERM; started again when healed.
-    Terminate {
-        /// Who.
-        target: Target,
-    } in Process {
+    Terminate { target: Target } in Process {
         real(25, 1, 100..=2000) |c| { target: someone(c) }
         simulated(16, 1, 50..=2000) |c| { target: someone(c) }
     }
     /// SIGSTOP until healed.
-    Pause {
-        /// Who.
-        target: Target,
-    } in Process {
+    Pause { target: Target } in Process {
         real(50, 1, 300..=6000) |c| { target: some(c, 8) }
         simulated(19, 1, 50..=6000) |c| { target: some(c, 6) }
     }
     /// The target gets little of a processor.
     Cpu {
-        /// Who.
         target: Target,
         /// Of one core.
         percent: u32,
@@ -374,7 +344,6 @@ faults! {
     }
     /// The target gets no more memory than it has and a little.
     Memory {
-        /// Who.
         target: Target,
         /// The little, in mebibytes.
         spare_mib: u64,
@@ -384,7 +353,6 @@ faults! {
     }
     /// The target can open few more descriptors.
     Descriptors {
-        /// Who.
         target: Target,
         /// How many.
         spare: u64,
@@ -394,7 +362,6 @@ faults! {
     }
     /// Clients connect to the target and leave their connections open, idle.
     LeakConnections {
-        /// To whom.
         target: Target,
         /// So many.
         count: u64,
@@ -404,7 +371,6 @@ faults! {
     }
     /// The target's clock of the day jumps.
     ClockJump {
-        /// Whose.
         target: Target,
         /// By this many seconds.
         seconds: i64,
@@ -414,7 +380,6 @@ faults! {
     }
     /// The target's clock of the day jumps to and fro.
     ClockStrobe {
-        /// Whose.
         target: Target,
         /// By this many milliseconds.
         ms: i64,
@@ -426,7 +391,6 @@ faults! {
     }
     /// The target's clock of the day goes faster or slower.
     ClockRate {
-        /// Whose.
         target: Target,
         /// Of what is right.
         percent: u32,
@@ -435,25 +399,18 @@ faults! {
         not_simulated("a simulated member never asks for the time of day")
     }
     /// The power fails: what was not synced is lost. Started again when healed.
-    PowerCut {
-        /// Whose.
-        target: Target,
-    } in Disk {
+    PowerCut { target: Target } in Disk {
         real(50, 1, 200..=3000) |c| { target: some(c, 8) }
         simulated(14, 1, 50..=3000) |c| { target: some(c, 6) }
         simulated(15, 1, 50..=3000) |c| { target: some(c, 6) }
     }
     /// The disk is full.
-    DiskFull {
-        /// Whose.
-        target: Target,
-    } in Disk {
+    DiskFull { target: Target } in Disk {
         real(20, 1, 1000..=4000) |c| { target: someone(c) }
         simulated(25, 1, 500..=3000) |c| { target: someone(c) }
     }
     /// The disk is slow: every sync takes longer.
     DiskSlow {
-        /// Whose.
         target: Target,
         /// By this many milliseconds.
         ms: u64,
@@ -463,7 +420,6 @@ faults! {
     }
     /// Every sync of every member takes longer, and the target is killed meanwhile; started again when healed.
     KillAmidSlowSyncs {
-        /// Who.
         target: Target,
         /// By this many milliseconds.
         ms: u64,
@@ -472,16 +428,12 @@ faults! {
         not_simulated("here this is two faults at the same time")
     }
     /// The disk does not answer until healed.
-    DiskHang {
-        /// Whose.
-        target: Target,
-    } in Disk {
+    DiskHang { target: Target } in Disk {
         real(25, 1, 800..=6000) |c| { target: someone(c) }
         simulated(22, 1, 300..=6000) |c| { target: someone(c) }
     }
     /// A sync fails, once.
     SyncError {
-        /// Whose.
         target: Target,
         /// Which one, counted from 1.
         when: u64,
@@ -491,7 +443,6 @@ faults! {
     }
     /// A write to a file fails, once.
     WriteError {
-        /// Whose.
         target: Target,
         /// Which one, counted from 1.
         when: u64,
@@ -499,24 +450,17 @@ faults! {
         real(15, 1, 500..=2500) |c| { target: one(c), when: c.random_range(1..20) }
     }
     /// All reads of files fail until healed.
-    ReadError {
-        /// Whose.
-        target: Target,
-    } in Disk {
+    ReadError { target: Target } in Disk {
         real(15, 1, 1000..=5000) |c| { target: someone(c) }
         not_simulated("a simulated member has its state in memory")
     }
     /// The disk turns read-only.
-    DiskReadOnly {
-        /// Whose.
-        target: Target,
-    } in Disk {
+    DiskReadOnly { target: Target } in Disk {
         real(15, 1, 500..=2500) |c| { target: one(c) }
         simulated(24, 1, 200..=2000) |c| { target: someone(c) }
     }
     /// Bits of a file flip while the target is down.
     FlipBits {
-        /// Whose.
         target: Target,
         /// Where.
         file: FileKind,
@@ -528,7 +472,6 @@ faults! {
     }
     /// A file loses its end while the target is down.
     Truncate {
-        /// Whose.
         target: Target,
         /// Which.
         file: FileKind,
@@ -538,7 +481,6 @@ faults! {
     }
     /// Two files of a kind change places while the target is down.
     SwapFiles {
-        /// Whose.
         target: Target,
         /// Which.
         file: FileKind,
@@ -547,16 +489,12 @@ faults! {
         not_simulated("files are damaged in real mode")
     }
     /// The data directory goes back to what it was when this fault was installed, while the target is down.
-    RollBack {
-        /// Whose.
-        target: Target,
-    } in Corruption {
+    RollBack { target: Target } in Corruption {
         real(15, 3, 1500..=4000) |c| { target: one(c) }
         not_simulated("files are damaged in real mode")
     }
     /// Something happens whenever the target's code comes to a point. Needs a build with fault points.
     Point {
-        /// Whose.
         target: Target,
         /// The point's name.
         point: String,
@@ -574,10 +512,7 @@ faults! {
         simulated(27, 1, 0..=50) |c| { behind: c.random_range(0..100) }
     }
     /// The target gives space back.
-    Defragment {
-        /// Who.
-        target: Target,
-    } in Upkeep {
+    Defragment { target: Target } in Upkeep {
         real(20, 1, 0..=100) |c| { target: some(c, 8) }
         simulated(28, 1, 0..=50) |c| { target: some(c, 6) }
     }
@@ -597,10 +532,7 @@ faults! {
         simulated(30, 3, 0..=50)
     }
     /// The target loses its applied state while it is down, and keeps its log.
-    LoseState {
-        /// Who.
-        target: Target,
-    } in Corruption {
+    LoseState { target: Target } in Corruption {
         simulated(20, 3, 50..=2000) |c| { target: someone(c) }
     }
     /// What no tool of the kernel can do to the messages between members: in simulation only. Each is a chance of a
@@ -623,15 +555,11 @@ faults! {
         }
     }
     /// The last snapshot that the target was sent arrives again. In simulation only.
-    StaleSnapshot {
-        /// Who.
-        target: Target,
-    } in Link {
+    StaleSnapshot { target: Target } in Link {
         simulated(12, 3, 50..=500) |c| { target: some(c, 6) }
     }
     /// The thread that writes the target's state store stalls at every write, in the middle of its batches.
     StallFlusher {
-        /// The affected members.
         target: Target,
         /// Delay per system call, in milliseconds.
         ms: u64,
@@ -639,10 +567,7 @@ faults! {
         not_simulated("a simulated state store writes a batch in one step")
     }
     /// A backup of the target is downloaded and compared with the model.
-    Backup {
-        /// The members to back up.
-        target: Target,
-    } in Upkeep {
+    Backup { target: Target } in Upkeep {
         not_simulated("the server makes a backup on a thread of its own")
     }
 }

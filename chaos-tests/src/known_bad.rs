@@ -5,7 +5,8 @@
 use std::collections::BTreeSet;
 
 use crate::campaign;
-use crate::plan::{DiskKind, Fault, Load, Plan, Server, Target, Workload, in_turn};
+use crate::plan::Target::{All, Leader};
+use crate::plan::{DiskKind, Fault, Load, Plan, Server, Workload, in_turn};
 use crate::seed;
 use crate::verdict::{Outcome, Verdict};
 
@@ -82,15 +83,9 @@ pub const CASES: &[Case] = &[
         workloads: &[Workload::Register, Workload::Append],
         clients: 4,
         faults: &[
-            Fault::Kill {
-                target: Target::Leader,
-            },
-            Fault::Isolate {
-                target: Target::Leader,
-            },
-            Fault::PowerCut {
-                target: Target::All,
-            },
+            Fault::Kill { target: Leader },
+            Fault::Isolate { target: Leader },
+            Fault::PowerCut { target: All },
         ],
         hold_ms: 2500,
         broken: &[],
@@ -114,15 +109,9 @@ pub const CASES: &[Case] = &[
         workloads: &[Workload::Lease],
         clients: 4,
         faults: &[
-            Fault::DiskHang {
-                target: Target::Leader,
-            },
-            Fault::DiskHang {
-                target: Target::Leader,
-            },
-            Fault::Kill {
-                target: Target::Leader,
-            },
+            Fault::DiskHang { target: Leader },
+            Fault::DiskHang { target: Leader },
+            Fault::Kill { target: Leader },
         ],
         // The leases of the workload live shorter than that.
         hold_ms: 6000,

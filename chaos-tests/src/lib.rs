@@ -22,5 +22,6 @@ pub mod run;
 pub mod seed;
 pub mod selftest;
 pub mod shrink;
+mod units;
 pub mod verdict;
 pub mod workload;

@@ -38,8 +38,7 @@ pub enum Mode {
 }
 
 use Workload::{
-    Election, Lease, Lock, Maintenance, Members, Neighbour, Recipes, Register, Roles,
-    Watch as Watching,
+    Election, Lease, Lock, Maintenance, Members, Neighbour, Recipes, Register, Roles, Watch,
 };
 
 const LEADER: Target = Target::Leader;
@@ -75,399 +74,126 @@ fn in_turn_during(all_the_time: Vec<Fault>, faults: Vec<(u64, Fault)>) -> Vec<Pl
     planned
 }
 
-macro_rules! trial {
-    ($mutant:literal, $members:literal, $workloads:expr, $faults:expr, $checkers:expr, $runs:literal) => {
-        trial!(Real: $mutant, $members, $workloads, in_turn($faults), $checkers, $runs)
-    };
-    ($mode:ident: $mutant:literal, $members:literal, $workloads:expr, $faults:expr, $checkers:expr, $runs:literal) => {
-        Trial {
+/// Defines [`TRIALS`] from one row per mutant.
+macro_rules! trials {
+    ($(
+        $mutant:literal: $mode:ident, $members:literal members, $workloads:expr, caught by $checkers:tt in $runs:literal runs
+        $(under $faults:expr)?;
+    )*) => {
+        /// One trial for each mutant.
+        pub const TRIALS: &[Trial] = &[$(Trial {
             mutant: $mutant,
             members: $members,
-            workloads: $workloads,
-            faults: || $faults,
-            checkers: $checkers,
+            workloads: &$workloads,
+            faults: trials!(@faults $($faults)?),
+            checkers: &$checkers,
             runs: $runs,
             mode: Mode::$mode,
-        }
+        },)*];
     };
+    (@faults) => { Vec::new };
+    (@faults $faults:expr) => { || $faults };
 }
 
-/// All trials. A fault comes with the milliseconds for which it is held.
-pub const TRIALS: &[Trial] = &[
-    trial!(
-        "skip-log-sync",
-        3,
-        &[Register],
-        vec![
-            (800, Fault::PowerCut { target: ALL }),
-            (800, Fault::PowerCut { target: ALL }),
-        ],
-        &["revisions"],
-        2
-    ),
-    trial!(
-        Simulation: "ack-before-sync",
-        3,
-        &[Register],
-        in_turn_during(
+// Each fault is paired with its duration in milliseconds.
+trials! {
+    "skip-log-sync": Real, 3 members, [Register], caught by ["revisions"] in 2 runs
+        under in_turn(vec![(800, Fault::PowerCut { target: ALL }); 2]);
+    "ack-before-sync": Simulation, 3 members, [Register], caught by ["revisions"] in 10 runs
+        under in_turn_during(
             vec![Fault::DiskSlow { target: ALL, ms: 50 }],
-            vec![(300, Fault::PowerCut { target: ALL }); 3]
-        ),
-        &["revisions"],
-        10
-    ),
-    trial!(
-        "ack-before-quorum",
-        3,
-        &[Register],
-        vec![
-            (4000, Fault::Isolate { target: LEADER }),
-            (4000, Fault::Isolate { target: LEADER }),
-        ],
-        &["revisions", "real time", "linearizability"],
-        2
-    ),
-    trial!(
-        Simulation: "vote-not-saved",
-        3,
-        &[Register],
-        in_turn_during(
+            vec![(300, Fault::PowerCut { target: ALL }); 3],
+        );
+    "ack-before-quorum": Real, 3 members, [Register], caught by ["revisions", "real time", "linearizability"] in 2 runs
+        under in_turn(vec![(4000, Fault::Isolate { target: LEADER }); 2]);
+    "vote-not-saved": Simulation, 3 members, [Register], caught by ["simulation"] in 20 runs
+        under in_turn_during(
             vec![Fault::Delay { ms: 100, jitter_ms: 100 }],
-            vec![(
-                4000,
-                Fault::KillLoop {
-                    target: Target::Any,
-                    period_ms: 600,
-                },
-            ); 2]
-        ),
-        &["simulation"],
-        20
-    ),
-    trial!(
-        "local-reads",
-        3,
-        &[Register],
-        vec![
-            (3000, Fault::Isolate { target: FOLLOWER }),
-            (3000, Fault::Isolate { target: LEADER }),
-        ],
-        &["real time", "linearizability"],
-        2
-    ),
-    trial!(
-        Simulation: "read-before-apply",
-        3,
-        &[Register],
-        in_turn(vec![(8000, Fault::Loss { percent: 20 })]),
-        &["real time", "linearizability"],
-        10
-    ),
-    trial!(
-        Simulation: "applied-apart",
-        3,
-        &[Register],
-        in_turn(vec![
+            vec![(4000, Fault::KillLoop { target: Target::Any, period_ms: 600 }); 2],
+        );
+    "local-reads": Real, 3 members, [Register], caught by ["real time", "linearizability"] in 2 runs
+        under in_turn(vec![(3000, Fault::Isolate { target: FOLLOWER }), (3000, Fault::Isolate { target: LEADER })]);
+    "read-before-apply": Simulation, 3 members, [Register], caught by ["real time", "linearizability"] in 10 runs
+        under in_turn(vec![(8000, Fault::Loss { percent: 20 })]);
+    "applied-apart": Simulation, 3 members, [Register], caught by ["revisions", "hashes", "final reads", "liveness", "processes"] in 10 runs
+        under in_turn(vec![
             (1500, point(FOLLOWER, "flush.before_write", PointAction::Crash)),
             (1500, point(LEADER, "flush.after_write", PointAction::Crash)),
             (1500, Fault::Kill { target: ALL }),
             (1500, point(LEADER, "flush.before_write", PointAction::Crash)),
             (1500, point(FOLLOWER, "flush.before_write", PointAction::Crash)),
-        ]),
-        &[
-            "revisions",
-            "hashes",
-            "final reads",
-            "liveness",
-            "processes"
-        ],
-        10
-    ),
-    trial!("applied-twice", 3, &[Register], vec![], &["revisions"], 2),
-    trial!(
-        "revision-reused",
-        1,
-        &[Register],
-        vec![
+        ]);
+    "applied-twice": Real, 3 members, [Register], caught by ["revisions"] in 2 runs;
+    "revision-reused": Real, 1 members, [Register], caught by ["revisions", "real time"] in 3 runs
+        under in_turn(vec![
             (300, Fault::Kill { target: ALL }),
             (300, Fault::Kill { target: ALL }),
             (300, Fault::Kill { target: ALL }),
             (300, Fault::Terminate { target: ALL }),
-        ],
-        &["revisions", "real time"],
-        3
-    ),
-    trial!(
-        "compare-ignored",
-        3,
-        &[Register],
-        vec![],
-        &["revisions", "linearizability"],
-        2
-    ),
-    trial!(
-        "drop-tombstone",
-        3,
-        &[Watching, Maintenance],
-        vec![
-            (
-                6000,
-                Fault::KillLoop {
-                    target: ALL,
-                    period_ms: 1500,
-                },
-            ),
+        ]);
+    "compare-ignored": Real, 3 members, [Register], caught by ["revisions", "linearizability"] in 2 runs;
+    "drop-tombstone": Real, 3 members, [Watch, Maintenance], caught by ["watch"] in 4 runs
+        under in_turn(vec![
+            (6000, Fault::KillLoop { target: ALL, period_ms: 1500 }),
             (100, Fault::Compact { behind: 0 }),
             (100, Fault::RollingRestart),
-        ],
-        &["watch"],
-        4
-    ),
-    trial!(
-        "watch-gap",
-        3,
-        &[Watching],
-        vec![(1000, Fault::Reset { target: ALL })],
-        &["watch"],
-        2
-    ),
-    trial!(
-        "watch-duplicate",
-        3,
-        &[Watching],
-        vec![(1000, Fault::Reset { target: ALL })],
-        &["watch"],
-        2
-    ),
-    trial!(
-        "progress-ahead",
-        3,
-        &[Watching, Register],
-        vec![],
-        &["watch"],
-        4
-    ),
-    trial!(
-        "split-events",
-        3,
-        &[Watching, Register],
-        vec![],
-        &["watch", "revisions"],
-        2
-    ),
-    trial!(
-        "wall-clock-leases",
-        3,
-        &[Lease],
-        vec![
-            (
-                3000,
-                Fault::ClockJump {
-                    target: ALL,
-                    seconds: 300,
-                },
-            ),
-            (
-                3000,
-                Fault::ClockJump {
-                    target: ALL,
-                    seconds: 3600,
-                },
-            ),
-        ],
-        &["lease"],
-        2
-    ),
-    trial!(
-        "no-lease-extension",
-        3,
-        &[Lease],
-        vec![
+        ]);
+    "watch-gap": Real, 3 members, [Watch], caught by ["watch"] in 2 runs
+        under in_turn(vec![(1000, Fault::Reset { target: ALL })]);
+    "watch-duplicate": Real, 3 members, [Watch], caught by ["watch"] in 2 runs
+        under in_turn(vec![(1000, Fault::Reset { target: ALL })]);
+    "progress-ahead": Real, 3 members, [Watch, Register], caught by ["watch"] in 4 runs;
+    "split-events": Real, 3 members, [Watch, Register], caught by ["watch", "revisions"] in 2 runs;
+    "wall-clock-leases": Real, 3 members, [Lease], caught by ["lease"] in 2 runs
+        under in_turn(vec![
+            (3000, Fault::ClockJump { target: ALL, seconds: 300 }),
+            (3000, Fault::ClockJump { target: ALL, seconds: 3600 }),
+        ]);
+    "no-lease-extension": Real, 3 members, [Lease], caught by ["lease"] in 3 runs
+        under in_turn(vec![
             (1500, Fault::Kill { target: LEADER }),
             (1500, Fault::Kill { target: LEADER }),
             (100, Fault::MoveLeader),
             (100, Fault::MoveLeader),
-        ],
-        &["lease"],
-        3
-    ),
-    trial!(
-        "stale-expiry",
-        3,
-        &[Lease],
-        vec![
+        ]);
+    "stale-expiry": Real, 3 members, [Lease], caught by ["lease"] in 6 runs
+        under in_turn(vec![
             (4000, Fault::Pause { target: LEADER }),
-            (
-                4000,
-                point(LEADER, "lease.expire", PointAction::Stall(3000))
-            ),
+            (4000, point(LEADER, "lease.expire", PointAction::Stall(3000))),
             (4000, Fault::Pause { target: LEADER }),
-        ],
-        &["lease"],
-        6
-    ),
-    trial!("late-expiry", 3, &[Lease], vec![], &["lease"], 2),
-    trial!("keepalive-after-revoke", 3, &[Lease], vec![], &["lease"], 2),
-    trial!(
-        "unordered-revoke",
-        3,
-        &[Lease],
-        vec![],
-        &["lease", "revisions", "hashes"],
-        2
-    ),
-    trial!(
-        "snapshot-without-leases",
-        3,
-        &[Lease, Register],
-        vec![
+        ]);
+    "late-expiry": Real, 3 members, [Lease], caught by ["lease"] in 2 runs;
+    "keepalive-after-revoke": Real, 3 members, [Lease], caught by ["lease"] in 2 runs;
+    "unordered-revoke": Real, 3 members, [Lease], caught by ["lease", "revisions", "hashes"] in 2 runs;
+    "snapshot-without-leases": Real, 3 members, [Lease, Register], caught by ["lease", "revisions", "hashes", "final reads"] in 3 runs
+        under in_turn(vec![
             (6000, Fault::Isolate { target: FOLLOWER }),
             (100, Fault::MoveLeader),
             (100, Fault::MoveLeader),
             (1500, Fault::Kill { target: LEADER }),
-        ],
-        &["lease", "revisions", "hashes", "final reads"],
-        3
-    ),
-    trial!(
-        Simulation: "lock-unchecked",
-        3,
-        &[Lock],
-        Vec::new(),
-        &["exclusion", "waiters"],
-        10
-    ),
-    trial!(
-        Simulation: "lock-out-of-order",
-        3,
-        &[Lock],
-        Vec::new(),
-        &["exclusion", "waiters"],
-        10
-    ),
-    trial!(
-        Simulation: "waiter-stays",
-        3,
-        &[Lock, Election],
-        Vec::new(),
-        &["waiters"],
-        10
-    ),
-    trial!(
-        "observe-skips",
-        3,
-        &[Election],
-        vec![(2000, point(ALL, "observe.look", PointAction::Stall(300)))],
-        &["election"],
-        4
-    ),
-    trial!(
-        Simulation: "revocation-ignored",
-        3,
-        &[Roles],
-        Vec::new(),
-        &["roles"],
-        4
-    ),
-    trial!(
-        Simulation: "nested-unchecked",
-        3,
-        &[Roles],
-        Vec::new(),
-        &["roles"],
-        4
-    ),
-    trial!(
-        Simulation: "watch-outlives-right",
-        3,
-        &[Roles],
-        Vec::new(),
-        &["roles"],
-        4
-    ),
-    trial!(
-        "token-outlives-password",
-        3,
-        &[Roles],
-        vec![],
-        &["roles"],
-        2
-    ),
-    trial!("hold-unrenewed", 3, &[Recipes], vec![], &["sharing"], 4),
-    trial!(
-        "call-repeated",
-        3,
-        &[Recipes],
-        vec![],
-        &["counting", "jobs"],
-        4
-    ),
-    trial!("guard-ignored", 3, &[Recipes], vec![], &["guarding"], 4),
-    trial!(
-        Simulation: "session-unrenewed",
-        1,
-        &[Recipes],
-        Vec::new(),
-        &["sharing"],
-        20
-    ),
-    trial!(
-        Simulation: "group-free",
-        1,
-        &[Recipes],
-        Vec::new(),
-        &["jobs"],
-        10
-    ),
-    trial!(
-        Simulation: "lost-unsaid",
-        1,
-        &[Recipes],
-        Vec::new(),
-        &["jobs"],
-        10
-    ),
-    trial!(
-        Simulation: "members-overtaken",
-        5,
-        &[Members],
-        Vec::new(),
-        &["members"],
-        4
-    ),
-    trial!(
-        Simulation: "removed-votes",
-        3,
-        &[Members],
-        Vec::new(),
-        &["members"],
-        4
-    ),
-    trial!(
-        Simulation: "joiner-founds",
-        3,
-        &[Members],
-        Vec::new(),
-        &["simulation", "revisions", "real time"],
-        4
-    ),
-    trial!(
-        "torn-snapshot",
-        3,
-        &[Register],
-        vec![(3000, Fault::Kill { target: FOLLOWER }); 2],
-        &["store", "hashes", "revisions"],
-        2
-    ),
-    trial!(
-        "renewal-behind-apply",
-        3,
-        &[Neighbour],
-        vec![],
-        &["renewals"],
-        4
-    ),
-];
+        ]);
+    "lock-unchecked": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs;
+    "lock-out-of-order": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs;
+    "waiter-stays": Simulation, 3 members, [Lock, Election], caught by ["waiters"] in 10 runs;
+    "observe-skips": Real, 3 members, [Election], caught by ["election"] in 4 runs
+        under in_turn(vec![(2000, point(ALL, "observe.look", PointAction::Stall(300)))]);
+    "revocation-ignored": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs;
+    "nested-unchecked": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs;
+    "watch-outlives-right": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs;
+    "token-outlives-password": Real, 3 members, [Roles], caught by ["roles"] in 2 runs;
+    "hold-unrenewed": Real, 3 members, [Recipes], caught by ["sharing"] in 4 runs;
+    "call-repeated": Real, 3 members, [Recipes], caught by ["counting", "jobs"] in 4 runs;
+    "guard-ignored": Real, 3 members, [Recipes], caught by ["guarding"] in 4 runs;
+    "session-unrenewed": Simulation, 1 members, [Recipes], caught by ["sharing"] in 20 runs;
+    "group-free": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs;
+    "lost-unsaid": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs;
+    "members-overtaken": Simulation, 5 members, [Members], caught by ["members"] in 4 runs;
+    "removed-votes": Simulation, 3 members, [Members], caught by ["members"] in 4 runs;
+    "joiner-founds": Simulation, 3 members, [Members], caught by ["simulation", "revisions", "real time"] in 4 runs;
+    "torn-snapshot": Real, 3 members, [Register], caught by ["store", "hashes", "revisions"] in 2 runs
+        under in_turn(vec![(3000, Fault::Kill { target: FOLLOWER }); 2]);
+    "renewal-behind-apply": Real, 3 members, [Neighbour], caught by ["renewals"] in 4 runs;
+}
 
 impl Trial {
     /// The plan of its run number `run`.

@@ -29,9 +29,6 @@ pub enum Made {
 
 impl Made {
     /// Writes it into the directory of a run.
-    ///
-    /// # Errors
-    /// It cannot be written.
     pub fn save(&self, directory: &Path) -> io::Result<()> {
         write_json(&directory.join("run.json"), self)
     }
@@ -52,9 +49,6 @@ pub struct Run {
 
 impl Run {
     /// Reads `plan.json`, `run.json` and `history.jsonl`.
-    ///
-    /// # Errors
-    /// One of them cannot be read or is not what it should be; it is named.
     pub fn load(directory: &Path) -> io::Result<Self> {
         let plan = plan_of(directory)?;
         let history = directory.join("history.jsonl");
@@ -80,9 +74,6 @@ impl Run {
 }
 
 /// The plan of the run in a directory.
-///
-/// # Errors
-/// There is no run, or its plan is not what it should be.
 pub fn plan_of(directory: &Path) -> io::Result<Plan> {
     let plan = directory.join("plan.json");
     if !plan.exists() {
@@ -96,9 +87,6 @@ pub fn plan_of(directory: &Path) -> io::Result<Plan> {
 }
 
 /// Removes what a run left in its directory but the plan: nothing of it may be taken for a part of the next.
-///
-/// # Errors
-/// It cannot be removed; it is named.
 pub fn clear(directory: &Path) -> io::Result<()> {
     let files = [
         "history.jsonl",
@@ -131,18 +119,12 @@ fn named(path: &Path, error: io::Error) -> io::Error {
 }
 
 /// Reads a file of JSON.
-///
-/// # Errors
-/// It cannot be read or is not what it should be; the file is named.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     let text = fs::read_to_string(path).map_err(|error| named(path, error))?;
     serde_json::from_str(&text).map_err(|error| named(path, error.into()))
 }
 
 /// Writes a file of JSON, laid out for people.
-///
-/// # Errors
-/// It cannot be written; the file is named.
 pub fn write_json(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let mut text = serde_json::to_string_pretty(value)?;
     text.push('\n');

@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::history::Nanos;
 use crate::plan::Gate;
+use crate::units::Nanos;
 
 /// What a checker found.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]

@@ -1,19 +1,21 @@
-//! Watches, maintenance and overload on real servers that nothing happens to, and what the checker of watches says.
-#![allow(clippy::print_stderr, reason = "a test says what it saw")]
-
-mod loaded;
+//! Workloads and checkers on loopback clusters without faults: the overload workload, which `chaos quick` leaves out, and etcd
+//! 3.4, in which the checkers must find the known bugs and nothing else.
+#![allow(clippy::print_stderr, reason = "a test reports what it examined")]
 
 use std::process::Command;
 use std::time::Duration;
 
-use baton_test_cluster::process::{Cluster, Program};
+use baton_proto::etcdserverpb as pb;
+use baton_test_cluster::process::{Cluster, Member, Program};
 use baton_test_cluster::skip;
-use chaos_tests::check::watch;
-use chaos_tests::history::History;
-use chaos_tests::plan::Workload;
+use chaos_tests::check::{self, watch};
+use chaos_tests::client::{Client, Dial, tcp};
+use chaos_tests::history::{Answer, History, MemberEvent, MemberStep, Outcome, Record, Recorder};
+use chaos_tests::plan::{Load, Workload};
 use chaos_tests::verdict::Judgement;
-
-use loaded::Loaded;
+use chaos_tests::workload::machines::Machines;
+use chaos_tests::workload::witness::{Witnessed, Witnesses};
+use chaos_tests::workload::{self, Context, final_reads};
 
 /// The etcd whose faults are known.
 fn etcd() -> Option<Program> {
@@ -27,15 +29,82 @@ fn etcd() -> Option<Program> {
     etcd
 }
 
-/// What happens in `seconds` of `workloads` on a cluster of three.
+/// Runs `workloads`, each with its number of clients, on three members and returns the history.
 async fn history(program: &Program, seconds: u64, workloads: &[(Workload, u32)]) -> History {
     let cluster = Cluster::start(program, 3).await.expect("a cluster");
-    let loaded = Loaded::begin(&cluster, workloads, 20);
+    let addresses: Vec<String> = cluster.members.iter().map(Member::address).collect();
+    let dial = Dial::new(move |member, _| {
+        let index = usize::try_from(member - 1).expect("a member");
+        tcp(addresses[index].clone())
+    });
+    let (stop, stopped) = tokio::sync::watch::channel(false);
+    let context = Context {
+        dial,
+        members: 3,
+        recorder: Recorder::begin(),
+        seed: 1,
+        patience: Duration::from_secs(2),
+        pause: Duration::ZERO,
+        stop: stopped,
+        witnessed: Witnessed::default(),
+        machines: Machines::new(|_, _| Box::pin(async {})),
+    };
+    let loads = workloads.iter().map(|&(workload, clients)| Load {
+        workload,
+        clients,
+        pause_ms: 20,
+    });
+    let mut witnesses = Witnesses::start(&context);
+    let loads = workload::start(loads, &context);
+    // Only the lease checkers need the status of members.
+    let has_leases = workloads
+        .iter()
+        .any(|(workload, _)| *workload == Workload::Lease);
+    let poller = has_leases.then(|| tokio::spawn(poll_status(context.clone())));
     tokio::time::sleep(Duration::from_secs(seconds)).await;
-    loaded.end().await
+    stop.send_replace(true);
+    loads.join_all().await;
+    let last = final_reads::run(&context, &[1, 2, 3]).await;
+    assert!(last > 0, "no member answers the final reads");
+    let late = witnesses
+        .reach(&[1, 2, 3], last, Duration::from_secs(30))
+        .await;
+    assert_eq!(late, [], "witnesses are behind {last}");
+    witnesses.stop().await;
+    if let Some(poller) = poller {
+        poller.abort();
+    }
+    context.recorder.history()
 }
 
-fn told(judgement: &Judgement) -> Vec<&str> {
+/// Records each member's Raft status, so that checkers can excuse what a leader change causes.
+async fn poll_status(context: Context) {
+    let mut clients: Vec<Client> = (1..=context.members)
+        .map(|member| context.client("status", member))
+        .collect();
+    loop {
+        for client in &mut clients {
+            let Outcome::Ok(Answer::Status(status)) = client.call(pb::StatusRequest {}).await
+            else {
+                continue;
+            };
+            let header = status.header.unwrap_or_default();
+            context.recorder.add(Record::Member(MemberStep {
+                member: client.member(),
+                at: context.recorder.now(),
+                event: MemberEvent::Status {
+                    leads: status.leader == header.member_id,
+                    term: status.raft_term,
+                    applied_index: status.raft_applied_index,
+                    revision: header.revision,
+                },
+            }));
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+fn violations(judgement: &Judgement) -> Vec<&str> {
     let violations = judgement.violations.iter();
     violations
         .map(|violation| violation.what.as_str())
@@ -52,7 +121,7 @@ async fn watches_of_baton_keep_the_promise_under_maintenance_and_overload() {
     let history = history(&Program::built_baton(), 8, &load).await;
     let judgement = watch::judge(&history, false);
     eprintln!("{:#?}", judgement.facts);
-    assert_eq!(told(&judgement), [""; 0]);
+    assert_eq!(violations(&judgement), [""; 0]);
     assert_eq!(judgement.inconclusive, [""; 0]);
     for fact in [
         "events compared",
@@ -76,7 +145,7 @@ async fn what_is_wrong_with_an_old_etcd_is_found_and_nothing_else() {
         what.contains("was told that it has everything up to")
             || what.contains("was told that the value before was nothing")
     };
-    let others: Vec<&str> = told(&plain)
+    let others: Vec<&str> = violations(&plain)
         .into_iter()
         .filter(|what| !known(what))
         .collect();
@@ -87,7 +156,48 @@ async fn what_is_wrong_with_an_old_etcd_is_found_and_nothing_else() {
     let compacted = watch::judge(&compacted, false);
     let lost = |what: &&str| what.contains("was not told of revision") && what.ends_with("deleted");
     assert!(
-        told(&compacted).iter().any(lost),
+        violations(&compacted).iter().any(lost),
         "a deletion at the compacted revision is lost, unnoticed: {compacted:#?}"
     );
+}
+
+#[tokio::test]
+async fn the_coordination_checkers_find_only_known_bugs_in_etcd() {
+    use Workload::{Barrier, Election, Lease, Lock, Queue};
+    const KNOWN: [&str; 6] = [
+        // A new leader knows neither the remaining TTLs nor which leases have ended. A busy machine can cause an election.
+        "had 9223372036 s left",
+        "lived on",
+        // A waiter whose session has expired can acquire a lock or win an election.
+        "where there is no such key",
+        "and there was no such key",
+        "and never was first",
+        // An election observer skips leaders.
+        "it was not told of",
+    ];
+    let Some(etcd) = Program::installed_etcd() else {
+        return skip("etcd is not installed");
+    };
+    let load = [
+        (Lease, 4),
+        (Lock, 6),
+        (Election, 6),
+        (Queue, 6),
+        (Barrier, 6),
+    ];
+    let history = history(&etcd, 2, &load).await;
+    let slack = check::lease::Slack::of_election(Duration::from_secs(1));
+    for judgement in [
+        check::lease::judge(&history, slack),
+        check::exclusion::judge(&history),
+        check::waiters::judge(&history),
+        check::election::judge(&history, false),
+        check::queue::judge(&history),
+        check::barrier::judge(&history),
+    ] {
+        let mut unknown = violations(&judgement);
+        unknown.retain(|what| !KNOWN.iter().any(|known| what.contains(known)));
+        assert_eq!(unknown, [""; 0], "{}", judgement.checker);
+        assert_eq!(judgement.harness_errors, [""; 0], "{}", judgement.checker);
+    }
 }

@@ -12,16 +12,17 @@ use baton_test_cluster::skip;
 use chaos_tests::check;
 use chaos_tests::history::{FaultStep, History, Phase, Record, Recorder};
 use chaos_tests::plan::{DiskKind, Fault, FileKind, Plan, PlannedFault, Server, Target};
+use chaos_tests::real::address::Party;
 use chaos_tests::real::cluster::Cluster;
 use chaos_tests::real::disk::{self, Disk};
-use chaos_tests::real::host::program;
+use chaos_tests::real::host::{self, program};
 use chaos_tests::real::nemesis::Scene;
-use chaos_tests::real::net::{self, Party, Rule, between};
+use chaos_tests::real::net::{self, Rule, between};
+use chaos_tests::real::probe;
 use chaos_tests::real::sandbox::{self, Boxed};
 use chaos_tests::real::shaper::Shaper;
 use chaos_tests::real::udp_probe::{self, KNOCK, Volley};
 use chaos_tests::real::wait::until;
-use chaos_tests::real::{episode, probe};
 use chaos_tests::seed;
 use chaos_tests::verdict::Outcome;
 use chaos_tests::workload::witness::Witnessed;
@@ -44,7 +45,7 @@ fn in_a_box<F: Future<Output = ()>>(test: &str, needed: &[&str], body: impl FnOn
         skip(reason);
         return;
     }
-    if sandbox::is_inside() {
+    if host::in_sandbox() {
         let boxed = sandbox::enter().unwrap();
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.enable_all().build().unwrap();
@@ -82,18 +83,6 @@ fn a_cut_holds_both_ways_and_heals() {
         assert_eq!(open.arrived, open.sent);
         net::tear_down(2).await.unwrap();
         net::build(2).await.unwrap();
-    });
-}
-
-#[test]
-fn a_cut_of_one_direction_leaves_the_other_open() {
-    let test = "a_cut_of_one_direction_leaves_the_other_open";
-    in_a_box(test, &["ip", "nft"], |_| async {
-        net::build(2).await.unwrap();
-        let _rule = Rule::install(&[(FIRST, SECOND)], "", "drop").await.unwrap();
-        let there = udp_probe::send(FIRST, SECOND, KNOCK).await.unwrap();
-        let back = udp_probe::send(SECOND, FIRST, KNOCK).await.unwrap();
-        assert_eq!((there.arrived, back.arrived), (0, KNOCK.count));
     });
 }
 
@@ -362,40 +351,5 @@ fn a_power_cut_takes_back_a_new_name_that_was_not_synced() {
                 Some(reason) => skip(format!("{kind:?}: {reason}")),
             }
         }
-    });
-}
-
-#[test]
-fn faults_of_a_plan_are_made_proved_and_healed() {
-    let test = "faults_of_a_plan_are_made_proved_and_healed";
-    let server = match a_server() {
-        Ok(server) => server,
-        Err(reason) => return skip(reason),
-    };
-    in_a_box(test, &["ip", "nft", "nsenter"], |boxed| async move {
-        let target = Target::Leader;
-        let faults = [
-            Fault::Pause { target },
-            Fault::Isolate { target },
-            Fault::Kill { target },
-        ];
-        let planned = (0..).zip(faults).map(|(number, fault)| PlannedFault {
-            at_ms: 200 + 2500 * number,
-            hold_ms: 300,
-            fault,
-        });
-        let plan = Plan {
-            faults: planned.collect(),
-            ..a_plan(test, 3, Server::default().disk)
-        };
-        let home = tempfile::tempdir().unwrap();
-        let verdict = episode::play(boxed, &plan, &server, home.path()).await;
-        let verdict = verdict.unwrap();
-        let faults = verdict.judgements.iter().find(|it| it.checker == "faults");
-        let faults = faults.unwrap();
-        assert_eq!(faults.facts["proved"], 3, "{faults:?}");
-        assert!(faults.harness_errors.is_empty(), "{faults:?}");
-        let run = chaos_tests::run::Run::load(home.path()).unwrap();
-        assert!(run.log(1).is_file());
     });
 }

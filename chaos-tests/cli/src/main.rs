@@ -9,7 +9,7 @@ mod command;
 
 use std::process::ExitCode;
 
-use chaos_tests::real::{disk, interrupt};
+use chaos_tests::real::{fsfreeze, interrupt};
 use chaos_tests::verdict::Outcome;
 use clap::Parser;
 use command::Command;
@@ -33,7 +33,7 @@ fn main() -> ExitCode {
         let tell = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             tell(panic);
-            disk::thaw_everything();
+            fsfreeze::thaw_everything();
             let outcome = Outcome::HarnessError;
             eprintln!("{outcome}");
             std::process::exit(outcome.exit_code().into());

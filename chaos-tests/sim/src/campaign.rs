@@ -150,9 +150,6 @@ pub struct Seeds {
 
 impl Seeds {
     /// Runs them one after the other, and tells what came of each.
-    ///
-    /// # Errors
-    /// Nobody listens any more.
     pub fn work(&self, manner: &Manner, mut tell: impl FnMut(&Line) -> Result<()>) -> Result<()> {
         for number in 0..self.count {
             let seed = self.from + number * self.stride;
@@ -192,9 +189,6 @@ pub struct Labour {
 
 impl Labour {
     /// Runs seeds in processes that `worker` makes for a share. `tell` hears of each seed, and now and then of none.
-    ///
-    /// # Errors
-    /// A process cannot be started.
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
     pub fn share(
         &self,
@@ -233,7 +227,7 @@ impl Labour {
             }
             Ok::<_, anyhow::Error>(())
         })?;
-        total.campaign.missed = coverage::missing(&total);
+        total.campaign.missed = coverage::missing(&total.campaign, &total.messages);
         Ok(total)
     }
 }
@@ -355,9 +349,6 @@ impl Total {
 }
 
 /// A line for a pipe.
-///
-/// # Errors
-/// Nobody reads it.
 pub fn print(line: &Line, to: &mut impl Write) -> Result<()> {
     serde_json::to_writer(&mut *to, line)?;
     to.write_all(b"\n")?;

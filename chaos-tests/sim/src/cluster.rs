@@ -221,9 +221,6 @@ impl fmt::Debug for Cluster {
 
 impl Cluster {
     /// The machines of a plan; no process runs yet.
-    ///
-    /// # Errors
-    /// The plan's flags are none of the server's.
     pub fn new(plan: &Plan) -> Result<Self> {
         let alone = ALONE.lock();
         catch_panics();
@@ -303,9 +300,6 @@ impl Cluster {
     }
 
     /// Runs until `story`, which lives with the clients, is over.
-    ///
-    /// # Errors
-    /// It is not after `limit` of simulated time, or it panicked.
     pub fn run<T: Send + 'static>(
         &mut self,
         limit: Millis,

@@ -56,9 +56,6 @@ pub struct Sim {
 
 impl Sim {
     /// Runs them.
-    ///
-    /// # Errors
-    /// A run cannot be made, or not be written down.
     pub fn run(self) -> Result<Outcome> {
         if self.worker {
             self.seeds()

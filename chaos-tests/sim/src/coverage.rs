@@ -1,23 +1,23 @@
 //! What many seeds together must have met, or they prove nothing: every kind of fault took hold, every checker had something
 //! to judge, leaders changed, and every mishap befell messages.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chaos_tests::check;
 use chaos_tests::history::History;
+use chaos_tests::report::campaign::Campaign;
 
-use crate::campaign::Total;
 use crate::{failpoints, generate};
 
 /// So many seeds can be expected to have met everything.
 const ENOUGH: usize = 200;
 
 /// What none of the seeds met, in words; nothing if they are too few to say.
-pub fn missing(total: &Total) -> Vec<String> {
-    if total.campaign.episodes.len() < ENOUGH {
+pub fn missing(campaign: &Campaign, messages: &BTreeMap<String, u64>) -> Vec<String> {
+    if campaign.episodes.len() < ENOUGH {
         return Vec::new();
     }
-    let totals = &total.campaign.totals;
+    let totals = &campaign.totals;
     let mut missing = Vec::new();
     for kind in kinds() {
         if !totals.proved.contains_key(&kind) {
@@ -26,12 +26,12 @@ pub fn missing(total: &Total) -> Vec<String> {
     }
     for checker in checkers() {
         let prefix = format!("{checker}/");
-        let mut facts = total.campaign.facts.iter();
+        let mut facts = campaign.facts.iter();
         if !facts.any(|(fact, count)| fact.starts_with(&prefix) && *count > 0) {
             missing.push(format!("the checker {checker} examined nothing"));
         }
     }
-    for (what, count) in &total.messages {
+    for (what, count) in messages {
         if *count == 0 {
             missing.push(format!("messages {what}: none"));
         }
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     /// So many seeds that met all but what has this name.
-    fn seeds(how_many: usize, unmet: &str) -> Total {
+    fn seeds(how_many: usize, unmet: &str) -> Campaign {
         let judged = checkers().into_iter().map(|checker| {
             let mut judgement = Judgement::new(&checker, "");
             judgement.count("facts", usize::from(checker != unmet));
@@ -98,23 +98,20 @@ mod tests {
             totals,
             growth: Vec::new(),
         };
-        let mut total = Total::default();
+        let mut campaign = Campaign::default();
         for _ in 0..how_many {
-            total.campaign.add("", "".into(), &summary);
+            campaign.add("", "".into(), &summary);
         }
-        for what in ["late", "twice"] {
-            let count = u64::from(what != unmet);
-            total.messages.insert(what.to_owned(), count);
-        }
-        total.campaign.missed = missing(&total);
-        total
+        let messages = ["late", "twice"].map(|what| (what.to_owned(), u64::from(what != unmet)));
+        campaign.missed = missing(&campaign, &messages.into());
+        campaign
     }
 
     #[test]
     fn seeds_that_met_everything_are_valid() {
-        let total = seeds(ENOUGH, "");
-        assert_eq!(total.campaign.missed, Vec::<String>::new());
-        assert_eq!(total.campaign.outcome(), Outcome::Valid);
+        let campaign = seeds(ENOUGH, "");
+        assert_eq!(campaign.missed, Vec::<String>::new());
+        assert_eq!(campaign.outcome(), Outcome::Valid);
     }
 
     #[test]
@@ -128,17 +125,14 @@ mod tests {
             ("late", "messages late: none"),
             ("leader", "changes of the leader: none"),
         ] {
-            let total = seeds(ENOUGH, unmet);
-            assert_eq!(total.campaign.missed, [said]);
-            assert_eq!(total.campaign.outcome(), Outcome::Inconclusive);
+            let campaign = seeds(ENOUGH, unmet);
+            assert_eq!(campaign.missed, [said]);
+            assert_eq!(campaign.outcome(), Outcome::Inconclusive);
         }
     }
 
     #[test]
     fn few_seeds_need_not_meet_everything() {
-        assert_eq!(
-            seeds(ENOUGH - 1, "queue").campaign.outcome(),
-            Outcome::Valid
-        );
+        assert_eq!(seeds(ENOUGH - 1, "queue").outcome(), Outcome::Valid);
     }
 }

@@ -61,9 +61,6 @@ pub struct Episode {
 
 impl Episode {
     /// What another run of the same plan did otherwise, if anything.
-    ///
-    /// # Errors
-    /// A record cannot be written down.
     pub fn difference(&self, other: &Self) -> serde_json::Result<Option<String>> {
         let (mine, theirs) = (self.written()?, other.written()?);
         let pairs = mine.iter().zip(&theirs);
@@ -87,9 +84,6 @@ impl Episode {
     }
 
     /// Writes its directory, as of any run.
-    ///
-    /// # Errors
-    /// It cannot be written.
     pub fn save(&self, directory: &Path) -> io::Result<()> {
         std::fs::create_dir_all(directory)?;
         clear(directory)?;
@@ -116,9 +110,6 @@ impl Episode {
 }
 
 /// Runs a plan.
-///
-/// # Errors
-/// It cannot be run, or does not end.
 pub fn run(plan: &Plan) -> Result<Episode> {
     let mut cluster = Cluster::new(plan)?;
     let world = cluster.world().clone();

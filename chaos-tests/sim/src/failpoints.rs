@@ -104,9 +104,6 @@ impl Points {
 }
 
 /// Plants a bug by its name, in place of the one before.
-///
-/// # Errors
-/// This build has none of that name, or none at all.
 pub fn plant(mutant: Option<&str>) -> anyhow::Result<()> {
     #[cfg(feature = "chaos")]
     {

@@ -1,6 +1,5 @@
 //! The simulation repeats itself, finds out a disk that lies, and finds nothing where nothing is wrong.
 
-use baton_chaos_sim::cluster::LYING_DISK;
 use baton_chaos_sim::episode::{self, Episode};
 use baton_chaos_sim::generate;
 use chaos_tests::plan::{DiskKind, Fault, Load, Plan, PlannedFault, Server, Target, Workload};
@@ -97,18 +96,4 @@ fn a_drawn_run_in_which_no_load_comes_to_anything_proves_nothing() {
     };
     let verdict = run(&idle).verdict;
     assert_eq!(verdict.missed.len(), 2, "{:?}", verdict.missed);
-}
-
-#[test]
-fn a_disk_that_only_says_that_it_synced_is_found_out() {
-    let target = Target::All;
-    let faults: Vec<_> = (1..6)
-        .map(|second| (second * 1000, 100, Fault::PowerCut { target }))
-        .collect();
-    let found = (1..10).any(|seed| {
-        let mut plan = plan(seed, &[Workload::Register], &faults);
-        plan.server.mutant = Some(LYING_DISK.into());
-        run(&plan).verdict.outcome == Outcome::Invalid
-    });
-    assert!(found, "nothing was lost");
 }

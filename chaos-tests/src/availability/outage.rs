@@ -61,9 +61,6 @@ pub enum Missing {
 }
 
 /// What clients of a run with a pulse had to go without because of its faults.
-///
-/// # Errors
-/// A fault was not made, or the members did not serve before it.
 pub fn figures(history: &History, members: u64, since: Since) -> Result<Figures, Missing> {
     for step in &history.faults {
         match &step.phase {

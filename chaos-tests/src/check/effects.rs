@@ -18,6 +18,20 @@ pub enum Kind {
     SerializableRead,
 }
 
+/// Whether an operation needs a quorum to be answered.
+pub fn needs_quorum(op: &Operation) -> bool {
+    match &op.request {
+        Request::Range(request) => !request.serializable,
+        Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_) => true,
+        _ => false,
+    }
+}
+
+/// Whether an operation succeeded.
+pub fn is_ok(op: &Operation) -> bool {
+    matches!(op.outcome, Outcome::Ok(_))
+}
+
 /// The kind of an operation on keys that was answered; `None` for any other.
 pub fn kind(operation: &Operation) -> Option<Kind> {
     let Outcome::Ok(answer) = &operation.outcome else {

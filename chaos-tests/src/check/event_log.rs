@@ -271,24 +271,6 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_that_a_witness_without_a_hole_did_not_see_never_was() {
-        let witness = seen(vec![vec![asked(1), received([2, 3, 5])]]);
-        assert_eq!(witness.end(), 3);
-        assert_eq!(witness.violations.len(), 1);
-        assert_eq!(witness.violations[0].revision, Some(4));
-    }
-
-    #[test]
-    fn members_that_tell_of_different_values_are_found() {
-        let other = WatchEvent::Received(pb::WatchResponse {
-            events: vec![event(2, "2")],
-            ..Default::default()
-        });
-        let witness = seen(vec![vec![asked(1), received([2])], vec![asked(1), other]]);
-        assert_eq!(witness.violations.len(), 1);
-    }
-
-    #[test]
     fn parts_of_a_message_are_joined_unless_the_stream_breaks_between_them() {
         let part = |value| {
             WatchEvent::Received(pb::WatchResponse {

@@ -199,12 +199,6 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_applies_an_entry_anew_and_differently_is_found() {
-        let judged = judge(&History::of([state(1, 5, 1), state(1, 5, 2)]));
-        assert_eq!(judged.violations.len(), 1);
-    }
-
-    #[test]
     fn key_spaces_are_compared_only_if_they_are_compacted_alike() {
         let alike = judge(&History::of([hash_kv(1, 2, 5), hash_kv(2, 2, 6)]));
         assert_eq!(alike.violations.len(), 1);

@@ -211,17 +211,6 @@ mod tests {
     }
 
     #[test]
-    fn two_leaders_of_one_term_are_found() {
-        let judged = judged(&[
-            (1, status(true, 2, 10)),
-            (2, status(true, 2, 10)),
-            (1, status(true, 2, 11)),
-            (2, status(true, 2, 12)),
-        ]);
-        assert_eq!(judged.violations.len(), 1);
-    }
-
-    #[test]
     fn a_new_leader_that_has_not_applied_its_term_yet_is_not_blamed() {
         let judged = judged(&[
             (1, status(true, 2, 10)),

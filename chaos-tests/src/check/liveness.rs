@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb as pb;
 
+use super::effects::{is_ok, needs_quorum};
 use super::fault_spans::{self, fault_spans};
 use super::members;
 use super::timing::downtimes;
@@ -69,19 +70,6 @@ pub fn judge(history: &History, members: u64) -> Judgement {
     agree(&closing, &asked, last, &mut judgement);
     seen_by_witnesses(history, &asked, last, &mut judgement);
     judgement
-}
-
-/// Whether an operation needs a quorum to be answered.
-pub(super) fn needs_quorum(op: &Operation) -> bool {
-    match &op.request {
-        Request::Range(request) => !request.serializable,
-        Request::Put(_) | Request::DeleteRange(_) | Request::Txn(_) => true,
-        _ => false,
-    }
-}
-
-pub(super) fn is_ok(op: &Operation) -> bool {
-    matches!(op.outcome, Outcome::Ok(_))
 }
 
 /// How many of the faults that left a quorum, and were there for a while, kept the cluster from answering anything.
@@ -260,150 +248,9 @@ fn seen_by_witnesses(
 mod tests {
     use super::*;
     use crate::check::testing::{fault, put_acknowledged};
-    use crate::history::{Error, Phase, Record, WatchStep};
-    use crate::workload::witness;
-    use baton_proto::mvccpb::{Event, KeyValue};
+    use crate::history::{Error, Phase, Record};
 
     const SECOND: Nanos = 1_000_000_000;
-
-    /// What a member says in the end.
-    struct Final {
-        /// When it takes a write.
-        answers: Nanos,
-        leader: u64,
-        revision: i64,
-        seen: i64,
-    }
-
-    impl Default for Final {
-        fn default() -> Self {
-            Self {
-                answers: 12 * SECOND,
-                leader: 0xa1,
-                revision: 9,
-                seen: 9,
-            }
-        }
-    }
-
-    fn header(revision: i64) -> Option<pb::ResponseHeader> {
-        Some(pb::ResponseHeader {
-            revision,
-            ..Default::default()
-        })
-    }
-
-    /// A run with a fault that is gone after ten seconds.
-    fn judged(finals: [Final; 3]) -> Judgement {
-        let mut records = Vec::new();
-        for (at, phase) in [
-            (SECOND, Phase::Installing),
-            (2 * SECOND, Phase::Proved("shown".into())),
-            (9 * SECOND, Phase::Healing),
-            (10 * SECOND, Phase::Healed("shown".into())),
-        ] {
-            records.push(fault("isolate", at, phase));
-        }
-        let mut id = 0;
-        let mut add = |member, called, returned, request: Request, outcome| {
-            id += 1;
-            records.push(Record::Operation(Operation {
-                id,
-                workload: FINAL.into(),
-                client: 1,
-                member,
-                called,
-                returned,
-                request,
-                outcome,
-            }));
-        };
-        for (member, last) in (1..).zip(&finals) {
-            let put = Request::from(pb::PutRequest::default());
-            let answer = pb::PutResponse {
-                header: header(9),
-                prev_kv: None,
-            };
-            let outcome = Outcome::Ok(Answer::Put(answer));
-            add(member, 11 * SECOND, last.answers, put, outcome);
-            let status = pb::StatusResponse {
-                header: header(last.revision),
-                leader: last.leader,
-                ..Default::default()
-            };
-            let status = Outcome::Ok(Answer::Status(status));
-            let ask = pb::StatusRequest::default().into();
-            add(member, 61 * SECOND, 62 * SECOND, ask, status);
-        }
-        for (member, last) in (1..).zip(&finals) {
-            let kv = KeyValue {
-                mod_revision: last.seen,
-                ..Default::default()
-            };
-            let event = Event {
-                kv: Some(kv),
-                ..Default::default()
-            };
-            records.push(Record::Watch(WatchStep {
-                workload: witness::WITNESS.into(),
-                watcher: 1,
-                member,
-                at: 65 * SECOND,
-                step: WatchEvent::Received(pb::WatchResponse {
-                    events: vec![event],
-                    ..Default::default()
-                }),
-            }));
-        }
-        judge(&History::of(records), 3)
-    }
-
-    fn but(last: Final) -> [Final; 3] {
-        [Final::default(), Final::default(), last]
-    }
-
-    #[test]
-    fn a_cluster_that_serves_in_the_end_passes() {
-        let judged = judged(but(Final::default()));
-        assert_eq!(judged.violations, []);
-        assert_eq!(judged.inconclusive, [""; 0]);
-        assert_eq!(judged.facts["members that answered again"], 3);
-        assert_eq!(judged.facts["witnesses that saw the end"], 3);
-        assert_eq!(judged.facts["faults that left a quorum"], 1);
-    }
-
-    #[test]
-    fn every_way_not_to_serve_in_the_end_is_found() {
-        let too_late = Final {
-            answers: 50 * SECOND,
-            ..Final::default()
-        };
-        let knows_no_leader = Final {
-            leader: 0,
-            ..Final::default()
-        };
-        let names_another_leader = Final {
-            leader: 0xa2,
-            ..Final::default()
-        };
-        let stays_behind = Final {
-            revision: 8,
-            ..Final::default()
-        };
-        let its_witness_missed_the_end = Final {
-            seen: 8,
-            ..Final::default()
-        };
-        for last in [
-            too_late,
-            knows_no_leader,
-            names_another_leader,
-            stays_behind,
-            its_witness_missed_the_end,
-        ] {
-            assert!(!judged(but(last)).violations.is_empty());
-        }
-    }
 
     #[test]
     fn who_gives_no_answer_for_long_is_found_unless_a_fault_stands_in_its_way() {

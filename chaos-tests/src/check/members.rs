@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use baton_proto::etcdserverpb as pb;
 
+use super::effects::{is_ok, needs_quorum};
 use super::fault_spans::{self, fault_spans};
-use super::liveness::{is_ok, needs_quorum};
 use super::order_search::{ABSENT, Found, Needs, Step, Value, search};
 use crate::history::{Answer, History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};

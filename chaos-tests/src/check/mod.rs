@@ -71,6 +71,9 @@ pub fn judge_all(history: &History, plan: &Plan) -> Vec<Judgement> {
 pub fn judge(checker: &str, history: &History, plan: &Plan) -> Option<Judgement> {
     match OTHERS.iter().find(|(name, _)| *name == checker) {
         Some((_, judge)) => Some(judge(history, plan)),
+        // Only the checkers that ignore revisions depend on the verdicts of others.
+        None if checker == revisions::CHECKER => Some(revisions::judge(history)),
+        None if checker == real_time::CHECKER => Some(real_time::judge(history)),
         None => keys(history).into_iter().find(|by| by.checker == checker),
     }
 }

@@ -7,8 +7,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::effects::needs_quorum;
 use super::fault_spans::{self, Life};
-use super::liveness::{WITHIN, needs_quorum};
+use super::liveness::WITHIN;
 use crate::client::NO_ANSWER;
 use crate::history::{History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};

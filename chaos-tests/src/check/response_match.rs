@@ -35,9 +35,6 @@ fn one_told(kv: Option<&KeyValue>) -> String {
 }
 
 /// How the answer to a read differs from what the model says.
-///
-/// # Errors
-/// It differs.
 pub fn range(
     request: &pb::RangeRequest,
     model: &pb::RangeResponse,
@@ -106,9 +103,6 @@ fn by_value(request: &pb::RangeRequest) -> bool {
 }
 
 /// How the answer to a write differs from what the model says.
-///
-/// # Errors
-/// It differs.
 pub fn put(model: &pb::PutResponse, answer: &pb::PutResponse) -> Result<(), String> {
     if model.prev_kv == answer.prev_kv {
         return Ok(());
@@ -121,9 +115,6 @@ pub fn put(model: &pb::PutResponse, answer: &pb::PutResponse) -> Result<(), Stri
 }
 
 /// How the answer to a deletion differs from what the model says.
-///
-/// # Errors
-/// It differs.
 pub fn delete_range(
     model: &pb::DeleteRangeResponse,
     answer: &pb::DeleteRangeResponse,
@@ -142,9 +133,6 @@ pub fn delete_range(
 }
 
 /// How the answer to a transaction differs from what the model says.
-///
-/// # Errors
-/// It differs.
 pub fn txn(
     request: &pb::TxnRequest,
     model: &pb::TxnResponse,
@@ -205,9 +193,6 @@ fn word(succeeded: bool) -> &'static str {
 }
 
 /// How an answer of any kind differs from what the model says.
-///
-/// # Errors
-/// It differs.
 pub fn answer(request: &Request, model: &Answer, answer: &Answer) -> Result<(), String> {
     match (request, model, answer) {
         (Request::Range(request), Answer::Range(model), Answer::Range(answer)) => {

@@ -21,6 +21,7 @@ use tonic::{Code, Status};
 use tower::{Service, service_fn};
 
 use crate::history::Member;
+use crate::workload::auth;
 use crate::workload::users;
 
 /// Where a member is reached: makes a connection of its own at each call, over a network or in memory.
@@ -42,9 +43,6 @@ pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Io for S {}
 
 /// Connects to a server as anybody would.
-///
-/// # Errors
-/// It does not let itself be reached.
 pub async fn tcp(address: impl ToSocketAddrs) -> io::Result<Stream> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
@@ -109,9 +107,6 @@ impl Dial {
     }
 
     /// Connects a user to `member`, for a client of another make.
-    ///
-    /// # Errors
-    /// The member does not let itself be reached.
     pub fn connect(&self, member: Member, user: &str) -> BoxFuture<'static, io::Result<Stream>> {
         (self.open)(member, user)
     }
@@ -203,7 +198,7 @@ impl Login {
         }
         let request = pb::AuthenticateRequest {
             name: self.user.clone(),
-            password: users::password_of(&self.user),
+            password: auth::password_of(&self.user),
         };
         match AuthClient::new(channel).authenticate(request).await {
             Ok(answer) => {

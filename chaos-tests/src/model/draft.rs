@@ -107,9 +107,6 @@ impl<'a> Draft<'a> {
     }
 
     /// Evaluates a read.
-    ///
-    /// # Errors
-    /// The revision it asks for is not there yet.
     pub fn range(&self, request: &pb::RangeRequest) -> Result<pb::RangeResponse, Refusal> {
         let kvs = match request.revision {
             ..=0 => self.scan(&request.key, &request.range_end),
@@ -124,9 +121,6 @@ impl<'a> Draft<'a> {
     }
 
     /// Evaluates a write.
-    ///
-    /// # Errors
-    /// It keeps something of a key that there is not.
     pub fn put(&mut self, request: &pb::PutRequest) -> Result<pb::PutResponse, Refusal> {
         let was = self.get(&request.key).cloned();
         let (mut value, mut lease) = (request.value.clone(), request.lease);
@@ -160,9 +154,6 @@ impl<'a> Draft<'a> {
     }
 
     /// Evaluates a transaction: all comparisons, also those of transactions inside, on the state before any of its effects.
-    ///
-    /// # Errors
-    /// One of the operations it comes to is refused; so the whole is.
     pub fn txn(&mut self, request: &pb::TxnRequest) -> Result<pb::TxnResponse, Refusal> {
         let mut branches = Vec::new();
         self.decide(request, &mut branches);

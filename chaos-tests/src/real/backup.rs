@@ -16,7 +16,7 @@ use super::node::Node;
 use crate::client::Dial;
 use crate::history::{Answer, MemberEvent, Operation, Outcome, Record, Recorder};
 use crate::model::FIRST_REVISION;
-use crate::workload::users::ROOT;
+use crate::workload::auth::ROOT;
 
 /// Workload name in histories.
 const BACKUP: &str = "backup";
@@ -25,9 +25,6 @@ const BACKUP: &str = "backup";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Takes and records a backup of `node`, and returns its size in bytes. An invalid backup is recorded as an inconsistency.
-///
-/// # Errors
-/// If the download fails.
 pub async fn take(node: &Node, dial: &Dial, recorder: &Recorder) -> Result<u64> {
     let (id, called) = (recorder.next_operation(), recorder.now());
     let mut file = NamedTempFile::new_in(node.home())?;

@@ -24,9 +24,6 @@ pub struct Group {
 
 impl Group {
     /// Makes a group.
-    ///
-    /// # Errors
-    /// This host has no groups that can limit both, or nobody may make one.
     pub fn make(name: &str) -> Result<Self> {
         let root = Path::new("/sys/fs/cgroup");
         let control = root.join("cgroup.subtree_control");
@@ -70,9 +67,6 @@ impl Group {
     }
 
     /// Leaves it so many percent of one core; all there is if that is none.
-    ///
-    /// # Errors
-    /// The kernel refuses.
     pub fn limit_cpu(&self, percent: Option<u32>) -> io::Result<()> {
         // The kernel takes no less than a millisecond.
         let quota = percent.map(|percent| (PERIOD_US * u64::from(percent) / 100).max(1000));
@@ -91,9 +85,6 @@ impl Group {
     }
 
     /// How many bytes of memory it has.
-    ///
-    /// # Errors
-    /// The kernel does not say.
     pub fn memory(&self) -> Result<u64> {
         let file = if self.is_unified() {
             "memory.current"
@@ -104,9 +95,6 @@ impl Group {
     }
 
     /// Leaves it so many bytes of memory; all there is if that is none.
-    ///
-    /// # Errors
-    /// The kernel refuses.
     pub fn limit_memory(&self, bytes: Option<u64>) -> io::Result<()> {
         let (file, none) = if self.is_unified() {
             ("memory.max", "max")

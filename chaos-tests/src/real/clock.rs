@@ -3,24 +3,15 @@
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use memchr::memmem;
-use tokio::time::Instant;
 
-use super::http;
-use super::node::Node;
-use super::wait::LOOK_AGAIN;
 use crate::fault::Family;
 use crate::plan::Plan;
 
 /// The setting of a clock that is right. The rate is part of it: without, the one set before stays in force.
 pub const RIGHT: &str = "+0 x1";
-
-/// How long a server may take to log a line.
-const LOGS: Duration = Duration::from_secs(2);
 
 /// A clock that can be moved.
 #[derive(Debug)]
@@ -30,9 +21,6 @@ pub struct Clock {
 
 impl Clock {
     /// A clock that is right, set by a file in `home`.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub fn make(home: &Path) -> Result<Self> {
         let clock = Self {
             file: home.join("clock"),
@@ -58,9 +46,6 @@ impl Clock {
     }
 
     /// Sets it, in the words of libfaketime: an offset in seconds, and a rate behind an `x`.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub fn set(&self, setting: &str) -> Result<()> {
         // It may be read at any moment, and must never be found half written.
         let new = self.file.with_extension("new");
@@ -101,35 +86,4 @@ fn library() -> Option<PathBuf> {
     places
         .map(|place| place.path().join("faketime/libfaketimeMT.so.1"))
         .find(|library| library.is_file())
-}
-
-/// How far the clock of a member is ahead of the right time, in seconds; negative if it is behind. The member is made to
-/// log a line with its time in it, by a request that it refuses for its host.
-///
-/// # Errors
-/// It logs no such line, or one without a time.
-pub async fn ahead(node: &Node) -> Result<f64> {
-    static NEXT: AtomicU64 = AtomicU64::new(1);
-    let host = format!("clock-{}.invalid", NEXT.fetch_add(1, Ordering::Relaxed));
-    http::ask_as(node.member, "GET", "/version", &host).await?;
-    let began = Instant::now();
-    loop {
-        let log = fs::read(node.log())?;
-        let log = String::from_utf8_lossy(&log);
-        if let Some(line) = log.lines().rev().find(|line| line.contains(&host)) {
-            let entry: serde_json::Value = serde_json::from_str(line)?;
-            let written = entry["ts"].as_str().context("the line has no `ts`")?;
-            let theirs = humantime::parse_rfc3339(written)?;
-            let ours = SystemTime::now();
-            return Ok(match theirs.duration_since(ours) {
-                Ok(ahead) => ahead.as_secs_f64(),
-                Err(behind) => -behind.duration().as_secs_f64(),
-            });
-        }
-        anyhow::ensure!(
-            began.elapsed() < LOGS,
-            "it logs nothing of a request for {host}"
-        );
-        tokio::time::sleep(LOOK_AGAIN).await;
-    }
 }

@@ -13,12 +13,13 @@ use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::address::Party;
 use super::cgroup::Group;
 use super::clock::{self, Clock};
 use super::disk::{self, Disk};
 use super::hashes::Hashes;
 use super::http;
-use super::net::{self, PEER_PORTS, Party};
+use super::net::{self, PEER_PORTS};
 use super::node::{Layout, Node};
 use super::sandbox::Boxed;
 use super::tls::Certificates;
@@ -68,9 +69,6 @@ pub struct Cluster {
 impl Cluster {
     /// Lays the network and the disks of a plan's cluster out, with the directories of the members under `directory`, and
     /// starts nothing.
-    ///
-    /// # Errors
-    /// The host cannot do what the plan asks for.
     pub async fn lay_out(
         boxed: Boxed,
         plan: &Plan,
@@ -222,9 +220,6 @@ impl Cluster {
     }
 
     /// Ends everything: processes at once, disks and the network; images of disks stay beside the logs if `keep_disks`.
-    ///
-    /// # Errors
-    /// A disk is still in use, or the network does not go.
     pub async fn end(mut self, keep_disks: bool) -> Result<()> {
         self.observers.shutdown().await;
         for node in &self.nodes {

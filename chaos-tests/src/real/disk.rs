@@ -5,20 +5,16 @@
 //! without writing anything that was not synced, as if the machine had lost its power; what the device itself was given
 //! stays, for the host goes on.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::thread;
 
 use anyhow::{Context, Result, bail};
-use parking_lot::Mutex;
 use tempfile::{NamedTempFile, TempPath};
 
+use super::fsfreeze::{FROZEN, thaw_blocking};
 use super::host::program;
 use super::sandbox::{Boxed, IN_MEMORY};
 use super::tool::run;
-use super::wait::LOOK_AGAIN;
 use crate::plan::DiskKind;
 
 /// Its size. XFS takes no less than 300 MiB; the image is sparse.
@@ -26,37 +22,6 @@ const BYTES: u64 = 512 << 20;
 
 /// What is synced to a disk that was just made.
 const KEPT: &[u8] = b"kept";
-
-/// Where disks are mounted that hang. One left so outlives its mount, and whoever waits for it cannot be killed.
-static FROZEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
-
-/// Lets all disks go on that hang: before this process ends out of order.
-pub fn thaw_everything() {
-    let mut frozen = FROZEN.lock();
-    for mount in std::mem::take(&mut *frozen) {
-        thaw_at_once(&mount);
-    }
-}
-
-fn thaw_at_once(mount: &Path) {
-    let Ok(fsfreeze) = program("fsfreeze") else {
-        return;
-    };
-    for _ in 0..THAWS_MAX {
-        let thawed = Command::new(&fsfreeze)
-            .arg("--unfreeze")
-            .arg(mount)
-            .output();
-        if thawed.is_ok_and(|thawed| thawed.status.success()) {
-            return;
-        }
-        // It may not hang yet.
-        thread::sleep(LOOK_AGAIN);
-    }
-}
-
-/// How often it is tried to thaw a disk at once.
-const THAWS_MAX: usize = 40;
 
 /// Why members cannot have disks of this kind here; nothing if they can, or need none.
 pub fn missing(boxed: Boxed, kind: DiskKind) -> Option<String> {
@@ -86,9 +51,6 @@ pub struct Disk {
 
 impl Disk {
     /// Makes a disk and mounts it at `mount`; `None` if `kind` asks for none.
-    ///
-    /// # Errors
-    /// The host cannot make filesystems of this kind or cannot mount them.
     pub async fn make(mount: &Path, kind: DiskKind) -> Result<Option<Self>> {
         let Some(make) = mkfs(kind) else {
             return Ok(None);
@@ -146,9 +108,6 @@ impl Disk {
     }
 
     /// Mounts it; its filesystem repairs itself by its journal.
-    ///
-    /// # Errors
-    /// It cannot be mounted.
     pub async fn mount(&self) -> Result<()> {
         let options = match self.kind {
             DiskKind::Ext4 => "loop,errors=remount-ro",
@@ -163,18 +122,12 @@ impl Disk {
     }
 
     /// Takes the mount away. Nothing may use it any more.
-    ///
-    /// # Errors
-    /// Something does.
     pub async fn unmount(&self) -> Result<()> {
         run("umount", &[text(&self.mount)?]).await?;
         Ok(())
     }
 
     /// Cuts the power: from here on the filesystem fails every access, and what was not synced is lost.
-    ///
-    /// # Errors
-    /// There is no `xfs_io`, or the filesystem cannot be shut down.
     pub async fn cut_power(&self) -> Result<()> {
         // Without -f the log is not flushed first.
         run("xfs_io", &["-x", "-c", "shutdown", text(&self.mount)?]).await?;
@@ -182,9 +135,6 @@ impl Disk {
     }
 
     /// Makes every change of the filesystem wait.
-    ///
-    /// # Errors
-    /// There is no `fsfreeze`, or the filesystem refuses.
     pub async fn freeze(&self) -> Result<()> {
         FROZEN.lock().insert(self.mount.clone());
         run("fsfreeze", &["--freeze", text(&self.mount)?]).await?;
@@ -192,9 +142,6 @@ impl Disk {
     }
 
     /// Lets them go on.
-    ///
-    /// # Errors
-    /// It was not frozen.
     pub async fn thaw(&self) -> Result<()> {
         run("fsfreeze", &["--unfreeze", text(&self.mount)?]).await?;
         FROZEN.lock().remove(&self.mount);
@@ -203,23 +150,17 @@ impl Disk {
 
     /// The same where nobody can wait for it.
     pub fn thaw_at_once(&self) {
-        thaw_at_once(&self.mount);
+        thaw_blocking(&self.mount);
         FROZEN.lock().remove(&self.mount);
     }
 
     /// Turns an ext4 read-only, as its driver does after an error of the device.
-    ///
-    /// # Errors
-    /// It is no ext4, or the driver has no such trigger.
     pub fn turn_read_only(&self) -> Result<()> {
         let trigger = format!("/sys/fs/ext4/{}/trigger_fs_error", self.device()?);
         fs::write(&trigger, "1").with_context(|| format!("cannot write {trigger}"))
     }
 
     /// Unmounts an ext4 with errors, repairs it and mounts it again.
-    ///
-    /// # Errors
-    /// It cannot be repaired.
     pub async fn repair(&self) -> Result<()> {
         self.unmount().await?;
         // The program's exit code 1 says that it corrected something, which is what it is asked for: mounting decides.
@@ -247,9 +188,6 @@ impl Disk {
     }
 
     /// Copies its image to `path`. It must not be mounted.
-    ///
-    /// # Errors
-    /// There is no room.
     pub async fn save(&self, path: &Path) -> Result<()> {
         run("cp", &["--sparse=always", text(&self.image)?, text(path)?]).await?;
         Ok(())

@@ -12,12 +12,13 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::address::Party;
 use super::cluster::Cluster;
 use super::nemesis::Scene;
-use super::net::{self, Party};
+use super::net;
 use super::sandbox::{Boxed, EMPTY_INSIDE};
 use super::wait::until;
-use super::{backup, disk, interrupt};
+use super::{backup, fsfreeze, interrupt};
 use crate::check;
 use crate::history::{History, Record, Recorder};
 use crate::plan::{Plan, Workload};
@@ -235,7 +236,7 @@ async fn wind_up(loads: &mut JoinSet<()>, errors: &mut Vec<String>) {
 /// Takes back whatever faults may have left.
 async fn heal(cluster: &Cluster) -> Result<()> {
     net::remove_all_rules().await?;
-    disk::thaw_everything();
+    fsfreeze::thaw_everything();
     for node in &cluster.nodes {
         // Somebody may be about to put a new member there.
         let _claim = node.claim.lock().await;
@@ -295,9 +296,6 @@ async fn at_most<T: Send + 'static>(
 }
 
 /// The server that is judged when none is named: `batond` beside this program, or in `$PATH`.
-///
-/// # Errors
-/// There is none.
 pub fn default_server() -> Result<PathBuf, String> {
     let beside = std::env::current_exe()
         .ok()

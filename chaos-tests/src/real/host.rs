@@ -61,3 +61,11 @@ pub fn programs() -> Vec<Ability> {
         })
         .collect()
 }
+
+/// Environment variable that is set in a sandbox. It names the network namespace that the sandbox was entered from.
+pub(super) const INSIDE: &str = "CHAOS_OUTSIDE_NETWORK";
+
+/// Whether this process was started in a sandbox.
+pub fn in_sandbox() -> bool {
+    std::env::var_os(INSIDE).is_some()
+}

@@ -6,33 +6,25 @@ use anyhow::{Context, Result};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpSocket;
 
-use super::net::{CLIENT_PORT, Party};
+use super::address::Party;
+use super::net::CLIENT_PORT;
 use crate::history::Member;
 
 /// The longest that an answer may take.
 const ANSWER: Duration = Duration::from_secs(2);
 
 /// Asks a member for a page, as the observer: the status and the body of its answer.
-///
-/// # Errors
-/// It does not answer within two seconds, or not in the words of HTTP.
 pub async fn ask(member: Member, method: &str, path: &str) -> Result<(u16, String)> {
     let host = Party::Member(member).address().to_string();
     ask_as(member, method, path, &host).await
 }
 
 /// The same, with the name of another host in the request.
-///
-/// # Errors
-/// As for [`kv_ops`].
 pub async fn ask_as(member: Member, method: &str, path: &str, host: &str) -> Result<(u16, String)> {
     send(member, method, path, &format!("Host: {host}")).await
 }
 
 /// Gets a page with a login token, which pages under `/debug/` require once authentication is enabled.
-///
-/// # Errors
-/// As for [`kv_ops`].
 pub async fn get(member: Member, path: &str, token: Option<String>) -> Result<(u16, String)> {
     let mut headers = format!("Host: {}", Party::Member(member).address());
     headers.extend(token.map(|token| format!("\r\nAuthorization: {token}")));

@@ -17,7 +17,7 @@ use tokio::runtime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::{disk, sandbox};
+use super::{fsfreeze, host};
 use crate::verdict::Outcome;
 
 /// Says to a process that it does a part of what its parent does.
@@ -30,9 +30,6 @@ static WISHES: LazyLock<watch::Sender<u32>> = LazyLock::new(|| watch::Sender::ne
 static UNDER_WAY: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
 /// Hears of signals from here on, in a thread of its own: one that gets through whatever the others do.
-///
-/// # Errors
-/// The kernel refuses.
 pub fn listen() -> io::Result<()> {
     static LISTENS: OnceLock<()> = OnceLock::new();
     if LISTENS.set(()).is_err() {
@@ -40,7 +37,7 @@ pub fn listen() -> io::Result<()> {
     }
     let runtime = runtime::Builder::new_current_thread().enable_io().build()?;
     let mut signals = vec![Signal::INT, Signal::TERM];
-    if sandbox::is_inside() {
+    if host::in_sandbox() {
         signals.push(Signal::HUP);
     }
     for number in signals {
@@ -54,7 +51,7 @@ pub fn listen() -> io::Result<()> {
         });
     }
     thread::spawn(move || runtime.block_on(pending::<()>()));
-    if sandbox::is_inside() {
+    if host::in_sandbox() {
         // In place of SIGKILL, which is how `unshare` has it: a disk that hangs outlives whom it keeps waiting.
         set_parent_process_death_signal(Some(Signal::HUP))?;
     }
@@ -64,7 +61,7 @@ pub fn listen() -> io::Result<()> {
 fn hear(signal: Signal) {
     let before = *WISHES.borrow();
     WISHES.send_replace(before.saturating_add(1));
-    if !is_part() && !sandbox::is_inside() {
+    if !is_part() && !host::in_sandbox() {
         let what = match before {
             0 => "It ends early, and judges what was seen. Once more, and it ends at once.",
             _ => "It ends at once.",
@@ -79,7 +76,7 @@ fn hear(signal: Signal) {
         let _ = kill_process_group(*part, signal);
     }
     if under_way.is_empty() && (before > 0 || signal == Signal::HUP) {
-        disk::thaw_everything();
+        fsfreeze::thaw_everything();
         process::exit(Outcome::Inconclusive.exit_code().into());
     }
 }
@@ -101,9 +98,6 @@ pub fn is_part() -> bool {
 }
 
 /// Has this process, which is a part, end at once when its parent ends.
-///
-/// # Errors
-/// The kernel refuses, or the parent has ended.
 pub fn end_with_parent() -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let parent = std::env::var(PART).unwrap_or_default();
@@ -120,9 +114,6 @@ pub fn be_part(command: &mut Command) -> &mut Command {
 }
 
 /// Has a command do a part of what this process does, to its end.
-///
-/// # Errors
-/// It cannot be begun, or an end was asked for before.
 pub fn have(command: &mut Command) -> io::Result<ExitStatus> {
     listen()?;
     be_part(command).process_group(0).stdin(Stdio::null());

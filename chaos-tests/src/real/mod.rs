@@ -2,12 +2,14 @@
 //!
 //! Every fault proves that it took hold and that it is gone. What a host cannot do is skipped by name.
 
+pub mod address;
 mod backup;
 mod cgroup;
 pub mod clock;
 pub mod cluster;
 pub mod disk;
 pub mod episode;
+pub mod fsfreeze;
 pub mod hashes;
 pub mod host;
 pub mod http;

@@ -4,8 +4,6 @@
 //! are still observed. Nobody dials anything but these addresses.
 
 use std::io;
-use std::net::Ipv4Addr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -14,6 +12,7 @@ use anyhow::{Context, Result};
 use tokio::net::TcpSocket;
 use tokio::time::Instant;
 
+use super::address::Party;
 use super::tls::Certificates;
 use super::tool::{run, run_with};
 use super::udp_probe::{self, KNOCK};
@@ -25,40 +24,6 @@ use crate::workload::members::PORTS;
 pub const CLIENT_PORT: u16 = 2379;
 /// The ports of every member's peer listeners.
 pub const PEER_PORTS: [u16; 2] = PORTS;
-/// Where clients dial from.
-const CLIENTS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
-/// Where members are observed from.
-const OBSERVER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 253);
-
-/// Somebody with an address.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Party {
-    /// A member.
-    Member(Member),
-    /// All clients.
-    Clients,
-    /// Whoever polls the status of members.
-    Observer,
-}
-
-impl Party {
-    /// Its address.
-    pub fn address(self) -> Ipv4Addr {
-        match self {
-            Self::Member(member) => Ipv4Addr::new(10, 77, 0, u8::try_from(member).unwrap_or(0)),
-            Self::Clients => CLIENTS,
-            Self::Observer => OBSERVER,
-        }
-    }
-
-    /// Its network namespace; clients and observer are in that of the harness.
-    pub fn namespace(self) -> Option<PathBuf> {
-        match self {
-            Self::Member(member) => Some(PathBuf::from(format!("/run/netns/cn{member}"))),
-            Self::Clients | Self::Observer => None,
-        }
-    }
-}
 
 /// Everybody cut off from everybody on the other side, both ways.
 pub fn between(left: &[Party], right: &[Party]) -> Vec<(Party, Party)> {
@@ -74,9 +39,6 @@ pub fn between(left: &[Party], right: &[Party]) -> Vec<(Party, Party)> {
 }
 
 /// Lays the network out for members 1 to `members`.
-///
-/// # Errors
-/// The kernel or `ip` refuses.
 pub async fn build(members: u64) -> Result<()> {
     clear(members).await;
     let mut script = String::from("link add ct0 type bridge\n");
@@ -126,9 +88,6 @@ async fn carries(member: Member) -> Result<()> {
 }
 
 /// Takes it all away, for the next run in this box.
-///
-/// # Errors
-/// The kernel or `ip` refuses.
 pub async fn tear_down(members: u64) -> Result<()> {
     remove_all_rules().await?;
     run_with("ip", &["-batch", "-"], &removal(members)).await?;
@@ -184,9 +143,6 @@ const TABLE: &str = "chaos";
 impl Rule {
     /// Does `verdict` to all packets that go from the first to the second of a pair and meet `condition`, both in the
     /// words of nft.
-    ///
-    /// # Errors
-    /// nft refuses.
     pub async fn install(pairs: &[(Party, Party)], condition: &str, verdict: &str) -> Result<Self> {
         let pairs: Vec<String> = pairs
             .iter()
@@ -213,9 +169,6 @@ impl Rule {
     }
 
     /// How many packets it met.
-    ///
-    /// # Errors
-    /// nft does not say.
     pub async fn hits(&self) -> Result<u64> {
         let text = run(
             "nft",
@@ -234,9 +187,6 @@ impl Rule {
     }
 
     /// Takes it away.
-    ///
-    /// # Errors
-    /// nft refuses.
     pub async fn remove(self) -> Result<()> {
         run("nft", &["delete", "table", self.family, &self.table]).await?;
         Ok(())
@@ -248,9 +198,6 @@ const REPEATED: u32 = 0xba70;
 
 /// Repeats some of the packets between members: so many of a hundred. It does so where they leave the bridge, so that what
 /// is cut off there is not repeated.
-///
-/// # Errors
-/// The kernel cannot repeat packets, or nft refuses.
 pub async fn duplicate(members: &[Member], percent: u32) -> Result<Rule> {
     let table = table_name();
     let some = some(percent);
@@ -292,9 +239,6 @@ fn table_name() -> String {
 }
 
 /// Takes every rule of every fault away.
-///
-/// # Errors
-/// nft refuses.
 pub async fn remove_all_rules() -> Result<()> {
     let listed = run("nft", &["list", "tables"]).await?;
     for line in listed.lines() {

@@ -19,15 +19,15 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tonic::Status;
 
+use super::address::Party;
 use super::cgroup::{ENTER, Group};
 use super::clock::Clock;
 use super::disk::Disk;
 use super::host::program;
-use super::net::Party;
 use super::wait::until;
 use crate::client::Dial;
 use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder, Usage};
-use crate::workload::users::ROOT;
+use crate::workload::auth::ROOT;
 
 /// The longest that a server may take to answer the observer.
 const ANSWER: Duration = Duration::from_millis(500);
@@ -190,9 +190,6 @@ impl Node {
     }
 
     /// Starts a process; does not wait until it serves. Returns its id.
-    ///
-    /// # Errors
-    /// One runs already, or the program cannot be executed.
     pub fn start(&self) -> Result<u32> {
         anyhow::ensure!(!self.runs(), "m{} runs already", self.member);
         let log = OpenOptions::new()
@@ -378,9 +375,6 @@ impl Node {
 
     /// Ends its process, empties its disk, and starts the new member `id` that was added to the running cluster in its place. A
     /// fault that ended before may have started that already.
-    ///
-    /// # Errors
-    /// The disk cannot be emptied, or the program not be executed.
     pub async fn join(&self, id: u64) -> Result<()> {
         let _claim = self.claim.lock().await;
         let status = self.status().await.ok();
@@ -426,9 +420,6 @@ impl Node {
     }
 
     /// Asks it for its status, as the observer.
-    ///
-    /// # Errors
-    /// It does not answer within half a second, or with an error.
     pub async fn status(&self) -> Result<pb::StatusResponse, Status> {
         let channel = self.observer.channel(self.member, ROOT);
         let mut client = MaintenanceClient::new(channel);

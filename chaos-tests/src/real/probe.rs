@@ -9,10 +9,11 @@ use anyhow::{Context, Result, anyhow, ensure};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
+use super::address::Party;
 use super::cgroup::Group;
 use super::disk::Disk;
 use super::host::Ability;
-use super::net::{self, Party, Rule, between, duplicate};
+use super::net::{self, Rule, between, duplicate};
 use super::sandbox::Boxed;
 use super::shaper::Shaper;
 use super::tool::run;

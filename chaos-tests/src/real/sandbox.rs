@@ -13,12 +13,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::host::program;
+use super::host::{INSIDE, in_sandbox, program};
 use super::interrupt;
 use crate::verdict::Outcome;
-
-/// Names, inside, the network namespace that the box was entered from.
-const INSIDE: &str = "CHAOS_OUTSIDE_NETWORK";
 
 /// Where files lie in memory that are the box's own.
 pub const IN_MEMORY: &str = "/run";
@@ -46,7 +43,7 @@ impl Boxed {
 /// # Errors
 /// This host has no namespaces to give, or the process claims to be in a box and is not.
 pub fn enter() -> Result<Boxed> {
-    if is_inside() {
+    if in_sandbox() {
         interrupt::listen()?;
         return settle();
     }
@@ -64,11 +61,6 @@ pub fn enter() -> Result<Boxed> {
     let mut inside = command()?;
     inside.arg(executable).args(arguments);
     Err(inside.exec()).context("cannot start unshare")
-}
-
-/// Whether this process was started in a box.
-pub fn is_inside() -> bool {
-    std::env::var_os(INSIDE).is_some()
 }
 
 /// A command that runs the program and arguments added to it in a new box.
@@ -96,7 +88,7 @@ pub fn command() -> Result<Command> {
 
 /// Why no box can be made here; nothing if it can.
 pub fn missing() -> Option<String> {
-    if is_inside() {
+    if in_sandbox() {
         return None;
     }
     let tried = command().and_then(|mut inside| Ok(inside.arg("true").output()?));

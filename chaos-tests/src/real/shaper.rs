@@ -86,9 +86,6 @@ impl Shaper {
     }
 
     /// Lets everything pass at once from now on.
-    ///
-    /// # Errors
-    /// The rule cannot be taken away.
     pub async fn remove(self) -> Result<()> {
         let removed = rule("-D", self.number).await;
         self.stop.store(true, Ordering::Relaxed);

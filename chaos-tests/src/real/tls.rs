@@ -14,7 +14,7 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
-use super::net::Party;
+use super::address::Party;
 
 /// An authority, what it certified, and how clients connect.
 pub struct Certificates {
@@ -31,9 +31,6 @@ impl std::fmt::Debug for Certificates {
 
 impl Certificates {
     /// Certificates for clients and so many members.
-    ///
-    /// # Errors
-    /// Their files cannot be written.
     pub fn make(members: u64) -> Result<Self> {
         let authority = Authority::new()?;
         let hosts = (1..=members).map(|member| Party::Member(member).address().to_string());
@@ -81,9 +78,6 @@ impl Certificates {
     }
 
     /// Shakes hands with a member, as a client.
-    ///
-    /// # Errors
-    /// The connection broke, or one of the two refuses the other.
     pub async fn connect(
         &self,
         to: Ipv4Addr,

@@ -13,17 +13,11 @@ use super::host::program;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Runs a program and returns what it wrote.
-///
-/// # Errors
-/// It is missing or fails; the error carries what it complained about.
 pub async fn run(name: &str, arguments: &[&str]) -> Result<String> {
     run_with(name, arguments, "").await
 }
 
 /// The same with something to read.
-///
-/// # Errors
-/// As for [`run`].
 pub async fn run_with(name: &str, arguments: &[&str], input: &str) -> Result<String> {
     let path = program(name).map_err(anyhow::Error::msg)?;
     let mut child = Command::new(path)

@@ -14,7 +14,7 @@ use anyhow::{Context, Result};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::sync::oneshot;
 
-use super::net::Party;
+use super::address::Party;
 
 /// How datagrams are sent.
 #[derive(Debug, Clone, Copy)]
@@ -67,9 +67,6 @@ impl Crossing {
 }
 
 /// Sends datagrams and waits for them.
-///
-/// # Errors
-/// A namespace or a socket cannot be had.
 pub async fn send(from: Party, to: Party, volley: Volley) -> Result<Crossing> {
     let (answer, answered) = oneshot::channel();
     // A thread of its own: it changes its network namespace and must not be used for anything else after that.

@@ -7,16 +7,13 @@ use maud::{Markup, html};
 
 use crate::history::{Nanos, Operation, Outcome};
 use crate::report::describe;
-use crate::report::svg::{LEFT, PLOT, Part, Scale, px};
-use crate::report::timeline::{Bin, Group};
-use crate::report::totals::percentile;
+use crate::report::scale::{LEFT, PLOT, Part, Scale, px};
+use crate::report::timeline::Group;
 
 /// The most rows of a workload; more clients are laid over each other.
 const ROWS_MAX: usize = 24;
 /// The height of a row, and from row to row.
 const ROW: (f64, f64) = (4.0, 5.0);
-/// The width of a place to hover over.
-const HOVER: usize = 10;
 /// The width of time in whole pixels.
 const PIXELS: usize = 1070;
 
@@ -33,7 +30,6 @@ pub fn class(outcome: &Outcome) -> &'static str {
 pub fn group(group: &Group<'_>, scale: Scale, shown: &BTreeSet<u64>) -> Part {
     let count = group.rows.len().min(ROWS_MAX);
     let mut rows = vec![vec![0_u8; PIXELS]; count];
-    let mut bins = vec![Bin::default(); PIXELS.div_ceil(HOVER)];
     let mut marks = Vec::new();
     for (place, operations) in group.rows.iter().enumerate() {
         let row = place % count;
@@ -50,7 +46,6 @@ pub fn group(group: &Group<'_>, scale: Scale, shown: &BTreeSet<u64>) -> Part {
             for cell in &mut rows[row][from..=to] {
                 *cell = (*cell).max(weight);
             }
-            bins[to / HOVER].add(operation);
             if shown.contains(&operation.id) {
                 marks.push(mark(operation, row, scale));
             }
@@ -67,7 +62,6 @@ pub fn group(group: &Group<'_>, scale: Scale, shown: &BTreeSet<u64>) -> Part {
         @for (weight, class) in [(1, "ok"), (2, "failed"), (3, "unknown")] {
             path class=(class) d=(runs(&rows, weight)) {}
         }
-        (hovers(group.workload, &mut bins, height, scale.end))
         @for mark in &marks { (mark) }
         @if folded {
             text.note x="0" y="34" { (group.rows.len()) " clients" }
@@ -105,23 +99,6 @@ fn mark(operation: &Operation, row: usize, scale: Scale) -> Markup {
             rect x=(px(from - 2.0)) y=(px(row as f64 * ROW.1 - 2.0)) width=(px((to - from).max(1.0) + 4.0)) height=(px(ROW.0 + 4.0))
                 rx="2" {}
             title { "operation " (operation.id) ": " (describe::request(&operation.request)) }
-        }
-    }
-}
-
-fn hovers(workload: &str, bins: &mut [Bin], height: f64, end: Nanos) -> Markup {
-    let span = |place: usize| end / PIXELS as u64 * (place * HOVER) as u64;
-    html! {
-        @for (place, bin) in bins.iter_mut().enumerate().filter(|(_, bin)| bin.all() > 0) {
-            rect.hover x=(px(LEFT + (place * HOVER) as f64)) y="0" width=(HOVER) height=(px(height)) {
-                title {
-                    (workload) " " (describe::seconds(span(place))) " to " (describe::seconds(span(place + 1))) "\n"
-                    (bin.ok) " ok"
-                    @if bin.failed > 0 { ", " (bin.failed) " failed" }
-                    @if bin.unknown > 0 { ", " (bin.unknown) " unknown" }
-                    @if let Some(latency) = percentile(&mut bin.latencies, 99) { ", p99 " (describe::duration(latency)) }
-                }
-            }
         }
     }
 }

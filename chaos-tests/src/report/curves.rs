@@ -6,7 +6,7 @@ use maud::html;
 
 use crate::history::{History, Nanos, Outcome};
 use crate::report::describe;
-use crate::report::svg::{LEFT, PLOT, Part, Scale, px};
+use crate::report::scale::{LEFT, PLOT, Part, Scale, px};
 use crate::report::totals::{latency as took, percentile};
 
 /// How many points a curve has.

@@ -6,16 +6,13 @@ use maud::{Markup, html};
 
 use crate::check::effects::{self, Kind};
 use crate::history::{History, Nanos, Operation, Outcome, Request, WatchStep};
+use crate::report::anchors::{MORE, chosen, moment};
 use crate::report::logs::Logs;
 use crate::report::timeline::{Effect, Lane, Role, Timeline};
 use crate::report::{clients, describe, svg};
 use crate::run::Run;
 use crate::verdict::{Judgement, Verdict, Violation};
 
-/// The most violations that are shown with their evidence.
-const SHOWN_MAX: usize = 40;
-/// Where the page says how many more there are.
-const MORE: &str = "more";
 /// The most operations of a violation that are listed.
 const OPERATIONS_MAX: usize = 40;
 /// The most operations that are drawn by their own scale of time.
@@ -91,41 +88,6 @@ pub fn violations(run: &Run, verdict: &Verdict) -> Markup {
             }
         }
     }
-}
-
-/// The places, among all violations, of those that are shown: of every checker about as many.
-pub fn chosen(verdict: &Verdict) -> BTreeSet<usize> {
-    let mut first = 0;
-    let mut turns = Vec::new();
-    for judgement in &verdict.judgements {
-        let count = judgement.violations.len();
-        turns.extend((0..count).map(|nth| (nth, first + nth)));
-        first += count;
-    }
-    turns.sort_unstable();
-    turns.truncate(SHOWN_MAX);
-    turns.into_iter().map(|(_, place)| place).collect()
-}
-
-/// Where on the page the violation at this place stands.
-pub fn anchor(chosen: &BTreeSet<usize>, place: usize) -> String {
-    match chosen.contains(&place) {
-        true => format!("v{}", place + 1),
-        false => MORE.to_owned(),
-    }
-}
-
-/// When a violation showed: as the checker says, or when the last of its operations returned.
-pub fn moment(violation: &Violation, history: &History) -> Option<Nanos> {
-    let returned = |id: &u64| {
-        let place = history
-            .operations
-            .binary_search_by_key(id, |operation| operation.id);
-        place.ok().map(|place| history.operations[place].returned)
-    };
-    violation
-        .at
-        .or_else(|| violation.operations.iter().filter_map(returned).max())
 }
 
 /// The operations that were answered to have made a revision: what a violation is about that names none.

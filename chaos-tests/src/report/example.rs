@@ -10,7 +10,8 @@ use crate::history::{
     Answer, Error, FaultStep, History, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome,
     Phase, Record, Request, WatchEvent, WatchStep,
 };
-use crate::plan::{DiskKind, Fault, Gate, Load, Plan, PlannedFault, Server, Target, Workload};
+use crate::plan::Target::{Follower, Leader, Minority};
+use crate::plan::{DiskKind, Fault, Gate, Load, Plan, PlannedFault, Server, Workload};
 use crate::run::{Made, Run};
 use crate::seed;
 use crate::verdict::{Judgement, Verdict, Violation};
@@ -141,13 +142,7 @@ fn plan() -> Plan {
             load(Workload::Lease, 4),
         ],
         faults: vec![
-            fault(
-                2500,
-                5000,
-                Fault::Isolate {
-                    target: Target::Leader,
-                },
-            ),
+            fault(2500, 5000, Fault::Isolate { target: Leader }),
             fault(
                 5000,
                 3000,
@@ -156,27 +151,9 @@ fn plan() -> Plan {
                     jitter_ms: 40,
                 },
             ),
-            fault(
-                10_500,
-                2000,
-                Fault::Kill {
-                    target: Target::Leader,
-                },
-            ),
-            fault(
-                12_000,
-                1000,
-                Fault::PowerCut {
-                    target: Target::Minority,
-                },
-            ),
-            fault(
-                15_000,
-                2500,
-                Fault::Pause {
-                    target: Target::Follower,
-                },
-            ),
+            fault(10_500, 2000, Fault::Kill { target: Leader }),
+            fault(12_000, 1000, Fault::PowerCut { target: Minority }),
+            fault(15_000, 2500, Fault::Pause { target: Follower }),
         ],
         gates: vec![
             Gate::new("leaders/changes", 3),

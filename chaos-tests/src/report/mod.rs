@@ -6,11 +6,13 @@ pub mod repro;
 pub mod text;
 pub mod totals;
 
+mod anchors;
 mod clients;
 mod curves;
 mod evidence;
 mod logs;
 mod page;
+mod scale;
 mod svg;
 mod timeline;
 
@@ -61,9 +63,6 @@ impl Summary {
 }
 
 /// Writes `verdict.json`, `repro.sh` and `report.html` into the directory of a run, over older ones.
-///
-/// # Errors
-/// One of them cannot be written; it is named.
 pub fn write(run: &Run, verdict: &Verdict) -> io::Result<()> {
     let summary = Summary::of(verdict.clone(), &run.history);
     let file = |name: &str| run.directory.join(name);
@@ -116,15 +115,5 @@ mod tests {
         let judged: Verdict =
             crate::run::read_json(&directory.path().join("verdict.json")).unwrap();
         assert_eq!(judged, verdict);
-    }
-
-    #[test]
-    #[ignore = "for people who change how a report looks: leaves one in the directory that CHAOS_SAMPLE names"]
-    fn a_sample() {
-        let directory = std::path::PathBuf::from(std::env::var_os("CHAOS_SAMPLE").unwrap());
-        let run = example::on_disk(&directory);
-        let verdict = example::verdict(&run.plan, &run.history);
-        write(&run, &verdict).unwrap();
-        fs::write(directory.join("report.txt"), print(&run, &verdict)).unwrap();
     }
 }

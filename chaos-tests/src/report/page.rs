@@ -42,7 +42,6 @@ pub fn page(run: &Run, verdict: &Verdict, totals: &Totals) -> String {
                 (faults(run))
                 (again(run))
                 footer { "chaos " (env!("CARGO_PKG_VERSION")) }
-                script { (PreEscaped(include_str!("script.js"))) }
             }
         }
     };

@@ -7,46 +7,16 @@ use maud::{Markup, html};
 use crate::fault::Family;
 use crate::history::{History, Nanos, Operation};
 use crate::plan::Plan;
-use crate::report::evidence::{anchor, chosen, moment};
+use crate::report::anchors::{anchor, chosen, moment};
+use crate::report::scale::{LEFT, PLOT, Part, Scale, WIDTH, px};
 use crate::report::timeline::{Band, Effect, Lane, Role, Timeline};
 use crate::report::{clients, curves, describe};
 use crate::verdict::{Verdict, Violation};
 
-/// The drawing's width.
-pub const WIDTH: f64 = 1200.0;
-/// Where time begins; labels stand left of it.
-pub const LEFT: f64 = 118.0;
-/// The width of time.
-pub const PLOT: f64 = 1070.0;
 /// A letter of a label, at most.
 const LETTER: f64 = 6.3;
 /// Marks of violations that would cover each other are drawn as one.
 const FLAG: f64 = 40.0;
-
-/// Time as a place from left to right.
-#[derive(Debug, Clone, Copy)]
-pub struct Scale {
-    /// What the right edge stands for.
-    pub end: Nanos,
-}
-
-impl Scale {
-    /// Where a moment is.
-    pub fn x(self, at: Nanos) -> f64 {
-        LEFT + at.min(self.end) as f64 / self.end as f64 * PLOT
-    }
-}
-
-/// A number as few digits as a drawing needs.
-pub fn px(value: f64) -> String {
-    let rounded = format!("{value:.1}");
-    rounded
-        .strip_suffix(".0")
-        .map_or(rounded.clone(), ToOwned::to_owned)
-}
-
-/// Part of a drawing and how high it is.
-pub type Part = (Markup, f64);
 
 /// The whole timeline. Violations link to `#v1`, `#v2`, …, operations that show them to `#op-` and their id.
 pub fn timeline(plan: &Plan, history: &History, verdict: &Verdict) -> Markup {
@@ -83,16 +53,11 @@ pub fn timeline(plan: &Plan, history: &History, verdict: &Verdict) -> Markup {
     let bottom = y;
     let height = px(bottom + 22.0);
     html! {
-        svg.timeline viewBox=(format!("0 0 {} {height}", px(WIDTH))) role="img" aria-label="Timeline of the run"
-            data-left=(px(LEFT)) data-plot=(px(PLOT)) data-end=(timeline.end) {
+        svg.timeline viewBox=(format!("0 0 {} {height}", px(WIDTH))) role="img" aria-label="Timeline of the run" {
             defs { @for family in Family::ALL { (hatch(family)) } }
             (axis(&timeline, scale, top, bottom))
             @for part in &body { (part) }
             (flags(&violations, &chosen(verdict), history, scale, bottom))
-            g id="cursor" style="display:none" {
-                line y1=(px(top)) y2=(px(bottom)) {}
-                text y=(px(top - 4.0)) {}
-            }
         }
     }
 }

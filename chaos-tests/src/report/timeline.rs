@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::check::fault_spans;
 pub use crate::fault::Family;
-use crate::history::{FaultStep, History, Member, MemberEvent, Nanos, Operation, Outcome, Phase};
+use crate::history::{FaultStep, History, Member, MemberEvent, Nanos, Operation, Phase};
 use crate::plan::Plan;
-use crate::report::totals;
 
 /// A process of which nothing was heard for this long is shown as silent.
 const SILENT_AFTER: Nanos = 1_500_000_000;
@@ -335,36 +334,6 @@ fn rows(clients: BTreeMap<u32, Vec<&Operation>>) -> Vec<Vec<&Operation>> {
         }
     }
     rows
-}
-
-/// What came of the operations of a time.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Bin {
-    /// Done.
-    pub ok: usize,
-    /// Certainly not done.
-    pub failed: usize,
-    /// Perhaps done.
-    pub unknown: usize,
-    /// How long answers took.
-    pub latencies: Vec<Nanos>,
-}
-
-impl Bin {
-    /// Counts an operation.
-    pub fn add(&mut self, operation: &Operation) {
-        match operation.outcome {
-            Outcome::Ok(_) => self.ok += 1,
-            Outcome::Failed(_) => self.failed += 1,
-            Outcome::Unknown(_) => self.unknown += 1,
-        }
-        self.latencies.extend(totals::latency(operation));
-    }
-
-    /// All of them.
-    pub fn all(&self) -> usize {
-        self.ok + self.failed + self.unknown
-    }
 }
 
 #[cfg(test)]

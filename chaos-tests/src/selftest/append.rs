@@ -7,26 +7,23 @@ use pb::response_op::Response as OpAnswer;
 use rand::rngs::SmallRng;
 
 use super::edit::{change_answer, draw};
-use super::{Mutate, Mutation, of_keys};
 use crate::check::append;
 use crate::check::effects;
 use crate::history::{Answer, Error, History, Operation, Outcome, Request};
 use crate::workload::append::APPEND;
 
-const fn row(name: &'static str, mutate: Mutate) -> Mutation {
-    of_keys(name, append::CHECKER, mutate)
+mutations! {
+    KEYS:
+    append::CHECKER {
+        "a list loses an element" => lose,
+        "a list has an element twice" => repeat,
+        "a list has an element that nobody appended" => invent,
+        "two elements of a list change places" => swap,
+        "a refused transaction appends" => refuse,
+        "a transaction reads a list from before it began" => read_old,
+        "a transaction reads one list of two as it was before" => skew,
+    }
 }
-
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    row("a list loses an element", lose),
-    row("a list has an element twice", repeat),
-    row("a list has an element that nobody appended", invent),
-    row("two elements of a list change places", swap),
-    row("a refused transaction appends", refuse),
-    row("a transaction reads a list from before it began", read_old),
-    row("a transaction reads one list of two as it was before", skew),
-];
 
 /// Lets `change` have the lists that operations read, until it says that it changed one.
 fn change_list(

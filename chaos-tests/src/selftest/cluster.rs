@@ -7,7 +7,6 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
 use super::edit::revision_of;
-use super::{Mutation, of_keys};
 use crate::check::{fault_spans, hashes, leaders, liveness};
 use crate::history::{
     Answer, Error, History, Member, MemberEvent, MemberStep, Nanos, Operation, Outcome, Request,
@@ -16,52 +15,27 @@ use crate::history::{
 use crate::workload::final_reads::FINAL;
 use crate::workload::witness::WITNESS;
 
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    of_keys(
-        "two members lead in one term",
-        leaders::CHECKER,
-        two_leaders,
-    ),
-    of_keys(
-        "a running member's term goes back while it is watched",
-        leaders::CHECKER,
-        term_back,
-    ),
-    of_keys(
-        "a member applies less than it had",
-        leaders::CHECKER,
-        applied_back,
-    ),
-    of_keys("members part in their state", hashes::CHECKER, states_part),
-    of_keys(
-        "a member applies an entry anew and otherwise",
-        hashes::CHECKER,
-        applied_otherwise,
-    ),
-    of_keys(
-        "members hash a revision differently",
-        hashes::CHECKER,
-        keys_part,
-    ),
-    of_keys(
-        "a member names another leader in the end",
-        liveness::CHECKER,
-        another_leader,
-    ),
-    of_keys(
-        "a member stays behind in the end",
-        liveness::CHECKER,
-        stays_behind,
-    ),
-    of_keys("a member answers too late", liveness::CHECKER, too_late),
-    of_keys("a member hangs for a while", liveness::CHECKER, hangs),
-    of_keys(
-        "a watch of everything stops short of the end",
-        liveness::CHECKER,
-        blind_witness,
-    ),
-];
+mutations! {
+    KEYS:
+    leaders::CHECKER {
+        "two members lead in one term" => two_leaders,
+        "a running member's term goes back while it is watched" => term_back,
+        "a member applies less than it had" => applied_back,
+    }
+    hashes::CHECKER {
+        "members part in their state" => states_part,
+        "a member applies an entry anew and otherwise" => applied_otherwise,
+        "members hash a revision differently" => keys_part,
+    }
+    liveness::CHECKER {
+        "a member names another leader in the end" => another_leader,
+        "no member knows of a leader in the end" => no_leader,
+        "a member stays behind in the end" => stays_behind,
+        "a member answers too late" => too_late,
+        "a member hangs for a while" => hangs,
+        "a watch of everything stops short of the end" => blind_witness,
+    }
+}
 
 fn any_member(chance: &mut SmallRng) -> Member {
     chance.random_range(1..=3)
@@ -225,6 +199,15 @@ fn another_leader(history: &mut History, chance: &mut SmallRng) -> bool {
         }
         _ => false,
     })
+}
+
+fn no_leader(history: &mut History, _: &mut SmallRng) -> bool {
+    for operation in &mut history.operations {
+        if let Outcome::Ok(Answer::Status(status)) = &mut operation.outcome {
+            status.leader = 0;
+        }
+    }
+    true
 }
 
 fn stays_behind(history: &mut History, chance: &mut SmallRng) -> bool {

@@ -11,7 +11,6 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
 use super::edit::{add_revision, change_answer, change_events, draw, model, revision_of};
-use super::{COORDINATION, Mutate, Mutation, of_keys};
 use crate::check::creators::Creators;
 use crate::check::deleters::{Deleters, place};
 use crate::check::lease::account::accounts;
@@ -26,198 +25,67 @@ use crate::history::{
 use crate::model::FIRST_REVISION;
 use crate::workload::{self, kv_ops};
 
-const fn row(name: &'static str, checker: &'static str, mutate: Mutate) -> Mutation {
-    Mutation {
-        correct: || &COORDINATION,
-        ..of_keys(name, checker, mutate)
+mutations! {
+    COORDINATION:
+    lease::CHECKER {
+        "a lease ends before its time" => end_early,
+        "a lease ends long after its time" => end_late,
+        "a key is left when its lease ends" => leave_key,
+        "a lease is renewed after it was revoked" => renew_revoked,
+        "a member says too early that a lease is gone" => say_gone,
+        "a member says that less time is left of a lease" => say_less,
+        "a member says that a lease was granted for longer" => say_longer,
+    }
+    renewals::CHECKER {
+        "a lease expires despite a timely renewal" => refuse_timely_renewal,
+    }
+    lease::CHECKER {
+        "a lease is granted twice" => grant_twice,
+        "a member does not list a lease that it granted" => list_less,
+        "a key is put under a lease that ended" => put_under_ended,
+        "the place of one who still waits is taken away" => take_place,
+    }
+    exclusion::CHECKER {
+        "two clients hold a lock at once" => hold_both,
+        "a lock is answered to a key that is gone" => answer_gone,
+        "a lock is answered out of turn" => answer_out_of_turn,
+        "a lock is answered to another lease" => answer_other,
+        "a guarded write is done by who holds no more" => write_late,
+        "a token goes back" => token_back,
+        "a fenced resource loses an update" => lose_update,
+        "a key is gone while its holder counts on it" => lose_hold,
+    }
+    waiters::CHECKER {
+        "a waiter is served before one who came earlier" => serve_early,
+        "a waiter holds by a key that never was" => hold_nothing,
+        "a waiter is not told of its turn" => forget_waiter,
+        "the key of a wait that was given up stays" => keep_given_up,
+        "a key stands in line again that was unlocked" => haunt,
+    }
+    election::CHECKER {
+        "a campaign is won by a key that never was first" => win_gone,
+        "what a deposed leader proclaims is heard" => hear_deposed,
+        "what is proclaimed is not written" => lose_proclamation,
+        "an observer is not told of a leader" => skip_leader,
+        "an observer is not told of a proclamation" => skip_proclamation,
+        "an observer is told twice" => tell_twice,
+        "an observer is told of a leader that never was" => tell_invented,
+        "another is said to lead" => say_other_leads,
+    }
+    queue::CHECKER {
+        "a job is handed to two workers at once" => claim_twice,
+        "a job leaves its queue unacknowledged" => lose_job,
+        "an acknowledged job is not in its queue" => lose_enqueued,
+        "a job is done twice" => do_twice,
+        "a worse job is claimed first" => claim_worse,
+        "a claim is acknowledged and does not happen" => lose_claim,
+    }
+    barrier::CHECKER {
+        "a client passes a barrier that is up" => pass_early,
+        "a double barrier is entered before all have come" => enter_early,
+        "a double barrier is left before all have left" => leave_early,
     }
 }
-
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    row("a lease ends before its time", lease::CHECKER, end_early),
-    row("a lease ends long after its time", lease::CHECKER, end_late),
-    row(
-        "a key is left when its lease ends",
-        lease::CHECKER,
-        leave_key,
-    ),
-    row(
-        "a lease is renewed after it was revoked",
-        lease::CHECKER,
-        renew_revoked,
-    ),
-    row(
-        "a member says too early that a lease is gone",
-        lease::CHECKER,
-        say_gone,
-    ),
-    row(
-        "a member says that less time is left of a lease",
-        lease::CHECKER,
-        say_less,
-    ),
-    row(
-        "a member says that a lease was granted for longer",
-        lease::CHECKER,
-        say_longer,
-    ),
-    row(
-        "a lease expires despite a timely renewal",
-        renewals::CHECKER,
-        refuse_timely_renewal,
-    ),
-    row("a lease is granted twice", lease::CHECKER, grant_twice),
-    row(
-        "a member does not list a lease that it granted",
-        lease::CHECKER,
-        list_less,
-    ),
-    row(
-        "a key is put under a lease that ended",
-        lease::CHECKER,
-        put_under_ended,
-    ),
-    row(
-        "the place of one who still waits is taken away",
-        lease::CHECKER,
-        take_place,
-    ),
-    row(
-        "two clients hold a lock at once",
-        exclusion::CHECKER,
-        hold_both,
-    ),
-    row(
-        "a lock is answered to a key that is gone",
-        exclusion::CHECKER,
-        answer_gone,
-    ),
-    row(
-        "a lock is answered out of turn",
-        exclusion::CHECKER,
-        answer_out_of_turn,
-    ),
-    row(
-        "a lock is answered to another lease",
-        exclusion::CHECKER,
-        answer_other,
-    ),
-    row(
-        "a guarded write is done by who holds no more",
-        exclusion::CHECKER,
-        write_late,
-    ),
-    row("a token goes back", exclusion::CHECKER, token_back),
-    row(
-        "a fenced resource loses an update",
-        exclusion::CHECKER,
-        lose_update,
-    ),
-    row(
-        "a key is gone while its holder counts on it",
-        exclusion::CHECKER,
-        lose_hold,
-    ),
-    row(
-        "a waiter is served before one who came earlier",
-        waiters::CHECKER,
-        serve_early,
-    ),
-    row(
-        "a waiter holds by a key that never was",
-        waiters::CHECKER,
-        hold_nothing,
-    ),
-    row(
-        "a waiter is not told of its turn",
-        waiters::CHECKER,
-        forget_waiter,
-    ),
-    row(
-        "the key of a wait that was given up stays",
-        waiters::CHECKER,
-        keep_given_up,
-    ),
-    row(
-        "a key stands in line again that was unlocked",
-        waiters::CHECKER,
-        haunt,
-    ),
-    row(
-        "a campaign is won by a key that never was first",
-        election::CHECKER,
-        win_gone,
-    ),
-    row(
-        "what a deposed leader proclaims is heard",
-        election::CHECKER,
-        hear_deposed,
-    ),
-    row(
-        "what is proclaimed is not written",
-        election::CHECKER,
-        lose_proclamation,
-    ),
-    row(
-        "an observer is not told of a leader",
-        election::CHECKER,
-        skip_leader,
-    ),
-    row(
-        "an observer is not told of a proclamation",
-        election::CHECKER,
-        skip_proclamation,
-    ),
-    row("an observer is told twice", election::CHECKER, tell_twice),
-    row(
-        "an observer is told of a leader that never was",
-        election::CHECKER,
-        tell_invented,
-    ),
-    row(
-        "another is said to lead",
-        election::CHECKER,
-        say_other_leads,
-    ),
-    row(
-        "a job is handed to two workers at once",
-        queue::CHECKER,
-        claim_twice,
-    ),
-    row(
-        "a job leaves its queue unacknowledged",
-        queue::CHECKER,
-        lose_job,
-    ),
-    row(
-        "an acknowledged job is not in its queue",
-        queue::CHECKER,
-        lose_enqueued,
-    ),
-    row("a job is done twice", queue::CHECKER, do_twice),
-    row("a worse job is claimed first", queue::CHECKER, claim_worse),
-    row(
-        "a claim is acknowledged and does not happen",
-        queue::CHECKER,
-        lose_claim,
-    ),
-    row(
-        "a client passes a barrier that is up",
-        barrier::CHECKER,
-        pass_early,
-    ),
-    row(
-        "a double barrier is entered before all have come",
-        barrier::CHECKER,
-        enter_early,
-    ),
-    row(
-        "a double barrier is left before all have left",
-        barrier::CHECKER,
-        leave_early,
-    ),
-];
 
 // Finding things.
 
@@ -1104,6 +972,7 @@ fn leave_early(history: &mut History, chance: &mut SmallRng) -> bool {
 mod tests {
     use super::*;
     use crate::seed;
+    use crate::selftest::COORDINATION;
 
     #[test]
     fn an_observer_may_miss_a_leader_only_where_that_was_compacted() {

@@ -6,37 +6,31 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
 use super::edit::{add_revision, change_events, draw, model, revision_of};
-use super::{Mutate, Mutation, of_keys};
 use crate::check::effects::{self, Kind};
 use crate::check::known_revisions::Known;
 use crate::check::revisions;
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::Change;
 
-const fn row(name: &'static str, mutate: Mutate) -> Mutation {
-    of_keys(name, revisions::CHECKER, mutate)
+mutations! {
+    KEYS:
+    revisions::CHECKER {
+        "no member tells of a revision" => lose_revision,
+        "a member tells only half of a transaction" => tear_at_one,
+        "half of a transaction never happened" => tear_everywhere,
+        "a transaction's effects are in another order" => reorder,
+        "a member has another value" => other_value,
+        "versions are counted wrong" => miscount_versions,
+        "an event has another value before it" => wrong_event_before,
+        "an acknowledged write is forgotten and its revision used again" => forget_write,
+        "an acknowledged write is done twice" => repeat_acknowledged,
+        "a write of unknown outcome is done twice" => repeat_unknown,
+        "a write is there before it was called" => happen_too_early,
+        "a refused write is done" => do_refused,
+        "a write that nobody asked for is there" => invent,
+        "the end of a lease leaves one of its keys" => leave_leased,
+    }
 }
-
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    row("no member tells of a revision", lose_revision),
-    row("a member tells only half of a transaction", tear_at_one),
-    row("half of a transaction never happened", tear_everywhere),
-    row("a transaction's effects are in another order", reorder),
-    row("a member has another value", other_value),
-    row("versions are counted wrong", miscount_versions),
-    row("an event has another value before it", wrong_event_before),
-    row(
-        "an acknowledged write is forgotten and its revision used again",
-        forget_write,
-    ),
-    row("an acknowledged write is done twice", repeat_acknowledged),
-    row("a write of unknown outcome is done twice", repeat_unknown),
-    row("a write is there before it was called", happen_too_early),
-    row("a refused write is done", do_refused),
-    row("a write that nobody asked for is there", invent),
-    row("the end of a lease leaves one of its keys", leave_leased),
-];
 
 /// A revision, drawn, that is the work of an acknowledged transaction with more than one effect.
 fn several(history: &History, chance: &mut SmallRng) -> Option<i64> {

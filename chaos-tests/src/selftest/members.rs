@@ -5,32 +5,21 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
 use super::edit::{change_answer, draw};
-use super::{MEMBERS as RUN, Mutate, Mutation};
 use crate::check::members::CHECKER;
 use crate::history::{Answer, History, MemberEvent, Nanos, Operation, Outcome, Request};
 
-const fn row(name: &'static str, mutate: Mutate) -> Mutation {
-    Mutation {
-        name,
-        checker: CHECKER,
-        correct: || &RUN,
-        mutate,
+mutations! {
+    MEMBERS:
+    CHECKER {
+        "a member that was added is forgotten" => forget,
+        "a member that was removed is there again" => come_back,
+        "a member is there that nobody added" => appear,
+        "a learner is shown without the vote it was given" => lose_vote,
+        "an id is given a second time" => reuse_id,
+        "a member that was removed serves after a start" => serve,
+        "the process of a member that was removed goes on" => go_on,
     }
 }
-
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    row("a member that was added is forgotten", forget),
-    row("a member that was removed is there again", come_back),
-    row("a member is there that nobody added", appear),
-    row(
-        "a learner is shown without the vote it was given",
-        lose_vote,
-    ),
-    row("an id is given a second time", reuse_id),
-    row("a member that was removed serves after a start", serve),
-    row("the process of a member that was removed goes on", go_on),
-];
 
 /// The members in the answer to a list that is judged as one.
 fn listed(answer: &mut Answer) -> Option<&mut Vec<pb::Member>> {

@@ -12,6 +12,18 @@
 //!
 //! A run that leaves a mutation no place, as the tests here tell, or a member dead to its end, takes another seed in its plan.
 
+/// Defines `MUTATIONS` from the recorded run to mutate and, for each checker, the mutations that it must catch.
+macro_rules! mutations {
+    ($run:ident: $($checker:path { $($name:literal => $mutate:expr,)* })*) => {
+        pub const MUTATIONS: &[super::Mutation] = &[$($(super::Mutation {
+            name: $name,
+            checker: $checker,
+            correct: || &super::$run,
+            mutate: $mutate,
+        },)*)*];
+    };
+}
+
 mod append;
 mod cluster;
 mod coordination;
@@ -111,16 +123,6 @@ pub struct Mutation {
     pub correct: fn() -> &'static Correct,
     /// Makes it wrong.
     pub mutate: Mutate,
-}
-
-/// A mutation of the run about keys.
-const fn of_keys(name: &'static str, checker: &'static str, mutate: Mutate) -> Mutation {
-    Mutation {
-        name,
-        checker,
-        correct: || &KEYS,
-        mutate,
-    }
 }
 
 /// What became of a mutation.
@@ -227,12 +229,13 @@ mod tests {
     }
 
     #[test]
-    fn every_mutation_is_caught_by_its_checker_wherever_it_is_made() {
-        let trials = mutations().into_iter().map(|mutation| {
-            let trial = Trial::of(&mutation, 0..3);
-            (mutation.checker, mutation.name, trial)
+    fn every_mutation_is_caught_by_its_checker() {
+        // One position per mutation; `chaos quick` tries ten.
+        let mut failed = mutations();
+        failed.retain(|mutation| {
+            let mut results = (0..3).map(|seed| attempt(mutation, seed));
+            results.find(|result| *result != Fate::NoPlace) != Some(Fate::Caught)
         });
-        let failed: Vec<_> = trials.filter(|(_, _, trial)| !trial.passed()).collect();
         assert!(failed.is_empty(), "{failed:#?}");
     }
 }

@@ -5,7 +5,6 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::edit::{change_answer, draw, floor};
-use super::{Mutation, of_keys};
 use crate::check::known_revisions::Known;
 use crate::check::{effects, final_reads, old_revisions};
 use crate::history::{Answer, Error, History, Nanos, Outcome, Request};
@@ -17,34 +16,18 @@ const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted"
 /// What a server says of a revision that there is not yet.
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    of_keys(
-        "a revision that is not compacted is refused",
-        old_revisions::CHECKER,
-        refuse_as_compacted,
-    ),
-    of_keys(
-        "a revision that is there is refused",
-        old_revisions::CHECKER,
-        refuse_as_future,
-    ),
-    of_keys(
-        "a compacted revision is read",
-        old_revisions::CHECKER,
-        read_compacted,
-    ),
-    of_keys(
-        "a member has another hash",
-        final_reads::CHECKER,
-        other_hash,
-    ),
-    of_keys(
-        "a member takes no write after everything was healed",
-        final_reads::CHECKER,
-        no_write,
-    ),
-];
+mutations! {
+    KEYS:
+    old_revisions::CHECKER {
+        "a revision that is not compacted is refused" => refuse_as_compacted,
+        "a revision that is there is refused" => refuse_as_future,
+        "a compacted revision is read" => read_compacted,
+    }
+    final_reads::CHECKER {
+        "a member has another hash" => other_hash,
+        "a member takes no write after everything was healed" => no_write,
+    }
+}
 
 fn refuse_as_compacted(history: &mut History, chance: &mut SmallRng) -> bool {
     let drawn = draw(history, chance, |operation| {

@@ -4,27 +4,15 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
 use super::edit::add_revision;
-use super::{Mutate, Mutation, RECIPES as RUN};
 use crate::check::recipes::{counting, following, guarding, jobs, pace, sharing};
 use crate::history::{Deed, History, Share, What};
 use crate::workload::recipes::{ARRIVALS, GUARDED};
 
-const fn row(name: &'static str, checker: &'static str, mutate: Mutate) -> Mutation {
-    Mutation {
-        name,
-        checker,
-        correct: || &RUN,
-        mutate,
-    }
-}
-
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    row("two hold what one can hold", sharing::CHECKER, hold_both),
-    row(
-        "more permits are out than there are",
-        sharing::CHECKER,
-        |history, chance| {
+mutations! {
+    RECIPES:
+    sharing::CHECKER {
+        "two hold what one can hold" => hold_both,
+        "more permits are out than there are" => |history, chance| {
             change(history, chance, |what| match what {
                 What::Held {
                     share: Share::Permits(_),
@@ -36,64 +24,42 @@ pub const MUTATIONS: &[Mutation] = &[
                 _ => None,
             })
         },
-    ),
-    row("a counter jumps", counting::CHECKER, |history, chance| {
-        change(history, chance, |what| match what {
-            What::Added(Some(sum)) => Some(What::Added(Some(sum + 1000))),
-            _ => None,
-        })
-    }),
-    row(
-        "an id is given twice",
-        counting::CHECKER,
-        |history, chance| repeat(history, chance, |what| matches!(what, What::Drew(_))),
-    ),
-    row("a latch opens early", counting::CHECKER, open_latch),
-    row(
-        "a job is acknowledged twice",
-        jobs::CHECKER,
-        |history, chance| repeat(history, chance, |what| *what == What::Done),
-    ),
-    row(
-        "a guarded key is changed by an earlier holder",
-        guarding::CHECKER,
-        |history, _| {
+    }
+    counting::CHECKER {
+        "a counter jumps" => |history, chance| {
+            change(history, chance, |what| match what {
+                What::Added(Some(sum)) => Some(What::Added(Some(sum + 1000))),
+                _ => None,
+            })
+        },
+        "an id is given twice" => |history, chance| repeat(history, chance, |what| matches!(what, What::Drew(_))),
+        "a latch opens early" => open_latch,
+    }
+    jobs::CHECKER {
+        "a job is acknowledged twice" => |history, chance| repeat(history, chance, |what| *what == What::Done),
+    }
+    guarding::CHECKER {
+        "a guarded key is changed by an earlier holder" => |history, _| {
             let key = format!("{GUARDED}key");
             add_revision(history, |draft| {
                 draft.set(&key.into(), "2".into(), 0);
             });
             true
         },
-    ),
-    row(
-        "a time is started twice",
-        pace::CHECKER,
-        |history, chance| repeat(history, chance, |what| matches!(what, What::Started(_))),
-    ),
-    row(
-        "more is permitted than a rate allows",
-        pace::CHECKER,
-        |history, chance| {
+    }
+    pace::CHECKER {
+        "a time is started twice" => |history, chance| repeat(history, chance, |what| matches!(what, What::Started(_))),
+        "more is permitted than a rate allows" => |history, chance| {
             change(history, chance, |what| match what {
                 What::Permitted(_) => Some(What::Permitted(1000)),
                 _ => None,
             })
         },
-    ),
-    row(
-        "a member that is there is not found",
-        following::CHECKER,
-        overlook,
-    ),
-    row(
-        "a member that has gone is found",
-        following::CHECKER,
-        find_gone,
-    ),
-    row(
-        "a configuration is used in part",
-        following::CHECKER,
-        |history, chance| {
+    }
+    following::CHECKER {
+        "a member that is there is not found" => overlook,
+        "a member that has gone is found" => find_gone,
+        "a configuration is used in part" => |history, chance| {
             change(history, chance, |what| match what {
                 What::Used {
                     numbers: (one, other),
@@ -105,8 +71,8 @@ pub const MUTATIONS: &[Mutation] = &[
                 _ => None,
             })
         },
-    ),
-];
+    }
+}
 
 /// Changes one of the deeds that can be changed so.
 fn change(history: &mut History, chance: &mut SmallRng, change: fn(&What) -> Option<What>) -> bool {

@@ -8,7 +8,6 @@ use pb::range_request::SortTarget;
 use rand::rngs::SmallRng;
 
 use super::edit::{change_answer, draw, model};
-use super::{Mutation, of_keys};
 use crate::check::effects::{self, Kind};
 use crate::check::known_revisions::Known;
 use crate::check::{linearizable, real_time, revisions};
@@ -18,64 +17,32 @@ use crate::history::{
 use crate::model::covers;
 use crate::workload::register::REGISTER;
 
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    of_keys(
-        "a write says the revision before its own",
-        revisions::CHECKER,
-        lower_revision,
-    ),
-    of_keys("a read returns an old value", revisions::CHECKER, old_value),
-    of_keys(
-        "a range leaves a key out",
-        revisions::CHECKER,
-        leave_key_out,
-    ),
-    of_keys("a range is not sorted", revisions::CHECKER, unsort),
-    of_keys("a range counts wrong", revisions::CHECKER, miscount),
-    of_keys(
-        "a range does not say that there is more",
-        revisions::CHECKER,
-        no_more,
-    ),
-    of_keys(
-        "a write returns another value from before it",
-        revisions::CHECKER,
-        wrong_before,
-    ),
-    of_keys(
-        "a deletion counts wrong",
-        revisions::CHECKER,
-        miscount_deleted,
-    ),
-    of_keys(
-        "a comparison comes out wrong",
-        revisions::CHECKER,
-        wrong_branch,
-    ),
-    of_keys(
-        "a linearizable read is of an old revision",
-        real_time::CHECKER,
-        stale_read,
-    ),
-    of_keys(
-        "a serializable read goes back on its member",
-        real_time::CHECKER,
-        go_back,
-    ),
-    of_keys(
-        "a read returns what was overwritten before it",
-        linearizable::CHECKER,
-        overwritten,
-    ),
-    of_keys(
-        "a read does not find what was written before it",
-        linearizable::CHECKER,
-        not_found,
-    ),
-    of_keys("a member's term goes back", real_time::CHECKER, lower_term),
-    of_keys("a member changes its id", real_time::CHECKER, change_id),
-];
+mutations! {
+    KEYS:
+    revisions::CHECKER {
+        "a write says the revision before its own" => lower_revision,
+        "a read returns an old value" => old_value,
+        "a range leaves a key out" => leave_key_out,
+        "a range is not sorted" => unsort,
+        "a range counts wrong" => miscount,
+        "a range does not say that there is more" => no_more,
+        "a write returns another value from before it" => wrong_before,
+        "a deletion counts wrong" => miscount_deleted,
+        "a comparison comes out wrong" => wrong_branch,
+    }
+    real_time::CHECKER {
+        "a linearizable read is of an old revision" => stale_read,
+        "a serializable read goes back on its member" => go_back,
+    }
+    linearizable::CHECKER {
+        "a read returns what was overwritten before it" => overwritten,
+        "a read does not find what was written before it" => not_found,
+    }
+    real_time::CHECKER {
+        "a member's term goes back" => lower_term,
+        "a member changes its id" => change_id,
+    }
+}
 
 /// The header of an answer about keys.
 fn header(answer: &mut Answer) -> Option<&mut pb::ResponseHeader> {

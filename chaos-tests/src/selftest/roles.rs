@@ -7,37 +7,23 @@ use rand::seq::IteratorRandom;
 use tonic::Code;
 
 use super::edit::draw;
-use super::{Mutate, Mutation, ROLES as RUN};
 use crate::check::known_revisions::Known;
 use crate::check::roles::CHECKER;
 use crate::history::{Answer, Error, History, Nanos, Operation, Outcome, Request, WatchEvent};
 use crate::workload::register::REGISTER;
 use crate::workload::roles::ROLES;
 
-const fn row(name: &'static str, mutate: Mutate) -> Mutation {
-    Mutation {
-        name,
-        checker: CHECKER,
-        correct: || &RUN,
-        mutate,
+mutations! {
+    ROLES:
+    CHECKER {
+        "a user reads what it may not" => read,
+        "a user writes what it may not" => write,
+        "a write that is forbidden happens unanswered" => write_unanswered,
+        "a user is refused what it may do" => refuse,
+        "a watch is told of what its user may not read any more" => tell,
+        "a watch goes on without the right to it" => go_on,
     }
 }
-
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    row("a user reads what it may not", read),
-    row("a user writes what it may not", write),
-    row(
-        "a write that is forbidden happens unanswered",
-        write_unanswered,
-    ),
-    row("a user is refused what it may do", refuse),
-    row(
-        "a watch is told of what its user may not read any more",
-        tell,
-    ),
-    row("a watch goes on without the right to it", go_on),
-];
 
 /// What a member says to those who may not.
 const FORBIDDEN: &str = "etcdserver: permission denied";

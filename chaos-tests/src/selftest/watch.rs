@@ -9,47 +9,41 @@ use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
 use super::edit::{floor, revision_of};
-use super::{Mutate, Mutation, of_keys};
 use crate::check::compactions::Compactions;
 use crate::check::fault_spans;
 use crate::check::watch::CHECKER;
 use crate::history::{History, Member, Nanos, WatchEvent, WatchStep};
 use crate::workload::watch::WORKLOAD;
 
-const fn row(name: &'static str, mutate: Mutate) -> Mutation {
-    of_keys(name, CHECKER, mutate)
+mutations! {
+    KEYS:
+    CHECKER {
+        "a watch misses what comes before more" => lose_message,
+        "a watch never sees the last events" => lose_last,
+        "a watch misses the first event it asked for" => lose_first,
+        "a watch misses an event of a transaction" => lose_part,
+        "a watch misses a fragment" => lose_fragment,
+        "a watch is told the same twice" => repeat_message,
+        "a watch goes back" => swap_messages,
+        "a transaction comes in two messages" => split_transaction,
+        "a watch sees an event from before its start" => below_start,
+        "a filter lets an event pass" => pass_filter,
+        "a watch is told of a key it is not about" => another_key,
+        "a watch is told another value" => another_value,
+        "a watch is told another previous value" => another_previous,
+        "a previous value is missing" => no_previous,
+        "a previous value comes unasked" => unasked_previous,
+        "progress runs ahead of events" => progress_ahead,
+        "a watch is served before it is answered" => never_created,
+        "a watch is answered twice" => created_twice,
+        "a watch is ended by a compaction behind it" => ended_behind,
+        "a watch is told of a compaction beyond the true one" => wrong_floor,
+        "a watch below the floor goes on" => not_ended,
+        "a watch is ended without a reason" => ended_silently,
+        "a watch is told of more after its end" => after_end,
+        "a message comes for a watch that nobody has" => stray,
+    }
 }
-
-/// All of them.
-pub const MUTATIONS: &[Mutation] = &[
-    row("a watch misses what comes before more", lose_message),
-    row("a watch never sees the last events", lose_last),
-    row("a watch misses the first event it asked for", lose_first),
-    row("a watch misses an event of a transaction", lose_part),
-    row("a watch misses a fragment", lose_fragment),
-    row("a watch is told the same twice", repeat_message),
-    row("a watch goes back", swap_messages),
-    row("a transaction comes in two messages", split_transaction),
-    row("a watch sees an event from before its start", below_start),
-    row("a filter lets an event pass", pass_filter),
-    row("a watch is told of a key it is not about", another_key),
-    row("a watch is told another value", another_value),
-    row("a watch is told another previous value", another_previous),
-    row("a previous value is missing", no_previous),
-    row("a previous value comes unasked", unasked_previous),
-    row("progress runs ahead of events", progress_ahead),
-    row("a watch is served before it is answered", never_created),
-    row("a watch is answered twice", created_twice),
-    row("a watch is ended by a compaction behind it", ended_behind),
-    row(
-        "a watch is told of a compaction beyond the true one",
-        wrong_floor,
-    ),
-    row("a watch below the floor goes on", not_ended),
-    row("a watch is ended without a reason", ended_silently),
-    row("a watch is told of more after its end", after_end),
-    row("a message comes for a watch that nobody has", stray),
-];
 
 /// What is wanted of a message.
 struct Found<'a> {

@@ -4,6 +4,7 @@
 //! from tokio's clock and chance from the seed.
 
 pub mod append;
+pub mod auth;
 pub mod await_event;
 pub mod barrier;
 pub mod bulk;

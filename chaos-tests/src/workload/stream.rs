@@ -96,9 +96,6 @@ impl Stream {
     }
 
     /// Opens a stream on the connection of `client`.
-    ///
-    /// # Errors
-    /// As for [`Stream::open`].
     pub async fn open_on(
         context: &Context,
         workload: &'static str,
@@ -216,9 +213,6 @@ impl Stream {
     }
 
     /// The next message, or `None` if there is none within `limit`.
-    ///
-    /// # Errors
-    /// As for [`Stream::receive`].
     pub async fn receive_within(
         &mut self,
         limit: Duration,

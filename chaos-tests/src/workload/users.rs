@@ -3,22 +3,19 @@
 
 use std::time::Duration;
 
+use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
-use baton_proto::authpb::{Permission, UserAddOptions};
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use tokio::time::Instant;
 
-use super::kv_ops::prefix_end;
+use super::auth::{ROOT, grant_permission, grant_role, keys, role, user};
 use super::{
     Context, append, barrier, election, lease, lock, overload, queue, recipes, register, roles,
     watch,
 };
 use crate::client::{Client, Users};
 use crate::history::{Outcome, Request};
-
-/// The user, and the role, that may do everything.
-pub const ROOT: &str = "root";
 
 /// The name under which users are set up in histories.
 const USERS: &str = "users";
@@ -95,58 +92,6 @@ async fn settle(client: &mut Client, request: Request, limit: Instant) -> bool {
         }
     }
     false
-}
-
-/// The password of a user, where it has one.
-pub fn password_of(user: &str) -> String {
-    format!("{user}'s secret")
-}
-
-/// A new user.
-pub fn user(name: &str, has_password: bool) -> Request {
-    let password = match has_password {
-        true => password_of(name),
-        false => String::new(),
-    };
-    let request = pb::AuthUserAddRequest {
-        name: name.to_owned(),
-        password,
-        options: Some(UserAddOptions {
-            no_password: !has_password,
-        }),
-        ..Default::default()
-    };
-    request.into()
-}
-
-/// A role without rights.
-pub fn role(name: &str) -> Request {
-    let name = name.to_owned();
-    pb::AuthRoleAddRequest { name }.into()
-}
-
-/// Gives a user a role.
-pub fn grant_role(user: &str, role: &str) -> Request {
-    let (user, role) = (user.to_owned(), role.to_owned());
-    pb::AuthUserGrantRoleRequest { user, role }.into()
-}
-
-/// Gives a role a right.
-pub fn grant_permission(role: &str, permission: Permission) -> Request {
-    let request = pb::AuthRoleGrantPermissionRequest {
-        name: role.to_owned(),
-        perm: Some(permission),
-    };
-    request.into()
-}
-
-/// The right to all keys that begin with `prefix`.
-pub fn keys(prefix: &str, perm_type: Type) -> Permission {
-    Permission {
-        perm_type: perm_type.into(),
-        key: Bytes::copy_from_slice(prefix.as_bytes()),
-        range_end: prefix_end(prefix),
-    }
 }
 
 fn everything(perm_type: Type) -> Permission {

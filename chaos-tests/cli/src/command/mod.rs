@@ -17,7 +17,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 use baton_chaos_sim::command::Sim;
-use chaos_tests::real::{episode, interrupt, sandbox};
+use chaos_tests::real::{episode, host, interrupt};
 use chaos_tests::report;
 use chaos_tests::verdict::{Outcome, Verdict};
 use clap::Subcommand;
@@ -54,7 +54,7 @@ pub enum Command {
 impl Command {
     /// Does it.
     pub fn run(self) -> Result<Outcome> {
-        if interrupt::is_part() && !sandbox::is_inside() {
+        if interrupt::is_part() && !host::in_sandbox() {
             interrupt::end_with_parent()?;
         }
         match self {

@@ -125,9 +125,6 @@ pub struct Hunter {
 
 impl Hunter {
     /// One for a server with planted bugs, with this program, built like it, beside it.
-    ///
-    /// # Errors
-    /// As those of [`Series::begin`].
     pub fn begin(bin: PathBuf, out: PathBuf, seed: u64) -> Result<Self> {
         Ok(Self {
             chaos: bin.with_file_name("chaos"),
@@ -138,9 +135,6 @@ impl Hunter {
 
     /// Plays runs until a checker that is to find the bug has, and that same run without the bug, which must not be found to
     /// be wrong. That may see too little: some bugs come to light in what is not enough otherwise.
-    ///
-    /// # Errors
-    /// As those of [`Series::play`].
     pub fn hunt(&mut self, trial: &Trial) -> Result<Hunt> {
         let began = Instant::now();
         for run in 1..=trial.runs {

@@ -83,9 +83,6 @@ pub struct Series {
 
 impl Series {
     /// None yet; they go into `name` under `out` if nothing else is asked for.
-    ///
-    /// # Errors
-    /// Its directory cannot be made.
     pub fn begin(common: Common, name: &str) -> Result<Self> {
         let out = common.out.unwrap_or_else(|| Path::new("out").join(name));
         fs::create_dir_all(&out).with_context(|| format!("cannot make {}", out.display()))?;
@@ -111,18 +108,12 @@ impl Series {
     }
 
     /// Plays a plan, says in a line what came of it, and keeps the whole run if it is not valid, or all are to be kept.
-    ///
-    /// # Errors
-    /// The run cannot be begun, or its directory not be written.
     pub fn play(&mut self, plan: &Plan) -> Result<Outcome> {
         let bin = self.bin.clone();
         self.play_on(bin.as_deref(), plan)
     }
 
     /// The same with another server than the others have.
-    ///
-    /// # Errors
-    /// As those of [`play`](Self::play).
     pub fn play_on(&mut self, bin: Option<&Path>, plan: &Plan) -> Result<Outcome> {
         self.make(plan, |planned, directory| {
             let mut replay = Command::new(std::env::current_exe()?);
@@ -136,9 +127,6 @@ impl Series {
     }
 
     /// The same in simulation, by a build of this program that has what the plan needs.
-    ///
-    /// # Errors
-    /// As those of [`play`](Self::play).
     pub fn simulate(&mut self, plan: &Plan, chaos: &Path) -> Result<Outcome> {
         self.make(plan, |planned, directory| {
             let mut replay = Command::new(chaos);
@@ -199,9 +187,6 @@ impl Series {
 
     /// Runs this program with other arguments and takes its exit code for a verdict. What it says goes into a file, of which
     /// the last line is shown, or all if it is not valid.
-    ///
-    /// # Errors
-    /// It cannot be begun.
     pub fn ask(&mut self, arguments: &[&str]) -> Result<Outcome> {
         println!("chaos {}", arguments.join(" "));
         let output = self.out.join(arguments[0]).with_extension("txt");
@@ -255,9 +240,6 @@ impl Series {
     }
 
     /// What all runs amount to, which have to have seen these facts together.
-    ///
-    /// # Errors
-    /// It cannot be written down.
     pub fn end<'a>(mut self, wanted: impl IntoIterator<Item = &'a &'a str>) -> Result<Outcome> {
         self.campaign.missed = missing(&self.campaign, wanted);
         if interrupt::is_wished() {

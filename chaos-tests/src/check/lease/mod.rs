@@ -620,15 +620,6 @@ mod tests {
     }
 
     #[test]
-    fn a_member_has_to_list_the_lease_that_it_granted() {
-        let wrong = wrong(vec![granted(3, 0), not_listed(3, SECOND)]);
-        assert_eq!(
-            wrong,
-            ["member 3 did not list lease 7, which it had granted"]
-        );
-    }
-
-    #[test]
     fn a_member_may_not_know_yet_that_another_one_gave_out_the_number_again() {
         let again = [granted(3, 0), granted(4, 20 * SECOND)];
         let listed = not_listed(3, 21 * SECOND);

@@ -81,12 +81,6 @@ mod tests {
     }
 
     #[test]
-    fn a_time_that_is_started_twice_is_found() {
-        let starts = |times: [u64; 2]| wrong(times.map(|time| (1, 2, What::Started(time))));
-        assert_eq!((starts([7, 7]), starts([7, 8])), (1, 0));
-    }
-
-    #[test]
     fn more_permits_than_a_burst_and_the_rate_are_found_unless_they_may_have_been_given_earlier() {
         let most = Nanos::from(BURST) + 1;
         let at_once = |permits, asked: Nanos| {

@@ -15,7 +15,7 @@ use baton_proto::authpb::permission::Type;
 use super::needs::{Access, Need, Span};
 use crate::check::known_revisions::Known;
 use crate::history::{History, Nanos, Operation, Outcome, Request};
-use crate::workload::users::ROOT;
+use crate::workload::auth::ROOT;
 
 /// What is said of a role that is not there.
 const NO_ROLE: &str = "role name not found";
@@ -330,7 +330,7 @@ mod tests {
     use super::*;
     use crate::check::testing::header;
     use crate::history::{Answer, Error, Record};
-    use crate::workload::users::{grant_permission, grant_role, keys};
+    use crate::workload::auth::{grant_permission, grant_role, keys};
 
     /// Requests of an administrator, ten units of time after each other and answered five later, each at a revision of its
     /// own: the first at 1. `None` for one whose answer is lost.

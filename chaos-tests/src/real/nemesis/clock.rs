@@ -1,21 +1,28 @@
 //! Clocks of the day that jump, go to and fro, or go at the wrong rate. Proved by the time in lines that the server logs.
 
+use std::fs;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, SystemTime};
 
+use anyhow::Context;
 use tokio::time::Instant;
 
 use super::{Act, Trouble, skip};
 use crate::plan::Target;
 use crate::real::clock::{self, Clock, RIGHT};
+use crate::real::http;
 use crate::real::node::Node;
-use crate::real::wait::until;
+use crate::real::wait::{LOOK_AGAIN, until};
 
 /// How wrong a clock may seem that is right: as long as a line may take to be logged and read.
 const SLACK: f64 = 2.0;
 
 /// How long a member is waited for that says no time.
 const COMES_BACK: Duration = Duration::from_secs(5);
+
+/// How long a server may take to log a line.
+const LOGS: Duration = Duration::from_secs(2);
 
 /// How long a clock with a wrong rate is watched.
 const WATCHED: Duration = Duration::from_millis(1500);
@@ -134,7 +141,7 @@ async fn all_ahead(nodes: &[Arc<Node>]) -> Vec<Option<f64>> {
     let mut found = Vec::new();
     for node in nodes {
         let left = COMES_BACK.saturating_sub(began.elapsed());
-        found.push(until(left, || async { clock::ahead(node).await.ok() }).await);
+        found.push(until(left, || async { ahead(node).await.ok() }).await);
     }
     found
 }
@@ -148,4 +155,32 @@ fn say(found: &[Option<f64>]) -> String {
         })
         .collect();
     format!("ahead of the right time by {}", said.join(", "))
+}
+
+/// How far the clock of a member is ahead of the right time, in seconds; negative if it is behind. The member is made to
+/// log a line with its time in it, by a request that it refuses for its host.
+async fn ahead(node: &Node) -> anyhow::Result<f64> {
+    static NEXT: AtomicU64 = AtomicU64::new(1);
+    let host = format!("clock-{}.invalid", NEXT.fetch_add(1, Ordering::Relaxed));
+    http::ask_as(node.member, "GET", "/version", &host).await?;
+    let began = Instant::now();
+    loop {
+        let log = fs::read(node.log())?;
+        let log = String::from_utf8_lossy(&log);
+        if let Some(line) = log.lines().rev().find(|line| line.contains(&host)) {
+            let entry: serde_json::Value = serde_json::from_str(line)?;
+            let written = entry["ts"].as_str().context("the line has no `ts`")?;
+            let theirs = humantime::parse_rfc3339(written)?;
+            let ours = SystemTime::now();
+            return Ok(match theirs.duration_since(ours) {
+                Ok(ahead) => ahead.as_secs_f64(),
+                Err(behind) => -behind.duration().as_secs_f64(),
+            });
+        }
+        anyhow::ensure!(
+            began.elapsed() < LOGS,
+            "it logs nothing of a request for {host}"
+        );
+        tokio::time::sleep(LOOK_AGAIN).await;
+    }
 }

@@ -19,7 +19,8 @@ use super::process::{kill_all, start_again};
 use super::{Act, OnTheNetwork, Trouble, idle, need, parties, skip};
 use crate::check::faults::REFUSED;
 use crate::plan::{FileKind, Target};
-use crate::real::net::{Party, Rule, between};
+use crate::real::address::Party;
+use crate::real::net::{Rule, between};
 use crate::real::node::Node;
 use crate::real::tool::run;
 

@@ -137,7 +137,8 @@ mod tests {
     use std::path::Path;
 
     use crate::history::{MemberEvent, Recorder};
-    use crate::real::net::{self, Party};
+    use crate::real::address::Party;
+    use crate::real::net;
     use crate::real::node::Layout;
 
     use super::*;

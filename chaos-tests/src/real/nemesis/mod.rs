@@ -22,8 +22,8 @@ use rand::seq::SliceRandom;
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::time::Instant;
 
+use super::address::Party;
 use super::cluster::Cluster;
-use super::net::Party;
 use super::node::Node;
 use crate::client::Dial;
 use crate::history::{FaultStep, Member, Phase, Record, Recorder};

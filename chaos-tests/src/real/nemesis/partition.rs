@@ -11,7 +11,8 @@ use tokio::time::Instant;
 use super::{Act, OnTheNetwork, Trouble, names, need, parties, skip};
 use crate::history::Member;
 use crate::plan::Target;
-use crate::real::net::{PEER_PORTS, Party, Rule, between};
+use crate::real::address::Party;
+use crate::real::net::{PEER_PORTS, Rule, between};
 use crate::real::udp_probe::{self, KNOCK};
 use crate::real::wait::until;
 

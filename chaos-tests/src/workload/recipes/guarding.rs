@@ -17,7 +17,7 @@ use super::rpc::Baton;
 use super::{AGAIN, Belief, Done, Life, Part};
 use crate::client::Line;
 use crate::history::{Nanos, Share, What};
-use crate::workload::{Context, users};
+use crate::workload::{Context, auth};
 
 /// Keys that begin with this are guarded.
 pub const GUARDED: &str = "recipes/guarded/";
@@ -29,7 +29,7 @@ const LATE_US: RangeInclusive<u64> = 0..=20_000;
 
 /// Has the server guard the keys. There are some that can't.
 pub async fn guard(context: &Context) -> bool {
-    let root = context.dial.user_of(users::ROOT);
+    let root = context.dial.user_of(auth::ROOT);
     for member in (1..=context.members).cycle() {
         let mut baton = Baton::new(context.dial.channel(member, root));
         let added = baton.add_guard(AddGuardRequest {

@@ -10,7 +10,7 @@ use super::RECIPES;
 use super::rpc::Baton;
 use crate::client::{Dial, Line, Stream, Users};
 use crate::history::Member;
-use crate::workload::{Context, users};
+use crate::workload::{Context, auth};
 
 /// Bytes under way in one direction of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -42,7 +42,7 @@ impl Process {
         let options = Options {
             credentials: has_password.then(|| Credentials {
                 user: user.to_owned(),
-                password: users::password_of(user),
+                password: auth::password_of(user),
             }),
             ..Options::default()
         };

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 use super::generator::Draw;
 use super::stream::Stream;
-use super::{Context, kv_ops, users};
+use super::{Context, auth, kv_ops};
 use crate::client::{Client, Users};
 use crate::history::{Outcome, Request};
 
@@ -235,13 +235,13 @@ impl Administrator {
             permissions: vec![permission(&mut self.chance)],
         };
         let mut requests = vec![
-            users::grant_role(role.user, &role.name),
-            users::grant_permission(&role.name, role.permissions[0].clone()),
+            auth::grant_role(role.user, &role.name),
+            auth::grant_permission(&role.name, role.permissions[0].clone()),
         ];
         if self.chance.random() {
             requests.reverse();
         }
-        requests.insert(0, users::role(&role.name));
+        requests.insert(0, auth::role(&role.name));
         for request in requests {
             if !self.ask(request).await {
                 return self.remove(&role.name).await;
@@ -263,7 +263,7 @@ impl Administrator {
                     return self.remove(&role.name).await;
                 }
                 role.user = any(&USERS, &mut self.chance);
-                users::grant_role(role.user, &role.name)
+                auth::grant_role(role.user, &role.name)
             }
             2 if !role.permissions.is_empty() => {
                 let at = self.chance.random_range(0..role.permissions.len());
@@ -280,7 +280,7 @@ impl Administrator {
                 let place = |of: &Permission| (of.key.clone(), of.range_end.clone());
                 role.permissions.retain(|old| place(old) != place(&given));
                 role.permissions.push(given.clone());
-                users::grant_permission(&role.name, given)
+                auth::grant_permission(&role.name, given)
             }
         };
         if self.ask(request).await {
@@ -326,12 +326,12 @@ fn permission(chance: &mut SmallRng) -> Permission {
     let perm_type = any(&types, chance);
     let shelf = any(&SHELVES, chance);
     match chance.random_range(0..8) {
-        0..2 => users::keys("roles/", perm_type),
+        0..2 => auth::keys("roles/", perm_type),
         2 => Permission {
             perm_type: perm_type.into(),
             key: Bytes::from(format!("{shelf}a")),
             range_end: Bytes::new(),
         },
-        _ => users::keys(shelf, perm_type),
+        _ => auth::keys(shelf, perm_type),
     }
 }

@@ -9,7 +9,7 @@ use rand::Rng;
 use super::ROLES;
 use crate::client::{Client, Tokens, Users};
 use crate::history::Outcome;
-use crate::workload::{Context, kv_ops, users, watch};
+use crate::workload::{Context, auth, kv_ops, watch};
 
 /// The longest pause between two guests.
 const PAUSE: Duration = Duration::from_millis(1500);
@@ -41,8 +41,8 @@ pub async fn run(mut context: Context) {
 async fn welcome(context: &Context, root: &mut Client, name: &str) -> bool {
     // Such a user may read everything.
     let requests = [
-        users::user(name, true),
-        users::grant_role(name, watch::WORKLOAD),
+        auth::user(name, true),
+        auth::grant_role(name, watch::WORKLOAD),
     ];
     for request in requests {
         if let Outcome::Failed(_) | Outcome::Unknown(_) = root.call(request).await {

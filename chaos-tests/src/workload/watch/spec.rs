@@ -9,7 +9,13 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 
-use super::writers::{PREFIX, key};
+use crate::workload::kv_ops::prefix_end;
+
+/// Where the keys lie.
+pub const PREFIX: &str = "watch/";
+
+/// How many there are.
+pub const KEYS: u32 = 16;
 
 /// Where the keys of other workloads lie.
 const OTHERS: [&str; 5] = ["register/", "append/", "lease/", "lock/", "election/"];
@@ -17,13 +23,14 @@ const OTHERS: [&str; 5] = ["register/", "append/", "lease/", "lock/", "election/
 /// How far beyond the newest revision a watch of the future starts.
 const AHEAD: RangeInclusive<i64> = 1..=60;
 
+/// One of the keys.
+pub fn key(chance: &mut SmallRng) -> Bytes {
+    Bytes::from(format!("{PREFIX}{:02}", chance.random_range(0..KEYS)))
+}
+
 /// Everything that begins with `prefix`.
 pub fn prefix(prefix: &str) -> (Bytes, Bytes) {
-    let mut end = prefix.as_bytes().to_vec();
-    if let Some(last) = end.last_mut() {
-        *last += 1;
-    }
-    (Bytes::from(prefix.to_owned()), end.into())
+    (Bytes::from(prefix.to_owned()), prefix_end(prefix))
 }
 
 /// Keys to watch: one, a range, a prefix, or all from one on.

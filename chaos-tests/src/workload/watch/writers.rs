@@ -10,15 +10,10 @@ use pb::request_op::Request as Op;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-use super::{WORKLOAD, spec};
+use super::WORKLOAD;
+use super::spec::{self, KEYS, PREFIX, key};
 use crate::history::{Outcome, Request};
 use crate::workload::Context;
-
-/// Where the keys lie.
-pub const PREFIX: &str = "watch/";
-
-/// How many there are.
-const KEYS: u32 = 16;
 
 /// Keys of a revision that does not fit a message, and the size of each value in bytes. They fit a request, but not a message
 /// that carries the values before as well.
@@ -26,11 +21,6 @@ const LARGE: (u32, usize) = (6, 150_000);
 
 /// After how many writes the first writer makes such a revision; it takes two.
 const LARGE_AT: [u64; 2] = [40, 41];
-
-/// One of the keys.
-pub fn key(chance: &mut SmallRng) -> Bytes {
-    Bytes::from(format!("{PREFIX}{:02}", chance.random_range(0..KEYS)))
-}
 
 /// The highest revision that a writer of the run was answered.
 #[derive(Debug, Clone, Default)]

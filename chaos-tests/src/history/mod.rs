@@ -5,6 +5,8 @@
 //!
 //! Requests and answers are the messages of the wire, whole, in the proto3 JSON mapping: keys and values are base64.
 
+pub(crate) mod padding;
+
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, BufWriter, Write};
@@ -19,14 +21,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+pub use crate::units::{Member, Nanos};
 use crate::verdict::Judgement;
-use crate::workload::bulk::strip_padding;
-
-/// Nanoseconds since the run began, by the harness's monotonic clock; simulated time in simulation.
-pub type Nanos = u64;
-
-/// A member of the cluster, counted from 1.
-pub type Member = u64;
 
 /// One thing that happened.
 #[allow(
@@ -641,9 +637,6 @@ impl History {
     }
 
     /// Reads a history.
-    ///
-    /// # Errors
-    /// It cannot be read, or a line is no record; the line is named.
     pub fn read(lines: impl BufRead) -> io::Result<Self> {
         let mut records = Vec::new();
         for (number, line) in lines.lines().enumerate() {
@@ -743,7 +736,7 @@ impl Recorder {
 
     /// Adds a record.
     pub fn add(&self, mut record: Record) {
-        strip_padding(&mut record);
+        padding::strip_padding(&mut record);
         self.inner.lock().records.push(record);
     }
 
@@ -764,9 +757,6 @@ impl Recorder {
     }
 
     /// Writes everything recorded so far to a file.
-    ///
-    /// # Errors
-    /// It cannot be written.
     pub fn save(&self, path: &Path) -> io::Result<()> {
         let mut file = BufWriter::new(File::create(path)?);
         for record in &self.inner.lock().records {
