@@ -1,0 +1,5 @@
+//! Tests on simulated clusters.
+
+mod episodes;
+mod recipes;
+mod regress;
