@@ -3,11 +3,10 @@
 use std::fmt;
 use std::num::NonZeroU64;
 
-use baton_client::{Client, Compare, Get, Txn};
+use baton_client::Compare;
 use serde::{Deserialize, Serialize};
 
-use crate::answers::revision;
-use crate::{Error, SessionId};
+use crate::SessionId;
 
 /// A fencing token: the revision at which the holder's key was created. Each hold of a name has a greater token than
 /// all holds of that name before it.
@@ -16,18 +15,18 @@ use crate::{Error, SessionId};
 pub struct Token(NonZeroU64);
 
 impl Token {
-    /// The token of a key that was created at this revision; `None` for 0, which stands for a missing key.
+    /// Returns the token of a key with this create revision, or `None` for 0, which denotes a missing key.
     pub fn from_revision(create_revision: i64) -> Option<Self> {
         let revision = u64::try_from(create_revision).ok()?;
         NonZeroU64::new(revision).map(Self)
     }
 
-    /// The revision at which the holder's key was created.
+    /// Returns the create revision of the holder's key.
     pub fn revision(self) -> i64 {
         i64::try_from(self.0.get()).unwrap_or(i64::MAX)
     }
 
-    /// The same as an unsigned number.
+    /// Returns the token as an unsigned number.
     pub fn get(self) -> u64 {
         self.0.get()
     }
@@ -39,49 +38,26 @@ impl fmt::Display for Token {
     }
 }
 
-/// A hold in a form that can be sent to others: what is held, by which session, and with which token. A service that
-/// receives one can put [`compare`](Self::compare) into its own transactions, or [`verify`](Self::verify) it.
+/// A serializable description of a hold. A service that receives one can add [`compare`](Self::compare) to its own transactions,
+/// or [`verify`](Self::verify) it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Fence {
-    /// What is held.
+    /// Name of the lock, election or semaphore.
     pub name: String,
     /// The holder's key.
     pub key: String,
     /// Greater than the token of every earlier hold of this name.
     pub token: Token,
-    /// The session that holds it.
+    /// The holder's session.
     pub session: SessionId,
 }
 
 impl Fence {
-    /// A condition for a transaction: this is still held.
+    /// Returns a transaction condition that is true while the hold lasts.
     ///
-    /// It looks only at the holder's key. That is enough, because a key that was once first in line stays first until
-    /// it is removed.
+    /// Checking the holder's key is enough, because a key that has acquired keeps holding until it is deleted.
     pub fn compare(&self) -> Compare {
         Compare::created_at(&self.key, self.token.revision())
-    }
-
-    /// Asks the server whether this is still held, and returns a revision at which it was. That may have changed by the
-    /// time the answer arrives, so it is better to [fence](Self::compare) the write itself.
-    ///
-    /// You can drop the future at any time.
-    ///
-    /// # Errors
-    /// [`Error::Stale`] if it isn't held any more, [`Error::Client`] if there is no answer.
-    pub async fn verify(&self, client: &Client) -> Result<i64, Error> {
-        let txn = Txn::new()
-            .when(self.compare())
-            .then(Get::key(&self.key).keys_only())
-            .or_else(Get::key(&self.key).keys_only());
-        let answer = client.txn(txn).await?;
-        if answer.succeeded {
-            Ok(revision(answer.header.as_ref()))
-        } else {
-            Err(Error::Stale {
-                fence: self.clone(),
-            })
-        }
     }
 }
 

@@ -1,23 +1,23 @@
-//! Locks.
+//! The exclusive lock, and inspection of a lock's holders and waiters.
 
-use std::collections::BTreeSet;
 use std::ops::Deref;
 
 use baton_client::mvccpb::KeyValue;
-use baton_client::{Client, Compare, Delete, Get, Put, Txn};
+use baton_client::{Client, Get, Txn};
+use baton_recipes_core::wait_queue::lock::{self, READERS};
+use baton_recipes_core::wait_queue::txn;
 use bytes::Bytes;
 
-use crate::answers::{reads, revision};
 use crate::hold::{Hold, Kind};
 use crate::labels::Labels;
-use crate::spot::READERS;
+use crate::response::{reads, revision};
 use crate::{Acquire, Error, Grant, Name, Session, SessionId, Token};
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
-/// Sessions get the lock in the order in which they joined the line. The server alone decides who holds it, and a hold
-/// ends with its session at the latest. A holder that was suspended for longer than that doesn't know it when it
-/// resumes, so [fence](Grant::put) every write that matters.
+/// Sessions acquire the lock in FIFO order. The server alone decides who holds it, and a hold ends with its session at the
+/// latest. A holder that was suspended past its session does not know that when it resumes, so [fence](Grant::put) every write
+/// that matters.
 #[derive(Clone, Debug)]
 pub struct Mutex {
     session: Session,
@@ -35,7 +35,7 @@ impl Session {
 }
 
 impl Mutex {
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &Name {
         &self.name
     }
@@ -43,23 +43,23 @@ impl Mutex {
     /// Waits until this session holds the lock. If the server can't be reached, it keeps waiting for as long as the
     /// session lives.
     ///
-    /// You can drop the future at any time, or wrap it in a timeout: no key is left behind.
+    /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ends or the key is removed during the wait; [`Error::TimedOut`];
-    /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server refuses. No key is left behind in any of
+    /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request. No key is left behind in any of
     /// these cases.
     pub fn lock(&self) -> Acquire<MutexGuard> {
         Acquire::new(&self.session, &self.name, Kind::Mutex)
     }
 
-    /// Takes the lock if it is free and nobody is waiting, with a single request that never joins the line. Also
-    /// returns `None` while another caller with this session holds the lock, waits for it, or is still releasing it.
+    /// Acquires the lock if it has no holder and no waiter, with a single request that never waits in the queue. Also returns
+    /// `None` while another caller of this session holds, waits for or is releasing the lock.
     ///
-    /// You can drop the future at any time: no key is left behind.
+    /// Cancel safe: dropping the future leaves no key behind.
     ///
     /// # Errors
-    /// The same as [`lock`](Self::lock), and [`Error::Client`] if the server can't be reached.
+    /// As [`lock`](Self::lock), and [`Error::Client`] if the server can't be reached.
     pub async fn try_lock(&self) -> Result<Option<MutexGuard>, Error> {
         let hold = self.lock().hold_if_free().await?;
         Ok(hold.map(MutexGuard::from))
@@ -90,25 +90,25 @@ impl Mutex {
         Ok(result)
     }
 
-    /// Returns who holds the lock and who is waiting, in order, as of one revision.
+    /// Returns the holder and the waiters, in order, as of one revision.
     ///
-    /// This only reads; you can drop the future at any time.
+    /// Cancel safe: this only reads.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no answer.
+    /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no response.
     pub async fn inspect(&self) -> Result<LockInfo, Error> {
         self.name.check()?;
         LockInfo::read(self.session.client(), &self.name).await
     }
 
-    /// Asks the holder to release the lock. It is up to the holder whether and when it does: see
-    /// [`Grant::on_revocation`]. Returns the token of the holder that was asked, or `None` if there is none.
+    /// Asks the holder to release the lock. The request is advisory: see [`Grant::on_revocation`]. Returns the token of the
+    /// holder, or `None` if there is none.
     ///
     /// If you drop the future before it is done, the holder may or may not have been asked.
     ///
     /// # Errors
-    /// The same as [`inspect`](Self::inspect); [`Error::Invalid`] if the lock is held by a key that belongs to no
-    /// session, so that there is nobody to ask.
+    /// As [`inspect`](Self::inspect); [`Error::Invalid`] if the first key belongs to no session, so that there is no holder to
+    /// ask.
     pub async fn request_release(&self, why: &str) -> Result<Option<Token>, Error> {
         self.name.check()?;
         let client = self.session.client();
@@ -117,42 +117,38 @@ impl Mutex {
             let Some(holder) = client.get(first).await?.kvs.pop() else {
                 return Ok(None);
             };
-            let waiter = Waiter::of(&self.name, holder)?;
-            let Some(session) = waiter.session else {
+            let waiter = Waiter::of(&self.name, holder.clone())?;
+            if waiter.session.is_none() {
                 return Err(Error::Invalid(format!(
                     "{:?} is held by the key {:?}, which is no session's and cannot be asked: \
                      remove the key, or force its release",
                     self.name.as_str(),
                     waiter.key
                 )));
-            };
-            // It goes with the holder's session.
-            let put = Put::new(self.name.release_request(session), why).lease(session.lease());
-            let txn = Txn::new()
-                .when(Compare::created_at(&waiter.key, waiter.token.revision()))
-                .then(put);
-            if client.txn(txn).await?.succeeded {
+            }
+            let request = txn::request_release(self.name.as_str(), &holder, why.to_owned().into());
+            if client.txn(Txn { request }).await?.succeeded {
                 return Ok(Some(waiter.token));
             }
         }
     }
 
-    /// Removes the holder or waiter with this token. A holder hears of it through [`Grant::lost`], but the next one may
-    /// have begun by then, and only [fenced](Grant::put) writes are safe from the two. Try
+    /// Removes the holder or waiter with this token. A holder is notified through [`Grant::lost`], but its successor may already
+    /// be running by then, and only [fenced](Grant::put) writes are safe during the overlap. Try
     /// [`request_release`](Self::request_release) first.
     ///
-    /// If you drop the future before it is done, the outcome is unknown. You can repeat the call.
+    /// If the future is dropped early, the outcome is unknown. The call is idempotent.
     ///
     /// # Errors
-    /// [`Error::NoSuchHold`] if nobody has this token, [`Error::Invalid`] for an invalid name, [`Error::Client`] if
-    /// there is no answer or the outcome is unknown.
+    /// [`Error::NoSuchHold`] if no holder or waiter has this token, [`Error::Invalid`] for an invalid name, [`Error::Client`] if
+    /// there is no response or the outcome is unknown.
     pub async fn force_release(&self, expect: Token) -> Result<i64, Error> {
         LockInfo::force_release(self.session.client(), &self.name, expect).await
     }
 }
 
-/// A lock that is held. Dropping it releases the lock in the background; [`release`](Self::release) also waits until
-/// that is done. [`Grant`] has what you can do while holding it.
+/// The guard of a held lock. Dropping it releases the lock in the background; [`release`](Self::release) also waits for that. It
+/// dereferences to [`Grant`].
 #[derive(Debug)]
 #[must_use = "dropped, it is released at once"]
 pub struct MutexGuard {
@@ -174,18 +170,18 @@ impl Deref for MutexGuard {
 }
 
 impl MutexGuard {
-    /// The hold without the right to release it, to pass to others.
+    /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
     }
 
-    /// Releases the lock, and returns once the key is gone, with a revision at which it was. The request is repeated
-    /// until the outcome is known, for as long as the session lives.
+    /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
+    /// ends.
     ///
     /// Dropping the future doesn't stop the release.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the answer arrives. The key is gone
+    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The key is gone
     /// in both cases.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await
@@ -195,28 +191,28 @@ impl MutexGuard {
 /// A holder or a waiter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Waiter {
-    /// Its key.
+    /// The key in the wait queue.
     pub key: String,
-    /// Its token: the revision at which its key was created.
+    /// The fencing token, which is the key's create revision.
     pub token: Token,
-    /// Its session, or `None` if the key belongs to no session. Such a key, usually data that somebody wrote under
-    /// `name/`, blocks everyone behind it until it is removed.
+    /// The session, or `None` for a foreign key. A foreign key, usually data stored under `name/`, blocks all later waiters until
+    /// it is deleted.
     pub session: Option<SessionId>,
-    /// The value of its key.
+    /// The value of the key.
     pub value: Bytes,
-    /// The label of its session; empty if it has none.
+    /// Label of the session; empty if it has none.
     pub label: String,
 }
 
 impl Waiter {
-    /// Whether it shares the lock with others that [read](crate::RwLock::read).
+    /// Whether this is a [reader](crate::RwLock::read).
     pub fn is_reader(&self) -> bool {
         let mut parts = self.key.rsplit('/').skip(2);
         self.session.is_some() && parts.next() == Some(READERS)
     }
 
     /// # Errors
-    /// [`baton_client::Error::Malformed`] if the server says of a key that it is there, and not since when.
+    /// [`baton_client::Error::Malformed`] if the key has no create revision.
     pub(crate) fn of(name: &Name, found: KeyValue) -> Result<Self, baton_client::Error> {
         let key = String::from_utf8_lossy(&found.key).into_owned();
         let token = Token::from_revision(found.create_revision).ok_or_else(|| {
@@ -232,36 +228,36 @@ impl Waiter {
     }
 }
 
-/// Who holds a lock, and who is waiting for it.
+/// The holder and the waiters of a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockInfo {
     /// The holder; `None` if the lock is free.
     pub holder: Option<Waiter>,
     /// The waiters in order: the first one is next.
     pub waiters: Vec<Waiter>,
-    /// The revision this was read at.
+    /// Revision of the read.
     pub revision: i64,
 }
 
 impl LockInfo {
-    /// Everyone who holds the lock now: one, unless several [read](crate::RwLock::read) together.
+    /// Returns the current holders: one writer, or several [readers](crate::RwLock::read).
     pub fn holders(&self) -> impl Iterator<Item = &Waiter> {
-        let is_read = self.holder.as_ref().is_some_and(Waiter::is_reader);
-        let others = self.waiters.iter();
-        let readers = others.take_while(move |waiter| is_read && waiter.is_reader());
-        self.holder.iter().chain(readers)
+        let waiters = self.holder.iter().flat_map(|_| &self.waiters);
+        let queue = self.holder.iter().chain(waiters);
+        let holders = lock::holder_count(queue.clone().map(Waiter::is_reader));
+        queue.take(holders)
     }
 
-    /// Everyone ahead of a session in the line, in order; the whole line if the session isn't in it.
+    /// Returns the holders and waiters ahead of a session, in order, or all of them if the session is not queued.
     pub fn in_front_of(&self, session: SessionId) -> impl Iterator<Item = &Waiter> {
-        let line = self.holder.iter().chain(&self.waiters);
-        line.take_while(move |waiter| waiter.session != Some(session))
+        let queue = self.holder.iter().chain(&self.waiters);
+        queue.take_while(move |waiter| waiter.session != Some(session))
     }
 
     /// Removes the holder or waiter with this token, without a session. See [`Mutex::force_release`](crate::Mutex::force_release).
     ///
     /// # Errors
-    /// The same as there.
+    /// As [`Mutex::force_release`](crate::Mutex::force_release).
     pub async fn force_release(client: &Client, name: &Name, expect: Token) -> Result<i64, Error> {
         name.check()?;
         let missing = || Error::NoSuchHold {
@@ -272,46 +268,35 @@ impl LockInfo {
             .max_create_revision(expect.revision())
             .keys_only();
         read.request.min_create_revision = expect.revision();
-        // One that writes has two.
+        // A writer may also have a standby reader key.
         let found = client.get(read).await?.kvs;
         if found.is_empty() {
             return Err(missing());
         }
-        let txn = found.iter().fold(Txn::new(), |txn, own| {
-            txn.when(Compare::created_at(&own.key, expect.revision()))
-                .then(Delete::key(&own.key))
-        });
-        let answer = client.txn(txn).await?;
-        if answer.succeeded {
-            Ok(revision(answer.header.as_ref()))
+        let request = txn::force_release(&found, expect.revision());
+        let response = client.txn(Txn { request }).await?;
+        if response.succeeded {
+            Ok(revision(response.header.as_ref()))
         } else {
             Err(missing())
         }
     }
 
-    /// Reads who holds a lock and who is waiting for it, without a session.
+    /// Reads the holder and the waiters of a lock, without a session.
     ///
-    /// You can drop the future at any time.
+    /// Cancel safe.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no answer.
+    /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no response.
     pub async fn read(client: &Client, name: &Name) -> Result<Self, Error> {
         name.check()?;
         use baton_client::pb::range_request::{SortOrder, SortTarget};
-        let line = Get::prefix(name.prefix()).sort(SortTarget::Create, SortOrder::Ascend);
-        let (answer, labels) = Labels::read_with(client, Txn::new().then(line)).await?;
-        let revision = revision(answer.header.as_ref());
-        let line = reads(answer).next().unwrap_or_default();
-        // Who writes has a place among the readers, too, for when it stops writing.
-        let is_writer = |found: &KeyValue| !name.is_reader(&found.key);
-        let writers = line.iter().filter(|found| is_writer(found));
-        let writers: BTreeSet<_> = writers
-            .map(|found| (found.lease, found.create_revision))
-            .collect();
-        let line = line.into_iter().filter(|found| {
-            is_writer(found) || !writers.contains(&(found.lease, found.create_revision))
-        });
-        let mut waiters = line.map(|found| {
+        let queue = Get::prefix(name.prefix()).sort(SortTarget::Create, SortOrder::Ascend);
+        let (response, labels) = Labels::read_with(client, Txn::new().then(queue)).await?;
+        let revision = revision(response.header.as_ref());
+        let mut queue = reads(response).next().unwrap_or_default();
+        lock::remove_standby_readers(&mut queue, |key| lock::is_reader(name.as_str(), key));
+        let mut waiters = queue.into_iter().map(|found| {
             let label = labels.label(found.lease);
             let mut waiter = Waiter::of(name, found)?;
             waiter.label = label;

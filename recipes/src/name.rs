@@ -1,111 +1,97 @@
-//! What a lock, an election, a queue or a barrier is called, and the keys that follow from it.
+//! Recipe names, and the library's error messages for the rules in [`baton_recipes_core::name`].
 
 use std::fmt;
 use std::sync::Arc;
 
 use baton_client::mvccpb::KeyValue;
+use baton_recipes_core::name::{self, NameError};
+use baton_recipes_core::wait_queue::{keys, lock};
 
-use crate::spot::READERS;
 use crate::{Error, SessionId};
 
-/// Keys of ours that are no waiter's lie here, outside of every name: whatever lies under `name/` stands
-/// in line, for every client of etcd.
-pub(crate) const RESERVED: &str = "baton.recipes";
+#[allow(dead_code)]
+pub(crate) const RESERVED: &str = "baton.recipes"; // TEMP-ALIAS
 
 /// The name of a lock or an election. As in etcd, a waiter's key is `name/` followed by its lease in hexadecimal.
 ///
-/// Also as in etcd, every key under `name/` is part of the line. So `orders` waits behind every older waiter of
-/// `orders/42`, and for ever behind data that somebody keeps there. Keep data elsewhere, and don't use names that begin
-/// with another name and a `/`.
+/// As in etcd, every key under `name/` is part of the wait queue. So `orders` waits behind every older waiter of `orders/42`, and
+/// forever behind data stored there. Keep data elsewhere, and do not nest one name under another.
 ///
-/// Any string can be made into a `Name`. An invalid one is refused by the first request, with [`Error::Invalid`]: an
-/// empty name, one that contains a NUL or ends with `/`, and any under `baton.recipes`.
+/// Any string converts to a `Name`. The first request fails with [`Error::Invalid`] if the name is empty, contains NUL, ends with
+/// `/`, or is under `baton.recipes`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Name(Arc<str>);
 
 impl Name {
-    /// The name as it was given.
+    /// Returns the name as a string.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
     /// # Errors
-    /// [`Error::Invalid`] with what to do about it.
+    /// [`Error::Invalid`] if this is not a valid name of a lock or an election.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let name = &*self.0;
-        let fault = if name.is_empty() {
-            "is empty: give it at least one character".to_owned()
-        } else if name.contains('\0') {
-            "contains a NUL character: leave it out".to_owned()
-        } else if name.ends_with('/') {
-            "ends with '/', which separates a name from its waiters: leave the last '/' out"
-                .to_owned()
-        } else {
-            return check_unreserved(name).map_err(Error::Invalid);
+        let fault = match name::check_path(name) {
+            Err(NameError::Empty) => "is empty: give it at least one character",
+            _ if name.contains('\0') => "contains a NUL character: leave it out",
+            Err(NameError::Slash) => {
+                "ends with '/', which separates a name from its waiters: leave the last '/' out"
+            }
+            Ok(()) => return check_unreserved(name).map_err(Error::Invalid),
         };
         Err(Error::Invalid(format!("the name {name:?} {fault}")))
     }
 
-    /// All waiters begin with this.
+    /// Returns the prefix of the wait queue's keys.
     pub(crate) fn prefix(&self) -> String {
         format!("{}/", self.0)
     }
 
-    /// The waiter of a session.
+    /// Returns the key of a session's exclusive waiter.
     pub(crate) fn waiter(&self, session: SessionId) -> String {
-        format!("{}/{session}", self.0)
+        String::from_utf8_lossy(&keys::waiter(self.0.as_bytes(), session.lease())).into_owned()
     }
 
-    /// The session that stands in line with this key; none where it is no session's of this name.
-    pub(crate) fn session_of(&self, found: &KeyValue) -> Option<SessionId> {
-        let session = SessionId::from_lease(found.lease);
-        let is_its = self.waiter(session).as_bytes() == found.key
-            || (self.is_reader(&found.key)
-                && found.key.ends_with(format!("/{session}").as_bytes()));
-        (found.lease != 0 && is_its).then_some(session)
-    }
-
-    /// Whether this is the key of one who shares the lock with other readers.
-    pub(crate) fn is_reader(&self, key: &[u8]) -> bool {
-        let readers = format!("{}{READERS}/", self.prefix());
-        let below = key.strip_prefix(readers.as_bytes());
-        let mut parts = below.unwrap_or_default().split(|byte| *byte == b'/');
-        let number = parts
-            .next()
-            .and_then(|number| std::str::from_utf8(number).ok());
-        let is_number = number.is_some_and(|number| number.parse::<u32>().is_ok());
-        is_number && parts.count() == 1
-    }
-
-    /// Where a holder is asked to give up what it holds.
-    pub(crate) fn release_request(&self, session: SessionId) -> String {
-        format!("{RESERVED}/release-requests/{}/{session}", self.0)
+    /// Returns the session that waits for or holds this name with `pair`, or `None` for a foreign key.
+    pub(crate) fn session_of(&self, pair: &KeyValue) -> Option<SessionId> {
+        let directory = keys::waiter_directory(&pair.key, pair.lease)?;
+        let is_waiter = directory == self.0.as_bytes() || lock::is_reader(&self.0, &pair.key);
+        (pair.lease != 0 && is_waiter).then_some(SessionId::from_lease(pair.lease))
     }
 }
 
-/// Refuses a recipe name whose keys would lie under [`RESERVED`]. The error is a message for the user.
+/// Validates a name that becomes one segment of a key. `what` describes the name in the error.
+pub(crate) fn check_segment(what: &str, name: &str) -> Result<(), Error> {
+    name::check_segment(name).map_err(|error| {
+        Error::Invalid(match error {
+            NameError::Empty => format!("a {what} cannot be empty: give it at least one character"),
+            NameError::Slash => format!(
+                "a {what} cannot contain \"/\", which divides the parts of a key: use \"-\" or \".\" in {name:?}"
+            ),
+        })
+    })
+}
+
+/// Validates a name that becomes the directory of its keys. `what` describes the name in the error.
+pub(crate) fn check_path(what: &str, name: &str) -> Result<(), Error> {
+    match name::check_path(name) {
+        Ok(()) => check_unreserved(name).map_err(Error::Invalid),
+        Err(NameError::Empty) => check_segment(what, name),
+        Err(NameError::Slash) => Err(Error::Invalid(format!(
+            "a {what} cannot end with \"/\", which separates it from what is in it: leave the last \"/\" out of {name:?}"
+        ))),
+    }
+}
+
+/// Rejects a reserved name. The error is a message for the user.
 pub(crate) fn check_unreserved(name: &str) -> Result<(), String> {
-    match name.split('/').next() == Some(RESERVED) {
+    match name::is_reserved(name.as_bytes()) {
         true => Err(format!(
-            "the name {name:?} lies under {RESERVED:?}, which is reserved for the keys of recipes: choose another"
+            "the name {name:?} lies under \"baton.recipes\", which is reserved for the keys of recipes: choose another"
         )),
         false => Ok(()),
     }
-}
-
-/// The key that numbers some of a session's transactions.
-pub(crate) fn lane(session: SessionId, lane: u64) -> String {
-    format!("{RESERVED}/lanes/{session}/{lane:016x}")
-}
-
-/// All keys of sessions themselves begin with this.
-pub(crate) fn session_prefix() -> String {
-    format!("{RESERVED}/sessions/")
-}
-
-/// A session's own key.
-pub(crate) fn session_key(session: SessionId) -> String {
-    format!("{RESERVED}/sessions/{session}")
 }
 
 impl<S: AsRef<str>> From<S> for Name {
@@ -146,7 +132,7 @@ mod tests {
     #[test]
     fn services_and_groups_cannot_have_reserved_names() {
         for name in ["baton.recipes", "baton.recipes/queue/q/job/01000"] {
-            let error = crate::names::check_path("group", name).unwrap_err();
+            let error = check_path("group", name).unwrap_err();
             assert!(error.to_string().contains("reserved"), "{error}");
         }
     }

@@ -1,26 +1,20 @@
-//! Locks that many can read and one can write.
-//!
-//! All stand in one line. Whoever writes waits for everyone before it; whoever reads, for the last before it that writes.
-//! A writer has two places in line, taken by one transaction: that of a lock, and one among the readers. Giving up the
-//! first makes it a reader, with everyone still behind it.
+//! The read-write lock. The rules are in [`baton_recipes_core::wait_queue::lock`].
 
 use std::ops::Deref;
 
-use baton_client::pb::compare::CompareResult;
-use baton_client::{Compare, prefix_end};
+use baton_client::Compare;
+use baton_recipes_core::wait_queue::{keys, txn};
 
-use crate::hold::{Hold, Kind};
-use crate::line::Entry;
+use crate::hold::{Entry, Hold, Kind};
 use crate::mutex::LockInfo;
 use crate::{Acquire, Error, Grant, Name, Session};
 
-/// A fair lock that one session can write, or many can read together. Cheap to clone.
+/// A fair read-write lock: one writer, or any number of readers. Cheap to clone.
 ///
-/// To write is to hold the [`Mutex`](crate::Mutex) with the same name. So everyone who takes that, with any client,
-/// excludes the readers.
+/// The write lock is the [`Mutex`](crate::Mutex) with the same name, so any client that holds that mutex excludes the readers.
 ///
-/// Readers that come after a waiting writer wait for it: neither readers nor writers are starved. Don't ask for a lock that
-/// you hold already: a task that reads and waits to write waits for itself. Use [`ReadGuard::try_upgrade`].
+/// Readers queue behind a waiting writer, so neither side starves. The lock is not reentrant: a reader that waits for the write
+/// lock deadlocks with itself. Use [`ReadGuard::try_upgrade`].
 #[derive(Clone, Debug)]
 pub struct RwLock {
     session: Session,
@@ -38,73 +32,72 @@ impl Session {
 }
 
 impl RwLock {
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &Name {
         &self.name
     }
 
-    /// Waits until nobody who came before writes or waits to write, and reads then, together with others.
+    /// Acquires a shared lock, waiting for all earlier writers.
     ///
-    /// You can drop the future at any time, or wrap it in a timeout: no key is left behind.
+    /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
     ///
     /// # Errors
-    /// The same as [`Mutex::lock`](crate::Mutex::lock).
+    /// As [`Mutex::lock`](crate::Mutex::lock).
     pub fn read(&self) -> Acquire<ReadGuard> {
         Acquire::new(&self.session, &self.name, Kind::Read)
     }
 
-    /// Waits until nobody who came before reads or writes, and writes then, alone.
+    /// Acquires the exclusive lock, waiting for all earlier readers and writers.
     ///
-    /// You can drop the future at any time, or wrap it in a timeout: no key is left behind.
+    /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
     ///
     /// # Errors
-    /// The same as [`Mutex::lock`](crate::Mutex::lock).
+    /// As [`Mutex::lock`](crate::Mutex::lock).
     pub fn write(&self) -> Acquire<WriteGuard> {
         Acquire::new(&self.session, &self.name, Kind::Write)
     }
 
-    /// Reads if nobody writes or waits to write.
+    /// Acquires a shared lock if no writer holds or waits.
     ///
-    /// You can drop the future at any time: no key is left behind.
+    /// Cancel safe: dropping the future leaves no key behind.
     ///
     /// # Errors
-    /// The same as [`Mutex::try_lock`](crate::Mutex::try_lock).
+    /// As [`Mutex::try_lock`](crate::Mutex::try_lock).
     pub async fn try_read(&self) -> Result<Option<ReadGuard>, Error> {
         let hold = self.read().hold_if_free().await?;
         Ok(hold.map(ReadGuard::from))
     }
 
-    /// Writes if nobody reads, writes or waits.
+    /// Acquires the exclusive lock if there is no holder and no waiter.
     ///
-    /// You can drop the future at any time: no key is left behind.
+    /// Cancel safe: dropping the future leaves no key behind.
     ///
     /// # Errors
-    /// The same as [`Mutex::try_lock`](crate::Mutex::try_lock).
+    /// As [`Mutex::try_lock`](crate::Mutex::try_lock).
     pub async fn try_write(&self) -> Result<Option<WriteGuard>, Error> {
         let hold = self.write().hold_if_free().await?;
         Ok(hold.map(WriteGuard::from))
     }
 
-    /// Returns who holds the lock and who is waiting, in order, as of one revision. [`LockInfo::holders`] has all who read
-    /// together.
+    /// Returns the holders and the waiters, in order, as of one revision. [`LockInfo::holders`] lists all current readers.
     ///
     /// # Errors
-    /// The same as [`Mutex::inspect`](crate::Mutex::inspect).
+    /// As [`Mutex::inspect`](crate::Mutex::inspect).
     pub async fn inspect(&self) -> Result<LockInfo, Error> {
         LockInfo::read(self.session.client(), &self.name).await
     }
 }
 
-/// A lock that is held to read. Dropping it releases it in the background; [`release`](Self::release) also waits until that
-/// is done. [`Grant`] has what you can do while holding it.
+/// The guard of a shared lock. Dropping it releases the lock in the background; [`release`](Self::release) also waits for that.
+/// It dereferences to [`Grant`].
 #[derive(Debug)]
 #[must_use = "dropped, it is released at once"]
 pub struct ReadGuard {
     hold: Hold,
 }
 
-/// A lock that is held to write. Dropping it releases it in the background; [`release`](Self::release) also waits until that
-/// is done. [`Grant`] has what you can do while holding it.
+/// The guard of an exclusive lock. Dropping it releases the lock in the background; [`release`](Self::release) also waits for
+/// that. It dereferences to [`Grant`].
 #[derive(Debug)]
 #[must_use = "dropped, it is released at once"]
 pub struct WriteGuard {
@@ -140,28 +133,27 @@ impl Deref for WriteGuard {
 }
 
 impl ReadGuard {
-    /// The hold without the right to release it, to pass to others.
+    /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
     }
 
-    /// Writes from now on if nobody else reads or waits; gives the read lock back if somebody does. The new hold has a
-    /// token of its own.
+    /// Upgrades to the exclusive lock if there is no other reader or waiter, and otherwise returns this guard. The exclusive hold
+    /// has a new fencing token.
     ///
-    /// If you drop the future before it is done, the lock is released.
+    /// Dropping the future early releases the lock.
     ///
     /// # Errors
-    /// The same as [`Mutex::try_lock`](crate::Mutex::try_lock). The lock is released then.
+    /// As [`Mutex::try_lock`](crate::Mutex::try_lock). The lock is released then.
     pub async fn try_upgrade(self) -> Result<Result<WriteGuard, Self>, Error> {
         let name = Name::from(&self.fence().name);
         let write = Acquire::<WriteGuard>::new(self.session(), &name, Kind::Write);
-        // The only key in line is the one that reads.
-        let own = self.token().revision();
-        let is_alone = Compare::create_revision(name.prefix(), CompareResult::Equal, own);
-        let is_alone = is_alone.over(prefix_end(name.prefix()));
-        match write.hold_if(Entry::If(vec![is_alone])).await? {
+        // This reader's key must be the only one in the queue.
+        let queue = keys::range(name.as_str().as_bytes());
+        let compare = txn::if_only(queue, self.token().revision());
+        match write.hold_if(Entry::If(vec![Compare { compare }])).await? {
             Some(hold) => {
-                // Where that fails it goes with the session, as the other does.
+                // A release fails only if the hold or the session has ended.
                 let _ = self.release().await;
                 Ok(Ok(WriteGuard { hold }))
             }
@@ -169,13 +161,13 @@ impl ReadGuard {
         }
     }
 
-    /// Releases the lock, and returns once the key is gone, with a revision at which it was. The request is repeated
-    /// until the outcome is known, for as long as the session lives.
+    /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
+    /// ends.
     ///
     /// Dropping the future doesn't stop the release.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the answer arrives. The key is gone
+    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The key is gone
     /// in both cases.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await
@@ -183,30 +175,30 @@ impl ReadGuard {
 }
 
 impl WriteGuard {
-    /// The hold without the right to release it, to pass to others.
+    /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
     }
 
-    /// Only reads from now on. Nobody else can write in between, and those who wait to read and came before the next
-    /// writer read, too. Writes that are [fenced](Grant::put) by the write lock fail from then on.
+    /// Downgrades to a shared lock atomically: no other writer can acquire in between. Readers that wait ahead of the next writer
+    /// acquire, too. Writes that are [fenced](Grant::put) by the write lock fail from then on.
     ///
-    /// If you drop the future before it is done, the lock is released.
+    /// Dropping the future early releases the lock.
     ///
     /// # Errors
     /// [`Error::Lost`] if the hold had ended.
     pub async fn downgrade(self) -> Result<ReadGuard, Error> {
-        let hold = self.hold.give_up_first().await?;
+        let hold = self.hold.release_first().await?;
         Ok(ReadGuard { hold })
     }
 
-    /// Releases the lock, and returns once the key is gone, with a revision at which it was. The request is repeated
-    /// until the outcome is known, for as long as the session lives.
+    /// Releases the lock and returns a revision at which its key was gone. Retries until the outcome is known or the session
+    /// ends.
     ///
     /// Dropping the future doesn't stop the release.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the answer arrives. The key is gone
+    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The key is gone
     /// in both cases.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await

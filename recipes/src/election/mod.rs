@@ -1,39 +1,33 @@
-//! Elections.
+//! Leader election: campaigning, the leadership guard, and the leader latch.
 
-use std::collections::VecDeque;
+mod observe;
+mod priority;
+
 use std::ops::{ControlFlow, Deref};
 use std::sync::Arc;
 
-use baton_client::mvccpb::{KeyValue, event::EventType};
-use baton_client::{Client, Get, Notification, Watch, WatchError, Watcher};
+use baton_client::Get;
 use bytes::Bytes;
-use futures_util::stream::{BoxStream, StreamExt, unfold};
+use futures_util::stream::BoxStream;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::answers::revision;
 use crate::hold::{Hold, Kind};
 use crate::mutex::{LockInfo, Waiter};
-use crate::patience::passes;
-use crate::session::Retry;
+use crate::response::revision;
+use crate::retry::Backoff;
 use crate::{Acquire, Error, Grant, LossReason, Name, Session, Token};
+
+pub use observe::{Leader, LeaderEvent};
+pub use priority::Candidate;
 
 /// An election, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
-/// The candidate that joined the line first leads, until it resigns or its session ends.
+/// Candidates lead in FIFO order. A leader stays until it resigns or its session ends.
 #[derive(Clone, Debug)]
 pub struct Election {
     session: Session,
     name: Name,
-}
-
-/// The leader as of one revision.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Leader {
-    /// The candidate.
-    pub candidate: Waiter,
-    /// The revision this was read at.
-    pub revision: i64,
 }
 
 impl Session {
@@ -47,24 +41,20 @@ impl Session {
 }
 
 impl Election {
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &Name {
         &self.name
     }
 
-    pub(crate) fn session(&self) -> &Session {
-        &self.session
-    }
-
-    /// Stands for election, and waits until this candidate leads. Observers see `value`. If a
-    /// [resumed](crate::SessionBuilder::resume) session is already a candidate, it keeps its place and gets this value.
-    /// If the server can't be reached, this keeps waiting for as long as the session lives.
+    /// Joins the election and waits until this candidate leads. Observers see `value`. A [resumed](crate::SessionBuilder::resume)
+    /// session that is already a candidate keeps its position and gets this value. If the server is unreachable, the wait
+    /// continues for as long as the session lives.
     ///
-    /// You can drop the future at any time, or wrap it in a timeout: no key is left behind.
+    /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ends or the key is removed during the wait; [`Error::TimedOut`];
-    /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server refuses. No key is left behind in any of
+    /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request. No key is left behind in any of
     /// these cases.
     pub fn campaign(&self, value: impl AsRef<[u8]>) -> Acquire<Leadership> {
         Acquire::new(&self.session, &self.name, Kind::Election).value(value)
@@ -72,16 +62,16 @@ impl Election {
 
     /// Returns the leader; `None` if there is none.
     ///
-    /// This only reads; you can drop the future at any time.
+    /// Cancel safe: this only reads.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no answer.
+    /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no response.
     pub async fn leader(&self) -> Result<Option<Leader>, Error> {
         self.name.check()?;
         let first = Get::prefix(self.name.prefix()).first_created();
-        let mut answer = self.session.client().get(first).await?;
-        let revision = revision(answer.header.as_ref());
-        let Some(found) = answer.kvs.pop() else {
+        let mut response = self.session.client().get(first).await?;
+        let revision = revision(response.header.as_ref());
+        let Some(found) = response.kvs.pop() else {
             return Ok(None);
         };
         Ok(Some(Leader {
@@ -90,59 +80,43 @@ impl Election {
         }))
     }
 
-    /// Returns the leader and those waiting to lead, in order.
+    /// Returns the leader and the waiting candidates, in order.
     ///
-    /// This only reads; you can drop the future at any time.
+    /// Cancel safe: this only reads.
     ///
     /// # Errors
-    /// The same as [`leader`](Self::leader).
+    /// As [`leader`](Self::leader).
     pub async fn candidates(&self) -> Result<Vec<Waiter>, Error> {
         self.name.check()?;
-        let line = LockInfo::read(self.session.client(), &self.name).await?;
-        Ok(line.holder.into_iter().chain(line.waiters).collect())
+        let queue = LockInfo::read(self.session.client(), &self.name).await?;
+        Ok(queue.holder.into_iter().chain(queue.waiters).collect())
     }
 
-    /// A stream that begins with who leads now, and continues with every change. If values or leaders follow each other
-    /// quickly, some may be skipped. While the server can't be reached, nothing comes; after that the stream continues
-    /// where it stopped.
+    /// Returns a stream of the current leader and every later change. Changes in quick succession may be coalesced. The stream
+    /// pauses while the server is unreachable, then resumes where it stopped.
     ///
     /// The stream ends only with an error. It needs no session, and continues after that of this election has ended.
     /// You can drop it at any time.
     ///
     /// # Errors
-    /// As the last item: [`Error::Invalid`] for an invalid name, [`Error::Client`] if the server refuses.
+    /// As the last item: [`Error::Invalid`] for an invalid name, [`Error::Client`] if the server rejects the request.
     pub fn observe(&self) -> BoxStream<'static, Result<LeaderEvent, Error>> {
-        let observer = Observer {
-            client: self.session.client().clone(),
-            name: self.name.clone(),
-            told: Told::Nothing,
-            watcher: None,
-            ahead: VecDeque::new(),
-            seen: None,
-        };
-        let events = unfold(Some(observer), |observer| async {
-            let mut observer = observer?;
-            match observer.next().await {
-                Ok(event) => Some((Ok(event), Some(observer))),
-                Err(error) => Some((Err(error), None)),
-            }
-        });
-        events.boxed()
+        observe::events(self.session.client(), &self.name)
     }
 
-    /// Campaigns in the background for as long as the session lives, again after each loss, and says whether this
-    /// candidate leads. Dropping the latch resigns in the background.
+    /// Campaigns in the background for as long as the session lives, and again after each loss. Dropping the latch resigns in the
+    /// background.
     pub fn latch(&self, value: impl AsRef<[u8]>) -> LeaderLatch {
-        let (leads, receiver) = watch::channel(None);
+        let (current, receiver) = watch::channel(None);
         let (stop, stopped) = oneshot::channel();
-        let campaigns = latched(
+        let campaigns = run_latch(
             self.clone(),
             Bytes::copy_from_slice(value.as_ref()),
-            leads,
+            current,
             stopped,
         );
         LeaderLatch {
-            leads: receiver,
+            current: receiver,
             stop,
             task: tokio::spawn(campaigns),
         }
@@ -150,7 +124,7 @@ impl Election {
 
     /// Campaigns, and runs `work` whenever this candidate leads. If the leadership is lost, `work` is dropped at
     /// whatever point it has reached. After that, and whenever `work` returns `Continue`, the candidate resigns and
-    /// joins the end of the line again. `Break` ends it.
+    /// joins the end of the queue again. `Break` ends it.
     ///
     /// You can drop the future at any time: that drops `work`, and resigns in the background.
     ///
@@ -167,7 +141,7 @@ impl Election {
         let value = Bytes::copy_from_slice(value.as_ref());
         loop {
             let leadership = match self.campaign(&value).await {
-                // Somebody removed the candidate, while the session goes on.
+                // The candidate's key was deleted, but the session is alive.
                 Err(Error::Lost(LossReason::Removed)) => continue,
                 campaigned => Arc::new(campaigned?),
             };
@@ -177,7 +151,7 @@ impl Election {
                 _ = &mut lost => ControlFlow::Continue(()),
                 done = work(leadership.clone()) => done,
             };
-            // Also where `work` left a clone with somebody, to whom it is of no use then.
+            // Release explicitly, because `work` may have leaked a clone of the `Arc`.
             let _ = leadership.hold.release().await;
             if let ControlFlow::Break(result) = done {
                 return Ok(result);
@@ -186,190 +160,33 @@ impl Election {
     }
 }
 
-/// A change of leadership, as reported by [`Election::observe`].
-// Released programs match on this exhaustively: it cannot gain a variant or become `#[non_exhaustive]`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LeaderEvent {
-    /// There is a new leader.
-    Elected(Leader),
-    /// The leader has proclaimed another value.
-    Updated(Leader),
-    /// Nobody leads.
-    NoLeader {
-        /// As of this revision.
-        at: i64,
-    },
-    /// Some changes were compacted before they could be read. If the next event differs from what was told before, it
-    /// follows.
-    Resynced,
-}
-
-/// What the observer was told last.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Told {
-    Nothing,
-    NoLeader,
-    Leader { key: Bytes, term: i64, version: i64 },
-}
-
-impl Told {
-    /// Another look: whether that is news.
-    fn update(
-        &mut self,
-        name: &Name,
-        first: Option<KeyValue>,
-        revision: i64,
-    ) -> Result<Option<LeaderEvent>, baton_client::Error> {
-        let Some(first) = first else {
-            let is_news = *self != Self::NoLeader;
-            *self = Self::NoLeader;
-            return Ok(is_news.then_some(LeaderEvent::NoLeader { at: revision }));
-        };
-        let before = std::mem::replace(
-            self,
-            Self::Leader {
-                key: first.key.clone(),
-                term: first.create_revision,
-                version: first.mod_revision,
-            },
-        );
-        let (is_same, is_old) = match &before {
-            Self::Leader { key, term, version } => (
-                *key == first.key && *term == first.create_revision,
-                *version == first.mod_revision,
-            ),
-            _ => (false, false),
-        };
-        let leader = Leader {
-            candidate: Waiter::of(name, first)?,
-            revision,
-        };
-        Ok(match (is_same, is_old) {
-            (true, true) => None,
-            (true, false) => Some(LeaderEvent::Updated(leader)),
-            (false, _) => Some(LeaderEvent::Elected(leader)),
-        })
-    }
-}
-
-/// Looks who leads, and watches what can change that: the leader's key, or if there is no leader, that one
-/// comes. Who leads is always read, never concluded from what others do under the name.
-struct Observer {
-    client: Client,
-    name: Name,
-    told: Told,
-    /// Of what can change that.
-    watcher: Option<Watcher>,
-    /// To be told next.
-    ahead: VecDeque<LeaderEvent>,
-    /// The revision everything up to `ahead` is known at. None before the first look.
-    seen: Option<i64>,
-}
-
-impl Observer {
-    async fn next(&mut self) -> Result<LeaderEvent, Error> {
-        self.name.check()?;
-        let mut retry = Retry::new();
-        loop {
-            if let Some(event) = self.ahead.pop_front() {
-                return Ok(event);
-            }
-            let result = match self.seen {
-                None => self.look().await.map_err(WatchError::Failed),
-                Some(seen) => self.watch(seen).await,
-            };
-            match result {
-                // A read that is answered does not tell that a watch will be.
-                Ok(()) if self.watcher.is_some() => retry = Retry::new(),
-                Ok(()) => {}
-                Err(WatchError::Failed(error)) if !passes(&error) => return Err(error.into()),
-                Err(WatchError::Compacted { .. }) => {
-                    self.seen = None;
-                    return Ok(LeaderEvent::Resynced);
-                }
-                Err(error) => {
-                    tracing::debug!(name = %self.name, "observing, once more: {error}");
-                    self.seen = None;
-                    retry.pause().await;
-                }
-            }
-        }
-    }
-
-    async fn look(&mut self) -> Result<(), baton_client::Error> {
-        self.watcher = None;
-        let first = Get::prefix(self.name.prefix()).first_created();
-        let mut answer = self.client.get(first).await?;
-        let revision = revision(answer.header.as_ref());
-        self.seen = Some(revision);
-        let event = self.told.update(&self.name, answer.kvs.pop(), revision)?;
-        self.ahead.extend(event);
-        Ok(())
-    }
-
-    /// Waits for a change behind the revision seen.
-    async fn watch(&mut self, seen: i64) -> Result<(), WatchError> {
-        let watcher = match &mut self.watcher {
-            Some(watcher) => watcher,
-            none => {
-                let watch = match &self.told {
-                    Told::Leader { key, .. } => Watch::key(key),
-                    _ => Watch::prefix(self.name.prefix()).puts(),
-                };
-                none.insert(self.client.watch(watch.from(seen + 1)).await?)
-            }
-        };
-        let told = watcher.next().await?;
-        self.seen = Some(told.revision);
-        if told.events.is_empty() {
-            return Ok(());
-        }
-        self.changed(told).await
-    }
-
-    async fn changed(&mut self, told: Notification) -> Result<(), WatchError> {
-        let put = EventType::Put as i32;
-        if matches!(self.told, Told::Leader { .. })
-            && told.events.iter().all(|event| event.r#type == put)
-        {
-            let pairs = told.events.into_iter().filter_map(|event| event.kv);
-            for pair in pairs {
-                let event = self.told.update(&self.name, Some(pair), told.revision)?;
-                self.ahead.extend(event);
-            }
-            return Ok(());
-        }
-        Ok(self.look().await?)
-    }
-}
-
-/// Says whether a candidate leads. Cheap to ask.
+/// A background campaign whose leadership can be checked without a request.
 #[derive(Debug)]
 pub struct LeaderLatch {
-    leads: watch::Receiver<Option<Grant>>,
-    /// Dropped, it ends the task.
+    current: watch::Receiver<Option<Grant>>,
+    /// Dropping this ends the task.
     stop: oneshot::Sender<()>,
     task: JoinHandle<()>,
 }
 
 impl LeaderLatch {
-    /// Whether this candidate leads, as far as this machine can tell from its clock and the answers so far. False as
-    /// soon as the session's deadline has passed. Sends nothing.
+    /// Whether this candidate leads, judging by the local clock and the renewals so far. False as soon as the session's deadline
+    /// has passed. Sends no request.
     pub fn is_leader(&self) -> bool {
-        self.leads.borrow().as_ref().is_some_and(Grant::is_held)
+        self.current.borrow().as_ref().is_some_and(Grant::is_held)
     }
 
-    /// The leadership, for fenced writes; `None` while this candidate doesn't lead.
+    /// Returns the leadership for fenced writes, or `None` while this candidate does not lead.
     pub fn leadership(&self) -> Option<Grant> {
-        self.leads.borrow().clone().filter(Grant::is_held)
+        self.current.borrow().clone().filter(Grant::is_held)
     }
 
-    /// The leadership, and every change: `None` while this candidate doesn't lead. Closed when the session has ended.
+    /// Returns a receiver of the leadership, which is `None` while this candidate does not lead. It closes when the session ends.
     pub fn changes(&self) -> watch::Receiver<Option<Grant>> {
-        self.leads.clone()
+        self.current.clone()
     }
 
-    /// Resigns or leaves the line. Returns when that is done, or when the session has ended.
+    /// Resigns or leaves the queue, and waits until that is done or the session has ended.
     ///
     /// Dropping the future doesn't stop this.
     pub async fn close(self) {
@@ -378,13 +195,13 @@ impl LeaderLatch {
     }
 }
 
-async fn latched(
+async fn run_latch(
     election: Election,
     value: Bytes,
-    leads: watch::Sender<Option<Grant>>,
+    current: watch::Sender<Option<Grant>>,
     mut stopped: oneshot::Receiver<()>,
 ) {
-    let mut retry = Retry::new();
+    let mut backoff = Backoff::new();
     loop {
         let (over, withdrawn) = oneshot::channel();
         let campaign = tokio::select! {
@@ -401,18 +218,18 @@ async fn latched(
             Err(Error::Lost(_) | Error::Invalid(_)) => return,
             Err(error) => {
                 tracing::warn!(name = %election.name, "campaigning, once more: {error}");
-                retry.pause().await;
+                backoff.pause().await;
                 continue;
             }
         };
-        retry = Retry::new();
-        leads.send_replace(Some(leadership.grant().clone()));
+        backoff = Backoff::new();
+        current.send_replace(Some(leadership.grant().clone()));
         let is_over = tokio::select! {
             biased;
             _ = &mut stopped => true,
             _ = leadership.lost() => false,
         };
-        leads.send_replace(None);
+        current.send_replace(None);
         if is_over {
             let _ = leadership.resign().await;
             return;
@@ -443,23 +260,19 @@ impl Deref for Leadership {
 }
 
 impl Leadership {
-    pub(crate) fn hold(&self) -> &Hold {
-        &self.hold
-    }
-
-    /// The number of this leadership: its fencing token.
+    /// Returns the fencing token of this leadership.
     pub fn term(&self) -> Token {
         self.token()
     }
 
-    /// The leadership without the right to resign it, to pass to others.
+    /// Returns a handle to the leadership that can be shared but cannot resign.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
     }
 
-    /// Tells observers another value. Returns the revision.
+    /// Publishes a new value to observers. Returns the revision.
     ///
-    /// If you drop the future before it is done, the outcome is unknown.
+    /// If the future is dropped early, the outcome is unknown.
     ///
     /// # Errors
     /// [`Error::Stale`] or [`Error::Lost`] if this candidate no longer leads: nothing was done. [`Error::Client`],
@@ -468,72 +281,14 @@ impl Leadership {
         self.set_value(value).await
     }
 
-    /// Resigns, and returns once the key is gone, with a revision at which it was. The request is repeated until the
-    /// outcome is known, for as long as the session lives.
+    /// Resigns and returns a revision at which the key was gone. Retries until the outcome is known or the session ends.
     ///
     /// Dropping the future doesn't stop this.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the leadership had already ended, or if the session ends before the answer arrives. The key
+    /// [`Error::Lost`] if the leadership had already ended, or if the session ends before the response arrives. The key
     /// is gone in both cases.
     pub async fn resign(self) -> Result<i64, Error> {
         self.hold.release().await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn pair(key: &'static str, create_revision: i64, mod_revision: i64) -> Option<KeyValue> {
-        Some(KeyValue {
-            key: Bytes::from_static(key.as_bytes()),
-            create_revision,
-            mod_revision,
-            ..Default::default()
-        })
-    }
-
-    /// What each look, given as the first candidate then, tells.
-    fn told(looks: Vec<Option<KeyValue>>) -> Vec<&'static str> {
-        let mut told = Told::Nothing;
-        let name = Name::from("e");
-        let events = looks
-            .into_iter()
-            .map(|first| told.update(&name, first, 9).unwrap());
-        events
-            .map(|event| match event {
-                None => "",
-                Some(LeaderEvent::Elected(_)) => "elected",
-                Some(LeaderEvent::Updated(_)) => "updated",
-                Some(LeaderEvent::NoLeader { .. }) => "no leader",
-                Some(LeaderEvent::Resynced) => "resynced",
-            })
-            .collect()
-    }
-
-    #[test]
-    fn a_key_that_is_there_since_no_revision_is_no_leader_but_nonsense() {
-        let mut told = Told::Nothing;
-        let error = told.update(&Name::from("e"), pair("e/1", 0, 0), 9);
-        assert!(matches!(error, Err(baton_client::Error::Malformed(_))));
-    }
-
-    #[test]
-    fn an_observer_is_told_what_is_and_then_only_news() {
-        let looks = vec![None, None, pair("e/1", 3, 3), pair("e/1", 3, 3), None];
-        assert_eq!(told(looks), ["no leader", "", "elected", "", "no leader"]);
-    }
-
-    #[test]
-    fn another_value_is_an_update_and_another_candidate_an_election() {
-        let looks = vec![pair("e/1", 3, 3), pair("e/1", 3, 5), pair("e/2", 4, 4)];
-        assert_eq!(told(looks), ["elected", "updated", "elected"]);
-    }
-
-    #[test]
-    fn the_same_session_that_stands_again_is_elected_anew() {
-        let looks = vec![pair("e/1", 3, 3), pair("e/1", 6, 6)];
-        assert_eq!(told(looks), ["elected", "elected"]);
     }
 }

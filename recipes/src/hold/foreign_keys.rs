@@ -1,7 +1,6 @@
-//! Keys that are in the way: they lie under a name, and are no session's that stands in line for it.
+//! Warns about foreign keys: keys under a lock's name that are not a session's waiter.
 //!
-//! They cannot be passed over. Other clients wait behind whatever lies there, and such a key may be the lock of one that
-//! names its keys in its own way.
+//! A waiter cannot skip a foreign key. Other clients wait for it too, and it may be the lock of a client with its own key format.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -10,19 +9,19 @@ use baton_client::{Client, Get};
 
 use crate::Name;
 
-/// Most waits are over by then, and have cost no read.
-const FIRST_LOOK: Duration = Duration::from_secs(1);
+/// Delay before the first check. Most waits end sooner and cost no read.
+const FIRST_CHECK: Duration = Duration::from_secs(1);
 
-/// Warns in the log if such a key keeps a name from being held: soon, and again each time twice as long has passed.
-pub(crate) async fn watch_for(client: &Client, name: &Name) -> Infallible {
-    let mut pause = FIRST_LOOK;
+/// Logs a warning, at doubling intervals, while a foreign key is first in the queue of `name`.
+pub(super) async fn warn_while_blocking(client: &Client, name: &Name) -> Infallible {
+    let mut pause = FIRST_CHECK;
     loop {
         tokio::time::sleep(pause).await;
         pause *= 2;
         let first = Get::prefix(name.prefix()).first_created();
-        // Without an answer there is nothing to tell: the wait itself sees to the server's absence.
+        // Ignore errors: the wait itself handles an unreachable server.
         let first = client.get(first.serializable()).await.ok();
-        let first = first.and_then(|mut answer| answer.kvs.pop());
+        let first = first.and_then(|mut response| response.kvs.pop());
         if let Some(first) = first.filter(|first| name.session_of(first).is_none()) {
             tracing::warn!(
                 %name,

@@ -1,106 +1,96 @@
-//! Whose turn it is within a process.
+//! Serializes the callers that share a session.
 //!
-//! The server knows one place in line per session and name. So callers that share a session take turns before they join
-//! the line, and those that may hold together have a number each, which makes their places different.
+//! A session has only one exclusive key per name, so its callers take turns within the process before they join the queue.
+//! Readers and permit holders run concurrently, each with its own number in its key.
 
+use baton_recipes_core::wait_queue::lock::READERS;
+use baton_recipes_core::wait_queue::{Position, Rule, semaphore};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::kind::Kind;
 use crate::Name;
-use crate::hold::Kind;
-use crate::semaphore::Permits;
 use crate::session::Shared;
-use crate::spot::{READERS, Rule, Spot};
-use crate::succession::{candidates, class};
 
-pub(crate) type Turn = OwnedSemaphorePermit;
+/// The exclusive right to use one of a session's keys.
+pub(super) type Turn = OwnedSemaphorePermit;
 
-/// The places that an attempt may take in lines, and its turn at each of them.
+/// The positions that an attempt will take, with a turn for each.
 #[derive(Debug, Default)]
-pub(crate) struct Seats {
-    pub(crate) spots: Vec<Spot>,
-    pub(crate) turns: Vec<Turn>,
+pub(super) struct Reservation {
+    pub(super) positions: Vec<Position>,
+    pub(super) turns: Vec<Turn>,
 }
 
-impl Seats {
-    /// Waits until no other caller of this session is in the way. The names have to be in order: then two that want
-    /// several of them never wait for each other.
-    pub(crate) async fn take(shared: &Shared, kind: Kind, names: &[Name]) -> Self {
-        let mut seats = Self::default();
+impl Reservation {
+    /// Waits for the session's other callers. `names` must be sorted, so that two multi-locks cannot deadlock here.
+    pub(super) async fn take(shared: &Shared, kind: Kind, names: &[Name]) -> Self {
+        let mut reservation = Self::default();
         for name in names {
-            if kind.is_alone() {
+            if kind.is_exclusive() {
                 let Ok(turn) = shared.turns(&kind.turn(name)).acquire_owned().await else {
                     unreachable!("turns are never closed");
                 };
-                seats.add_own(shared, kind, name, turn);
+                reservation.add_exclusive(shared, kind, name, turn);
             }
-            seats.add_numbered(shared, kind, name);
+            reservation.add_numbered(shared, kind, name);
         }
-        seats
+        reservation
     }
 
-    /// The same, if nobody is in the way.
-    pub(crate) fn take_if_free(shared: &Shared, kind: Kind, names: &[Name]) -> Option<Self> {
-        let mut seats = Self::default();
+    /// Like [`take`](Self::take), but returns `None` instead of waiting.
+    pub(super) fn try_take(shared: &Shared, kind: Kind, names: &[Name]) -> Option<Self> {
+        let mut reservation = Self::default();
         for name in names {
-            if kind.is_alone() {
+            if kind.is_exclusive() {
                 let turn = shared.turns(&kind.turn(name)).try_acquire_owned().ok()?;
-                seats.add_own(shared, kind, name, turn);
+                reservation.add_exclusive(shared, kind, name, turn);
             }
-            seats.add_numbered(shared, kind, name);
+            reservation.add_numbered(shared, kind, name);
         }
-        Some(seats)
+        Some(reservation)
     }
 
-    fn add_own(&mut self, shared: &Shared, kind: Kind, name: &Name, turn: Turn) {
-        let leads = Spot::alone(name, shared.id);
-        let spot = match kind {
-            Kind::Candidate { priority } => Spot {
-                prefix: candidates(name).prefix(),
-                key: format!("{}{}", class(name, priority), shared.id),
-                rule: Rule::Candidate { leads: leads.key },
-            },
-            _ => leads,
-        };
-        self.add(spot, turn);
-    }
-
-    fn add(&mut self, spot: Spot, turn: Turn) {
-        self.spots.push(spot);
+    fn add(&mut self, position: Position, turn: Turn) {
+        self.positions.push(position);
         self.turns.push(turn);
     }
 
+    fn add_exclusive(&mut self, shared: &Shared, kind: Kind, name: &Name, turn: Turn) {
+        let (name, lease) = (name.as_str(), shared.id.lease());
+        let position = match kind {
+            Kind::Candidate { priority } => Position::candidate(name, priority, lease),
+            _ => Position::exclusive(name.as_bytes(), lease),
+        };
+        self.add(position, turn);
+    }
+
     fn add_numbered(&mut self, shared: &Shared, kind: Kind, name: &Name) {
+        let (name, lease) = (name.as_str(), shared.id.lease());
         match kind {
-            Kind::Read => self.add_reader(shared, name, Rule::Shared),
-            // A write lock that becomes a read lock has its place among the readers from the start.
-            Kind::Write => self.add_reader(shared, name, Rule::Kept),
-            Kind::Permits { wanted, limit } => {
-                let permits = Permits::new(name.prefix(), wanted, limit);
-                let prefix = permits.line();
-                let (place, turn) = numbered(shared, &prefix);
-                let key = format!("{place}/{wanted}/{}", shared.id);
-                let rule = Rule::Permits(permits);
-                self.add(Spot { prefix, key, rule }, turn);
+            Kind::Read | Kind::Write => {
+                let (number, turn) = free_number(shared, &format!("{name}/{READERS}"));
+                let mut position = Position::shared(name, lease, number);
+                if kind == Kind::Write {
+                    position.rule = Rule::Standby;
+                }
+                self.add(position, turn);
+            }
+            Kind::Permits(request) => {
+                let (number, turn) = free_number(shared, &semaphore::queue(name));
+                let number = semaphore::Number::Client(number);
+                self.add(Position::permits(name, lease, number, request), turn);
             }
             _ => {}
         }
     }
-
-    fn add_reader(&mut self, shared: &Shared, name: &Name, rule: Rule) {
-        let prefix = name.prefix();
-        let (place, turn) = numbered(shared, &format!("{prefix}{READERS}/"));
-        let key = place.waiter(shared.id);
-        self.add(Spot { prefix, key, rule }, turn);
-    }
 }
 
-/// The first number under `prefix` that no other caller of this session has.
-fn numbered(shared: &Shared, prefix: &str) -> (Name, Turn) {
+/// Reserves the lowest number in `directory` that no other caller of this session uses.
+fn free_number(shared: &Shared, directory: &str) -> (u32, Turn) {
     let mut numbers = 0u32..;
     let free = numbers.find_map(|number| {
-        let name = Name::from(format!("{prefix}{number}"));
-        let turn = shared.turns(&name).try_acquire_owned().ok()?;
-        Some((name, turn))
+        let name = Name::from(format!("{directory}/{number}"));
+        Some((number, shared.turns(&name).try_acquire_owned().ok()?))
     });
     free.expect("there are more numbers than callers")
 }

@@ -1,173 +1,123 @@
-//! A place in one line, and the rule by which its turn comes.
+//! What a waiter reads from one queue, and the next step that follows from the result.
 //!
-//! | Rule | Its turn comes when |
-//! | --- | --- |
-//! | [`Alone`](Rule::Alone) | nobody stands before it |
-//! | [`Shared`](Rule::Shared) | nobody before it wants to be alone |
-//! | [`Permits`](Rule::Permits) | those before it leave as many permits as it wants |
-//! | [`Kept`](Rule::Kept) | at once: it is there for later |
-//! | [`Candidate`](Rule::Candidate) | at once: whether it leads is [another question](crate::succession) |
-//!
-//! Whoever comes later stands behind, so a turn that has come stays. By itself, a place sends nothing: it says what to
-//! read, and decides by what was read at one revision.
-//!
-//! # Readers
-//! Those who share a lock stand in the line of everybody who wants it alone, below `name/+readers/`. So a lock that
-//! others read is taken to every client that follows etcd's layout, and readers wait for all of these.
+//! The rules are in [`baton_recipes_core::wait_queue`]. Nothing here sends a request.
 
 use baton_client::mvccpb::KeyValue;
-use baton_client::{Compare, Get, Watch, prefix_end};
+use baton_client::{Compare, Get, Watch};
+use baton_recipes_core::wait_queue::keys::Range;
+use baton_recipes_core::wait_queue::semaphore::{self, Decision};
+use baton_recipes_core::wait_queue::{Position, Rule, lock, txn};
 
-use crate::semaphore::Permits;
-use crate::{Error, Name, SessionId, Token};
+use crate::{Error, Token};
 
-/// What a waiter does next.
+/// The next step of a waiter.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Step {
-    /// Its turn has come: it holds.
+pub(super) enum Step {
+    /// The waiter has acquired.
     Hold,
-    /// It looks again when one of these keys is deleted, or put once more.
+    /// Read again when one of these keys is deleted or rewritten.
     Watch(Watch),
-    /// It looks again at once: not all that counts was read.
-    Look,
-    /// There are never as many permits as it wants.
-    TooMany {
-        /// How many there are.
-        limit: u32,
-    },
-    /// It does not stand in line any more.
+    /// Read again at once.
+    Reread,
+    /// The request exceeds the semaphore's limit.
+    TooMany(semaphore::Request),
+    /// The waiter's key no longer exists.
     Gone,
 }
 
-#[derive(Debug)]
-pub(crate) enum Rule {
-    Alone,
-    Shared,
-    Permits(Permits),
-    Kept,
-    Candidate {
-        /// The key by which it would lead.
-        leads: String,
-    },
-}
-
-#[derive(Debug)]
-pub(crate) struct Spot {
-    /// All keys in the line begin with this.
-    pub(crate) prefix: String,
-    pub(crate) key: String,
-    pub(crate) rule: Rule,
-}
-
-impl Spot {
-    pub(crate) fn alone(name: &Name, session: SessionId) -> Self {
-        Self {
-            prefix: name.prefix(),
-            key: name.waiter(session),
-            rule: Rule::Alone,
+/// Returns the keys that can block a lock's waiter, or `None` if this is not one.
+fn blocking_range(position: &Position) -> Option<Range> {
+    match position.rule {
+        Rule::Exclusive => Some(position.queue.clone()),
+        // One range keeps this to one read. Unlike the server, it ignores foreign keys that sort before the readers.
+        Rule::Shared => {
+            let [_, writers] = lock::exclusive_ranges(position.directory());
+            Some(writers)
         }
-    }
-
-    /// Those who want to be alone: everybody but the readers.
-    fn writers(&self) -> (String, bytes::Bytes) {
-        let readers = format!("{}{READERS}/", self.prefix);
-        let behind_readers = prefix_end(readers);
-        let start = String::from_utf8_lossy(&behind_readers).into_owned();
-        (start, prefix_end(&self.prefix))
-    }
-
-    /// What has to be read to decide about a place that was taken at `token`, or would be taken now.
-    pub(crate) fn reads(&self, token: Option<Token>) -> Vec<Get> {
-        let before = |line: Get| match token {
-            Some(token) => line.max_create_revision(token.revision() - 1),
-            None => line,
-        };
-        match &self.rule {
-            Rule::Alone => vec![before(Get::prefix(&self.prefix).last_created().keys_only())],
-            Rule::Shared => {
-                let (start, end) = self.writers();
-                vec![before(Get::range(start, end).last_created().keys_only())]
-            }
-            Rule::Permits(permits) => permits.reads(&self.prefix, before),
-            Rule::Kept | Rule::Candidate { .. } => Vec::new(),
-        }
-    }
-
-    /// Decides by what the [reads](Self::reads) found.
-    pub(crate) fn decide(
-        &mut self,
-        found: &mut impl Iterator<Item = Vec<KeyValue>>,
-    ) -> Result<Step, Error> {
-        match &mut self.rule {
-            Rule::Alone | Rule::Shared => {
-                let last = found.next().and_then(|mut line| line.pop());
-                Ok(last.map_or(Step::Hold, |last| {
-                    Step::Watch(Watch::key(last.key).deletes())
-                }))
-            }
-            Rule::Permits(permits) => permits.decide(found),
-            Rule::Kept | Rule::Candidate { .. } => Ok(Step::Hold),
-        }
-    }
-
-    /// Its turn comes at once if this holds. `None` where no condition can tell.
-    pub(crate) fn is_free(&self) -> Option<Compare> {
-        match &self.rule {
-            Rule::Alone => Some(Compare::absent(&self.prefix).over(prefix_end(&self.prefix))),
-            Rule::Shared => {
-                let (start, end) = self.writers();
-                Some(Compare::absent(start).over(end))
-            }
-            Rule::Permits(_) | Rule::Kept | Rule::Candidate { .. } => None,
-        }
+        Rule::Permits(_) | Rule::Standby | Rule::Candidate => None,
     }
 }
 
-/// Readers stand below this part of the line, each with a number that is unique within its session. `+` comes before
-/// every digit, so that all others are one range.
-pub(crate) const READERS: &str = "+readers";
+/// Returns the reads that [`decide`] needs for a waiter with `token`, or for one that is about to join.
+pub(super) fn reads(position: &Position, token: Option<Token>) -> Vec<Get> {
+    let older = |(start, end): &Range| {
+        let keys = Get::range(start, end).keys_only();
+        keys.max_create_revision(token.map_or(0, |token| token.revision() - 1))
+    };
+    let Some(request) = position.request() else {
+        let blocker = blocking_range(position).map(|range| older(&range).last_created());
+        return blocker.into_iter().collect();
+    };
+    let read_limit = i64::try_from(request.read_limit()).unwrap_or(i64::MAX);
+    vec![
+        Get::key(semaphore::limit_key(&position.name())),
+        older(&position.queue).limit(read_limit),
+        older(&position.queue).last_created(),
+    ]
+}
+
+/// Decides the next step from the results of [`reads`], which must be from one revision.
+pub(super) fn decide(
+    position: &mut Position,
+    results: &mut impl Iterator<Item = Vec<KeyValue>>,
+) -> Result<Step, Error> {
+    let mut next = || results.next().unwrap_or_default();
+    let mut request = match position.rule {
+        Rule::Standby | Rule::Candidate => return Ok(Step::Hold),
+        Rule::Exclusive | Rule::Shared => {
+            let watch = |blocker: KeyValue| Step::Watch(Watch::key(blocker.key).deletes());
+            return Ok(next().pop().map_or(Step::Hold, watch));
+        }
+        Rule::Permits(request) => request,
+    };
+    let (limit, older, predecessor) = (next().pop(), next(), next().pop());
+    let limit = limit.map(|pair| limit_of(&pair).map(|limit| (limit, pair.mod_revision)));
+    let decision = request.decide(limit.transpose()?, &older, predecessor);
+    position.rule = Rule::Permits(request);
+    Ok(match decision {
+        Decision::Hold => Step::Hold,
+        Decision::WatchAll => Step::Watch(Watch::prefix(format!("{}/", position.name()))),
+        Decision::Watch(key) => Step::Watch(Watch::key(key)),
+        Decision::Reread => Step::Reread,
+        Decision::TooMany => Step::TooMany(request),
+    })
+}
+
+/// Returns the condition under which a new waiter for a lock acquires at once.
+pub(super) fn if_free(position: &Position) -> Option<Compare> {
+    let compare = txn::if_empty(blocking_range(position)?);
+    Some(Compare { compare })
+}
+
+/// Parses a semaphore's stored limit.
+///
+/// # Errors
+/// [`Error::Invalid`] if a client has overwritten the limit with something other than a number.
+pub(crate) fn limit_of(stored: &KeyValue) -> Result<u32, Error> {
+    semaphore::parse_limit(&stored.value).ok_or_else(|| {
+        Error::Invalid(format!(
+            "the limit of a semaphore is no number but {:?}: set it anew, or delete the key {:?}",
+            String::from_utf8_lossy(&stored.value),
+            String::from_utf8_lossy(&stored.key)
+        ))
+    })
+}
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn spot(rule: Rule) -> Spot {
-        Spot {
-            rule,
-            ..Spot::alone(&Name::from("a"), SessionId::from_lease(0x1f))
-        }
-    }
-
-    fn decided(rule: Rule, found: Vec<KeyValue>) -> Step {
-        spot(rule).decide(&mut [found].into_iter()).unwrap()
-    }
-
     #[test]
-    fn whoever_nobody_precedes_holds() {
-        assert_eq!(decided(Rule::Alone, vec![]), Step::Hold);
-        assert_eq!(decided(Rule::Shared, vec![]), Step::Hold);
-    }
-
-    #[test]
-    fn a_waiter_watches_the_youngest_that_is_older() {
+    fn a_waiter_holds_or_watches_for_the_deletion_of_its_predecessor() {
         let predecessor = KeyValue {
             key: "a/1".into(),
-            create_revision: 7,
-            ..Default::default()
+            ..KeyValue::default()
         };
-        let step = decided(Rule::Alone, vec![predecessor]);
-        assert_eq!(step, Step::Watch(Watch::key("a/1").deletes()));
-    }
-
-    #[test]
-    fn everybody_but_readers_is_a_writer() {
-        let (start, end) = spot(Rule::Shared).writers();
-        let is_writer = |key: &str| key >= &*start && key.as_bytes() < &end[..];
-        for key in ["a/1f", "a/-5", "a/f", "a/state", "a/ö"] {
-            assert!(is_writer(key), "{key}");
-        }
-        for key in ["a/+readers/0/1f", "a/+readers/17/-5", "a", "a0"] {
-            assert!(!is_writer(key), "{key}");
+        for mut position in [Position::exclusive(b"a", 2), Position::shared("a", 2, 0)] {
+            let mut step = |older| decide(&mut position, &mut [older].into_iter()).unwrap();
+            assert_eq!(step(vec![]), Step::Hold);
+            let watch = Watch::key("a/1").deletes();
+            assert_eq!(step(vec![predecessor.clone()]), Step::Watch(watch));
         }
     }
 }

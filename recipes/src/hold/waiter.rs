@@ -1,134 +1,129 @@
-//! The line of waiters of a name, in etcd's layout, shared with every client that follows it.
+//! A session's waiter in one or more wait queues, using only etcd's transactions and watches.
 //!
-//! A waiter is the key `name/` + the session's lease in hex, bound to that lease. Its place is the revision
-//! it was created at, and nothing else: whoever was created first holds. A waiter watches two keys: its
-//! predecessor's, and its own. What a watch tells is a hint; who holds is decided by reading both at
-//! one revision ([`spot`](crate::spot), which has the rules of other lines, too).
+//! The waiter watches its own keys and its blocker. A watch event is only a hint: the decision to hold always comes from a read
+//! at one revision ([`step`]). A waiter in several queues creates its keys in one transaction, and holds when it has acquired in
+//! all of them.
 //!
-//! # Several lines at once
-//! An attempt may stand in several lines, and holds when its turn has come in all of them. Its keys are created by one
-//! transaction. So of two such attempts one is before the other in every line they share, and they never wait for each
-//! other.
+//! # Delayed creates
 //!
-//! # A create that arrives late
-//! A create whose answer is lost may arrive after the waiter it made the first time has come and gone, and
-//! would leave a waiter behind that nobody waits for, alive for as long as the session is. So a session
-//! has a key of its own, outside of every name; a create is conditional on the revision that key was changed
-//! at; and the removal that ends an attempt with a create of unknown outcome changes it. Where every create
-//! was answered, that costs a comparison.
+//! A create whose response was lost can still arrive after its waiter has come and gone. It would leave an orphan key that blocks
+//! the queue for as long as the session lives. To prevent that, every create is conditional on the mod revision of the session's
+//! own key, the *marker*, and the cleanup after a create with an unknown outcome rewrites that key. When no response is lost,
+//! this costs one comparison.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::mvccpb::{KeyValue, event::EventType};
-use baton_client::pb::compare::CompareResult;
 use baton_client::{
     BootInstant, Compare, Delete, Get, Notification, Outcome, Put, Txn, Watch, WatchError, Watcher,
-    pb, prefix_end,
+    pb,
 };
+use baton_recipes_core::wait_queue::txn::put_again;
+use baton_recipes_core::wait_queue::{Position, Rule, election, semaphore};
 use bytes::Bytes;
 use futures_util::future::{select_all, try_join_all};
 
-use crate::answers::{reads, revision};
-use crate::patience::passes;
-use crate::session::{Retry, Shared};
-use crate::spot::{Rule, Spot, Step};
-use crate::succession::withdraw;
+use super::step::{self, Step};
+use crate::response::{reads, revision};
+use crate::retry::{Backoff, is_transient};
+use crate::session::Shared;
 use crate::{Error, LossReason, Token};
 
-/// A hold that is shorter than this is over before it would be worth a watch of its key.
-const UNWATCHED: Duration = Duration::from_millis(5);
+/// Delay before a holder watches its key, which saves the watch for short holds.
+const WATCH_DELAY: Duration = Duration::from_millis(5);
 
-/// Time to find out why the key of a hold is gone, before the holder is told that it is.
-const WHY: Duration = Duration::from_millis(200);
+/// Maximum time spent finding out why a holder's key is gone before the holder is notified.
+const LOSS_REASON_TIMEOUT: Duration = Duration::from_millis(200);
 
-/// How an attempt begins.
+/// The condition for joining the queues.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Entry {
-    /// It takes its place in line.
+    /// Join unconditionally.
     Wait,
-    /// It does so only if its turn comes at once.
+    /// Join only if that acquires at once.
     IfFree,
-    /// It does so only if these hold.
+    /// Join only if these conditions hold.
     If(Vec<Compare>),
 }
 
-/// A waiter in line, or in several.
+/// The state of a waiter that has joined.
 #[derive(Clone, Debug)]
-pub(crate) struct Place {
-    /// The revision all its keys were created at.
-    pub(crate) token: Token,
-    /// At the revision `seen`.
-    pub(crate) step: Step,
-    pub(crate) seen: i64,
-    /// Its turn had not come at once.
+pub(super) struct Progress {
+    /// Create revision of all its keys.
+    pub(super) token: Token,
+    /// The next step, as of the revision `seen`.
+    pub(super) step: Step,
+    pub(super) seen: i64,
+    /// Whether it failed to acquire at once.
     has_waited: bool,
 }
 
-/// Why there is no place in line.
-pub(crate) enum NoPlace {
-    /// Others are there, and it was asked not to wait.
+/// Why a waiter did not join.
+pub(super) enum EnterError {
+    /// The conditions of its [`Entry`] do not hold.
     Taken,
-    /// Nobody wants it any more.
+    /// The caller has gone.
     Abandoned,
     Failed(Error),
 }
 
-impl From<Error> for NoPlace {
+impl From<Error> for EnterError {
     fn from(error: Error) -> Self {
         Self::Failed(error)
     }
 }
 
-/// A session's place in the line of one name, or of several: at most one at a time in each, kept so by the session's
-/// [turns](Shared::turns).
-pub(crate) struct Line {
+/// A session's waiter. The session's [turns](Shared::turns) ensure that no other waiter uses the same keys.
+pub(super) struct Waiter {
     shared: Arc<Shared>,
     /// Never empty.
-    spots: Vec<Spot>,
-    /// A create was sent whose outcome was not told. It may arrive at any time.
-    is_doubtful: bool,
-    /// Watches of the waiter's own keys, from when they are first waited for.
+    positions: Vec<Position>,
+    /// A create with an unknown outcome may still arrive.
+    has_unknown_create: bool,
+    /// Watches on the waiter's own keys, opened on first use.
     own: Vec<Watcher>,
 }
 
-impl Line {
-    pub(crate) fn new(shared: Arc<Shared>, spots: Vec<Spot>) -> Self {
+impl Waiter {
+    pub(super) fn new(shared: Arc<Shared>, positions: Vec<Position>) -> Self {
         Self {
-            spots,
-            is_doubtful: false,
+            positions,
+            has_unknown_create: false,
             own: Vec::new(),
             shared,
         }
     }
 
-    /// The keys of the waiter, in the order of its lines.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &String> {
-        self.spots.iter().map(|spot| &spot.key)
+    /// Returns the waiter's key in each queue.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.positions.iter().map(|position| &position.key)
     }
 
-    /// For the log.
+    /// Returns the first key, for logging.
     fn key(&self) -> &str {
-        self.spots.first().map_or("", |spot| &spot.key)
+        self.keys()
+            .next()
+            .and_then(|key| str::from_utf8(key).ok())
+            .unwrap_or_default()
     }
 
-    /// Takes a place in line, or finds the one the session has already. `is_wanted` is asked before an attempt is
-    /// repeated.
+    /// Joins the queues, or resumes the session's existing keys. Checks `is_wanted` before each retry.
     ///
     /// After an error call [`leave`](Self::leave).
-    pub(crate) async fn enter(
+    pub(super) async fn enter(
         &mut self,
         value: &Bytes,
         entry: &Entry,
         is_wanted: impl Fn() -> bool,
-    ) -> Result<Place, NoPlace> {
+    ) -> Result<Progress, EnterError> {
         let mut lost = self.shared.lost();
-        let mut retry = Retry::new();
+        let mut backoff = Backoff::new();
         loop {
             let conditions = match entry {
                 Entry::Wait => Vec::new(),
-                Entry::IfFree => self.conditions_of_free().await?,
+                Entry::IfFree => self.if_free().await?,
                 Entry::If(conditions) => conditions.clone(),
             };
             let expected = self.shared.marker();
@@ -136,62 +131,62 @@ impl Line {
             let result = tokio::select! {
                 biased;
                 reason = &mut lost => {
-                    self.is_doubtful = true;
+                    self.has_unknown_create = true;
                     return Err(Error::Lost(reason).into());
                 }
                 result = self.shared.client.txn(txn) => result,
             };
             match result {
-                Ok(answer) if answer.succeeded => {
-                    let entered = self.entered(answer);
-                    self.is_doubtful |= entered.is_err();
-                    let mut place = entered?;
+                Ok(response) if response.succeeded => {
+                    let entered = self.entered(response);
+                    self.has_unknown_create |= entered.is_err();
+                    let mut progress = entered?;
                     if *entry != Entry::Wait {
-                        // By its conditions, whatever else the session has there.
-                        place.step = Step::Hold;
+                        // The conditions imply that it holds, even if the session has older keys in the queue.
+                        progress.step = Step::Hold;
                     }
-                    return Ok(place);
+                    return Ok(progress);
                 }
-                Ok(answer) => {
-                    let seen = revision(answer.header.as_ref());
-                    let mut reads = reads(answer);
+                Ok(response) => {
+                    let seen = revision(response.header.as_ref());
+                    let mut reads = reads(response);
                     let own: Vec<KeyValue> = reads
                         .by_ref()
-                        .take(self.spots.len())
+                        .take(self.positions.len())
                         .filter_map(|mut kvs| kvs.pop())
                         .collect();
-                    if own.len() == self.spots.len() && is_of_one_attempt(&own) {
-                        let found = self.found(&own, value, seen).await;
-                        // An error leaves no key, and here there is one.
-                        self.is_doubtful |= found.is_err();
-                        return found.map_err(NoPlace::from);
+                    if own.len() == self.positions.len() && is_from_one_txn(&own) {
+                        let resumed = self.resume(&own, value, seen).await;
+                        // The keys exist, so `leave` must delete them even after an error.
+                        self.has_unknown_create |= resumed.is_err();
+                        return resumed.map_err(EnterError::from);
                     }
                     if !own.is_empty() {
-                        // Some were removed, or stand there from before the session was resumed.
+                        // Only some keys exist, or they date from before the session was resumed.
                         self.remove_attempt().await?;
                         continue;
                     }
                     let marker = reads.next().and_then(|mut kvs| kvs.pop());
                     let marker = marker.map_or(0, |marker| marker.mod_revision);
                     if *entry != Entry::Wait && marker == expected {
-                        if *entry == Entry::IfFree && self.takes_a_look() && is_wanted() {
+                        if *entry == Entry::IfFree && self.is_semaphore() && is_wanted() {
                             continue;
                         }
-                        return Err(NoPlace::Taken);
+                        return Err(EnterError::Taken);
                     }
                     self.shared.marker_seen(marker);
                 }
                 Err(error) => match error.outcome() {
                     Outcome::Unknown => {
                         tracing::debug!(key = self.key(), "a create has no answer: {error}");
-                        self.is_doubtful = true;
+                        self.has_unknown_create = true;
                     }
                     Outcome::NotDone => {
                         if error.refusal().is_some_and(|it| it.is_lease_not_found()) {
                             self.shared.check_now();
                             return Err(Error::Lost(LossReason::Revoked).into());
                         }
-                        if *entry != Entry::Wait || !passes(&error) {
+                        if *entry != Entry::Wait || !is_transient(&error) {
                             return Err(Error::from(error).into());
                         }
                         tracing::debug!(key = self.key(), "a create was not done: {error}");
@@ -199,24 +194,30 @@ impl Line {
                 },
             }
             if !is_wanted() {
-                return Err(NoPlace::Abandoned);
+                return Err(EnterError::Abandoned);
             }
-            retry.pause().await;
+            backoff.pause().await;
         }
     }
 
     fn enter_txn(&self, value: &Bytes, conditions: Vec<Compare>, marker: i64) -> Txn {
-        let mut txn = Txn::new().when(self.shared.unchanged_since(marker));
+        let mut txn = Txn::new().when(self.shared.if_marker_is(marker));
         for condition in conditions {
             txn = txn.when(condition);
         }
-        for spot in &self.spots {
-            txn = txn.when(Compare::absent(&spot.key));
-            if let Rule::Permits(permits) = &spot.rule {
-                txn = txn.then(permits.set_first_limit());
+        for position in &self.positions {
+            txn = txn.when(Compare::absent(&position.key));
+            if let Some(request) = position.request() {
+                txn.request
+                    .success
+                    .push(semaphore::init_limit(&position.name(), request.limit));
             }
         }
-        for read in self.spots.iter().flat_map(|spot| spot.reads(None)) {
+        for read in self
+            .positions
+            .iter()
+            .flat_map(|position| step::reads(position, None))
+        {
             txn = txn.then(read);
         }
         for key in self.keys() {
@@ -224,48 +225,46 @@ impl Line {
                 .then(Put::new(key, value).lease(self.shared.id.lease()))
                 .or_else(Get::key(key));
         }
-        txn.or_else(self.shared.own_key())
+        txn.or_else(self.shared.get_marker())
     }
 
-    /// Whether only a look tells if its turn comes at once.
-    fn takes_a_look(&self) -> bool {
-        let mut rules = self.spots.iter().map(|spot| &spot.rule);
-        rules.any(|rule| matches!(rule, Rule::Permits(_)))
+    fn is_semaphore(&self) -> bool {
+        self.positions.iter().any(|it| it.request().is_some())
     }
 
-    /// Under which its turn comes at once.
-    async fn conditions_of_free(&mut self) -> Result<Vec<Compare>, NoPlace> {
-        let mut conditions: Vec<_> = self.spots.iter().filter_map(Spot::is_free).collect();
-        while self.takes_a_look() {
-            let reads_now = self.spots.iter().flat_map(|spot| spot.reads(None));
+    /// Returns conditions under which the waiter acquires at once. For a semaphore this takes a read.
+    async fn if_free(&mut self) -> Result<Vec<Compare>, EnterError> {
+        let mut conditions: Vec<_> = self.positions.iter().filter_map(step::if_free).collect();
+        while self.is_semaphore() {
+            let reads_now = self
+                .positions
+                .iter()
+                .flat_map(|position| step::reads(position, None));
             let txn = reads_now.fold(Txn::new(), Txn::then);
-            let answer = self.shared.client.txn(txn).await.map_err(Error::from)?;
-            let next = revision(answer.header.as_ref()) + 1;
-            match self.decide(&mut reads(answer))? {
+            let response = self.shared.client.txn(txn).await.map_err(Error::from)?;
+            let seen = revision(response.header.as_ref());
+            match self.decide(&mut reads(response))? {
                 Step::Hold => {}
-                Step::Look => continue,
-                Step::TooMany { limit } => return Err(self.too_many(limit).into()),
-                Step::Watch(_) | Step::Gone => return Err(NoPlace::Taken),
+                Step::Reread => continue,
+                Step::TooMany(request) => return Err(too_many(request).into()),
+                Step::Watch(_) | Step::Gone => return Err(EnterError::Taken),
             }
-            for spot in &self.spots {
-                if let Rule::Permits(permits) = &spot.rule {
-                    let all = permits.semaphore();
-                    let is_unchanged = Compare::mod_revision(all, CompareResult::Less, next);
-                    conditions.push(is_unchanged.over(prefix_end(all)));
-                }
+            for position in self.positions.iter().filter(|it| it.request().is_some()) {
+                let compare = semaphore::if_unchanged(&position.name(), seen);
+                conditions.push(Compare { compare });
             }
             break;
         }
         Ok(conditions)
     }
 
-    fn entered(&mut self, answer: pb::TxnResponse) -> Result<Place, Error> {
-        let seen = revision(answer.header.as_ref());
+    fn entered(&mut self, response: pb::TxnResponse) -> Result<Progress, Error> {
+        let seen = revision(response.header.as_ref());
         let token = Token::from_revision(seen).ok_or_else(|| {
             baton_client::Error::Malformed("a transaction that put has no revision".to_owned())
         })?;
-        let step = self.decide(&mut reads(answer))?;
-        Ok(Place {
+        let step = self.decide(&mut reads(response))?;
+        Ok(Progress {
             token,
             has_waited: step != Step::Hold,
             step,
@@ -273,11 +272,11 @@ impl Line {
         })
     }
 
-    /// What it waits for in the first line where its turn has not come.
-    fn decide(&mut self, found: &mut impl Iterator<Item = Vec<KeyValue>>) -> Result<Step, Error> {
+    /// Returns the step for the first queue in which the waiter has not acquired.
+    fn decide(&mut self, results: &mut impl Iterator<Item = Vec<KeyValue>>) -> Result<Step, Error> {
         let mut step = Step::Hold;
-        for spot in &mut self.spots {
-            let next = spot.decide(found)?;
+        for position in &mut self.positions {
+            let next = step::decide(position, results)?;
             if step == Step::Hold {
                 step = next;
             }
@@ -285,22 +284,26 @@ impl Line {
         Ok(step)
     }
 
-    /// The session stands in line already: from an attempt whose answer was lost, or from before it was
-    /// resumed.
-    async fn found(&mut self, own: &[KeyValue], value: &Bytes, seen: i64) -> Result<Place, Error> {
+    /// Resumes keys that exist already, from an attempt whose response was lost or from before the session was resumed.
+    async fn resume(
+        &mut self,
+        own: &[KeyValue],
+        value: &Bytes,
+        seen: i64,
+    ) -> Result<Progress, Error> {
         let created = own.first().map_or(0, |own| own.create_revision);
         let token = Token::from_revision(created).ok_or_else(|| {
             baton_client::Error::Malformed("a key was created at no revision".to_owned())
         })?;
-        let mut place = Place {
+        let mut progress = Progress {
             token,
             step: Step::Gone,
             seen,
             has_waited: true,
         };
-        // Whoever made it may have sent another create. And it is this attempt's to remove, also if it fails here.
-        self.is_doubtful = true;
-        // Put again, it is one that somebody knows of: see `succession::withdraw`.
+        // The keys' creator may have another create in flight, and this attempt must delete the keys even if it fails here.
+        self.has_unknown_create = true;
+        // Rewriting a key acknowledges a handover: see `election::withdraw`.
         if own
             .iter()
             .any(|own| own.value != *value || own.version == 1)
@@ -315,32 +318,42 @@ impl Line {
                 .txn_until_answered("to set a value", &txn)
                 .await?;
         }
-        self.look(&mut place, None).await?;
-        Ok(place)
+        self.refresh(&mut progress, None).await?;
+        Ok(progress)
     }
 
-    /// Reads what the waiter does next. Behind a revision that a watch has told of, the member that told it
-    /// knows enough: a key that is gone at some revision does not come back, and whoever is first there
-    /// was first. So no majority is asked, unless it is another member that answers, and behind.
-    async fn look(&mut self, place: &mut Place, told: Option<i64>) -> Result<(), Error> {
-        if let Some(told) = told
-            && let Ok(answer) = self
+    /// Reads the next step. After a watch event at revision `notified`, a serializable read at that revision or later suffices:
+    /// deleted keys do not return, so a waiter that is first then stays first. Only a lagging member forces a linearizable read.
+    async fn refresh(
+        &mut self,
+        progress: &mut Progress,
+        notified: Option<i64>,
+    ) -> Result<(), Error> {
+        if let Some(notified) = notified
+            && let Ok(response) = self
                 .shared
                 .client
-                .txn(self.look_txn(place.token, true))
+                .txn(self.refresh_txn(progress.token, true))
                 .await
-            && revision(answer.header.as_ref()) >= told
+            && revision(response.header.as_ref()) >= notified
         {
-            return self.looked(place, answer);
+            return self.apply_refresh(progress, response);
         }
-        let request = || self.shared.client.txn(self.look_txn(place.token, false));
-        let answer = self.shared.until_answered("to look", request).await?;
-        self.looked(place, answer)
+        let request = || {
+            self.shared
+                .client
+                .txn(self.refresh_txn(progress.token, false))
+        };
+        let response = self.shared.until_answered("to look", request).await?;
+        self.apply_refresh(progress, response)
     }
 
-    fn look_txn(&self, token: Token, is_serializable: bool) -> Txn {
+    fn refresh_txn(&self, token: Token, is_serializable: bool) -> Txn {
         let own = self.keys().map(|key| Get::key(key).keys_only());
-        let others = self.spots.iter().flat_map(|spot| spot.reads(Some(token)));
+        let others = self
+            .positions
+            .iter()
+            .flat_map(|position| step::reads(position, Some(token)));
         own.chain(others).fold(Txn::new(), |txn, get| {
             txn.then(if is_serializable {
                 get.serializable()
@@ -350,34 +363,38 @@ impl Line {
         })
     }
 
-    fn looked(&mut self, place: &mut Place, answer: pb::TxnResponse) -> Result<(), Error> {
-        place.seen = revision(answer.header.as_ref());
-        let mut reads = reads(answer);
-        let mut is_there = true;
-        for own in reads.by_ref().take(self.spots.len()) {
+    fn apply_refresh(
+        &mut self,
+        progress: &mut Progress,
+        response: pb::TxnResponse,
+    ) -> Result<(), Error> {
+        progress.seen = revision(response.header.as_ref());
+        let mut reads = reads(response);
+        let mut exists = true;
+        for own in reads.by_ref().take(self.positions.len()) {
             let created = own.first().map(|own| own.create_revision);
-            is_there &= created == Some(place.token.revision());
+            exists &= created == Some(progress.token.revision());
         }
-        place.step = match is_there {
+        progress.step = match exists {
             true => self.decide(&mut reads)?,
             false => Step::Gone,
         };
         Ok(())
     }
 
-    /// How many stand before a place, in the longest of its lines.
-    pub(crate) async fn ahead(&self, place: &Place) -> Result<u64, Error> {
-        if place.step == Step::Hold {
+    /// Returns the number of waiters ahead in the longest queue.
+    pub(super) async fn ahead(&self, progress: &Progress) -> Result<u64, Error> {
+        if progress.step == Step::Hold {
             return Ok(0);
         }
         let mut most = 0;
-        for spot in &self.spots {
-            let read = Get::prefix(&spot.prefix)
-                .max_create_revision(place.token.revision() - 1)
+        for position in &self.positions {
+            let read = Get::range(&position.queue.0, &position.queue.1)
+                .max_create_revision(progress.token.revision() - 1)
                 .keys_only();
             let request = || self.shared.client.get(read.clone());
-            let answer = self.shared.until_answered("to count", request).await?;
-            let others: BTreeSet<_> = answer
+            let response = self.shared.until_answered("to count", request).await?;
+            let others: BTreeSet<_> = response
                 .kvs
                 .iter()
                 .map(|other| other.create_revision)
@@ -387,68 +404,55 @@ impl Line {
         Ok(most as u64)
     }
 
-    fn too_many(&self, limit: u32) -> Error {
-        let wanted = self.spots.iter().find_map(|spot| match &spot.rule {
-            Rule::Permits(permits) => Some(permits.wanted()),
-            _ => None,
-        });
-        Error::TooManyPermits {
-            wanted: wanted.unwrap_or_default(),
-            limit,
-        }
-    }
-
-    /// Waits until its turn has come in every line, and holds. May be dropped at any time; then
-    /// [`leave`](Self::leave).
+    /// Waits until the waiter has acquired in every queue. If the future is dropped, call [`leave`](Self::leave).
     ///
     /// # Errors
     /// [`Error::Lost`] if the key is removed, or the session ends; [`Error::TooManyPermits`].
-    pub(crate) async fn wait(&mut self, place: &mut Place) -> Result<(), Error> {
-        let mut retry = Retry::new();
+    pub(super) async fn wait(&mut self, progress: &mut Progress) -> Result<(), Error> {
+        let mut backoff = Backoff::new();
         loop {
-            let watch = match &place.step {
+            let watch = match &progress.step {
                 Step::Hold => return Ok(()),
-                Step::Gone => return Err(self.removed().await),
-                Step::TooMany { limit } => return Err(self.too_many(*limit)),
-                Step::Look => {
-                    self.look(place, None).await?;
+                Step::Gone => return Err(self.removal_error().await),
+                Step::TooMany(request) => return Err(too_many(*request)),
+                Step::Reread => {
+                    self.refresh(progress, None).await?;
                     continue;
                 }
                 Step::Watch(watch) => watch.clone(),
             };
-            match self.news(watch, place).await {
-                Ok(told) => {
-                    retry = Retry::new();
-                    self.look(place, Some(told)).await?;
+            match self.next_change(watch, progress).await {
+                Ok(notified) => {
+                    backoff = Backoff::new();
+                    self.refresh(progress, Some(notified)).await?;
                 }
-                // The place is kept: it is the key, and the key is there.
+                // The position is not lost: it depends only on the key.
                 Err(error) => {
                     tracing::debug!(key = self.key(), "watching, once more: {error}");
                     self.own.clear();
                     if !matches!(error, WatchError::Compacted { .. }) {
-                        retry.pause().await;
+                        backoff.pause().await;
                     }
-                    self.look(place, None).await?;
+                    self.refresh(progress, None).await?;
                 }
             }
         }
     }
 
-    /// Waits until the watch tells of something worth a look, or the waiter itself is gone. Gives the revision
-    /// that was told.
-    async fn news(&mut self, watch: Watch, place: &Place) -> Result<i64, WatchError> {
-        let from = place.seen + 1;
+    /// Waits for a relevant event on `watch` or on the waiter's own keys, and returns its revision.
+    async fn next_change(&mut self, watch: Watch, progress: &Progress) -> Result<i64, WatchError> {
+        let from = progress.seen + 1;
         let client = self.shared.client.clone();
         let (others, own) = tokio::join!(client.watch(watch.from(from)), self.own_watches(from));
         let (mut others, own) = (others?, own?);
         loop {
-            let told = tokio::select! {
+            let notified = tokio::select! {
                 biased;
-                told = next_of(own) => told?,
-                told = others.next() => told?,
+                notified = next_of(own) => notified?,
+                notified = others.next() => notified?,
             };
-            if is_news(&told) {
-                return Ok(told.revision);
+            if is_change(&notified) {
+                return Ok(notified.revision);
             }
         }
     }
@@ -462,19 +466,12 @@ impl Line {
         Ok(&mut self.own)
     }
 
-    /// Puts the key again, as it is: the next in line is first now.
-    async fn tell_next(&self, place: &Place) {
-        let mut txn = Txn::new();
-        for key in self.keys() {
-            let mut put = Put::new(key, "");
-            put.request.ignore_value = true;
-            put.request.ignore_lease = true;
-            txn = txn
-                .when(Compare::created_at(key, place.token.revision()))
-                .then(put);
-        }
-        let told = self.shared.txn_until_answered("to tell the next", &txn);
-        if let Err(error) = told.await {
+    /// Rewrites a permit holder's key, which tells its successor that it is now the first waiter.
+    async fn wake_successor(&self, progress: &Progress) {
+        let request = put_again(&self.positions[0].key, progress.token.revision());
+        let txn = Txn { request };
+        let notified = self.shared.txn_until_answered("to tell the next", &txn);
+        if let Err(error) = notified.await {
             tracing::debug!(
                 key = self.key(),
                 "the next hears of it when this is released: {error}"
@@ -482,33 +479,34 @@ impl Line {
         }
     }
 
-    /// Waits until the holder's key is removed. May be dropped at any time.
-    pub(crate) async fn hold_ends(&mut self, place: &mut Place) -> LossReason {
+    /// Waits until the hold is lost. Cancel safe.
+    pub(super) async fn hold_ends(&mut self, progress: &mut Progress) -> LossReason {
         let mut lost = self.shared.lost();
         let ends = async {
-            if place.has_waited && self.takes_a_look() {
-                self.tell_next(place).await;
+            if progress.has_waited && self.is_semaphore() {
+                self.wake_successor(progress).await;
             }
             if self.own.is_empty() {
-                tokio::time::sleep(UNWATCHED).await;
+                tokio::time::sleep(WATCH_DELAY).await;
             }
-            let mut retry = Retry::new();
+            let mut backoff = Backoff::new();
             loop {
-                let result = match self.own_watches(place.seen + 1).await {
+                let result = match self.own_watches(progress.seen + 1).await {
                     Ok(own) => next_of(own).await,
                     Err(error) => Err(error),
                 };
                 match result {
-                    // It was there at the revision the watch begins behind.
-                    Ok(told) if is_news(&told) => return,
+                    // The key existed at the revision before the watch started, so this is its deletion.
+                    Ok(notified) if is_change(&notified) => return,
                     Ok(_) => {}
                     Err(error) => {
                         tracing::debug!(key = self.key(), "watching, once more: {error}");
                         self.own.clear();
                         if !matches!(error, WatchError::Compacted { .. }) {
-                            retry.pause().await;
+                            backoff.pause().await;
                         }
-                        if self.look(place, None).await.is_ok() && place.step == Step::Gone {
+                        if self.refresh(progress, None).await.is_ok() && progress.step == Step::Gone
+                        {
                             return;
                         }
                     }
@@ -520,15 +518,15 @@ impl Line {
             reason = &mut lost => return reason,
             () = ends => {}
         }
-        // The holder has to stop now: it is told why if that is known soon.
-        match tokio::time::timeout(WHY, self.removed()).await {
+        // The holder must stop now, so the exact reason is worth only a short wait.
+        match tokio::time::timeout(LOSS_REASON_TIMEOUT, self.removal_error()).await {
             Ok(Error::Lost(reason)) => reason,
             _ => LossReason::Removed,
         }
     }
 
-    /// Why the key is gone: with its lease, or alone.
-    async fn removed(&self) -> Error {
+    /// Finds out whether the key was deleted alone or with its lease.
+    async fn removal_error(&self) -> Error {
         let renewal = || self.shared.client.renew(self.shared.id.lease());
         match self
             .shared
@@ -544,12 +542,12 @@ impl Line {
         }
     }
 
-    /// Gives up the first of its keys, and keeps the others.
+    /// Deletes the first key and keeps the others.
     ///
     /// # Errors
     /// [`Error::Lost`] if it was removed before, or the session ends.
-    pub(crate) async fn give_up_first(&mut self, token: Token) -> Result<(), Error> {
-        let first = self.spots.remove(0);
+    pub(super) async fn release_first(&mut self, token: Token) -> Result<(), Error> {
+        let first = self.positions.remove(0);
         self.own.clear();
         let mut txn = Txn::new()
             .when(Compare::created_at(&first.key, token.revision()))
@@ -558,29 +556,29 @@ impl Line {
             txn = txn.or_else(Get::key(key).keys_only());
         }
         let request = || self.shared.client.txn(txn.clone());
-        let answer = self.shared.until_settled(request).await?;
-        // Another copy of this request may have done it; what is kept stands before everybody, too.
+        let response = self.shared.until_settled(request).await?;
+        // A duplicate of this request may have deleted the key. The remaining keys have the same create revision, so they still
+        // hold.
         let is_kept = |kvs: Vec<KeyValue>| {
             let created = kvs.first().map(|own| own.create_revision);
             created == Some(token.revision())
         };
-        match answer.succeeded || reads(answer).all(is_kept) {
+        match response.succeeded || reads(response).all(is_kept) {
             true => Ok(()),
             false => Err(Error::Lost(LossReason::Removed)),
         }
     }
 
-    /// Leaves the line, and comes back when nothing is left there, nor can come: of a place, or of an
-    /// attempt at one. Gives the revision at which it was gone.
+    /// Deletes the waiter's keys and cancels any create in flight. Returns a revision at which the keys were gone.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the session ends before; all goes with it.
-    pub(crate) async fn leave(&mut self, token: Option<Token>) -> Result<i64, Error> {
+    /// [`Error::Lost`] if the session ends first, which deletes the keys, too.
+    pub(super) async fn leave(&mut self, token: Option<Token>) -> Result<i64, Error> {
         self.own.clear();
         let started = BootInstant::now();
         let result = match token {
             Some(token) => self.remove(token).await,
-            None if self.is_doubtful => self.remove_attempt().await,
+            None if self.has_unknown_create => self.remove_attempt().await,
             None => return Ok(0),
         };
         if let Err(error) = &result {
@@ -594,74 +592,83 @@ impl Line {
     }
 
     async fn remove(&mut self, token: Token) -> Result<i64, Error> {
-        let is_doubtful = self.is_doubtful;
+        let has_unknown_create = self.has_unknown_create;
         let shared = self.shared.clone();
         let mut txn = self.remove_txn(token);
         let mut _turn = None;
-        if is_doubtful {
-            _turn = Some(shared.undoing().await);
-            txn = txn.then(self.shared.change()).or_else(self.shared.change());
+        if has_unknown_create {
+            _turn = Some(shared.marker_lock().await);
+            txn = txn
+                .then(self.shared.bump_marker())
+                .or_else(self.shared.bump_marker());
         }
         let request = || self.shared.client.txn(txn.clone());
-        let answer = self.shared.until_settled(request).await?;
-        let at = revision(answer.header.as_ref());
-        if is_doubtful {
+        let response = self.shared.until_settled(request).await?;
+        let at = revision(response.header.as_ref());
+        if has_unknown_create {
             self.shared.marker_seen(at);
-            self.is_doubtful = false;
+            self.has_unknown_create = false;
         }
         Ok(at)
     }
 
-    /// Removes each key if it is still the one of this place.
+    /// Deletes each key that still has this create revision.
     fn remove_txn(&self, token: Token) -> Txn {
-        let remove = |spot: &Spot| {
-            let txn = Txn::new()
-                .when(Compare::created_at(&spot.key, token.revision()))
-                .then(Delete::key(&spot.key));
-            match &spot.rule {
-                Rule::Permits(permits) => {
-                    let slots = permits.delete_slots(token);
-                    txn.then(slots.clone()).or_else(slots)
-                }
-                Rule::Candidate { leads } => txn.then(withdraw(&spot.key, leads)),
-                _ => txn,
+        let remove = |position: &Position| {
+            let mut txn = Txn::new()
+                .when(Compare::created_at(&position.key, token.revision()))
+                .then(Delete::key(&position.key));
+            if position.request().is_some() {
+                let slots = Delete::key(semaphore::slots_key(&position.name(), token.revision()));
+                txn = txn.then(slots.clone()).or_else(slots);
+            } else if position.rule == Rule::Candidate
+                && let Some(leader) = position.leader()
+            {
+                txn.request
+                    .success
+                    .push(election::withdraw(&position.key, &leader.key));
             }
+            txn
         };
-        match &self.spots[..] {
+        match &self.positions[..] {
             [only] => remove(only),
             several => several.iter().map(remove).fold(Txn::new(), Txn::then),
         }
     }
 
-    /// Removes what a create of unknown outcome left or will leave.
+    /// Deletes any keys of a create with an unknown outcome, and cancels that create.
     async fn remove_attempt(&mut self) -> Result<i64, Error> {
         let shared = self.shared.clone();
-        let _turn = shared.undoing().await;
+        let _turn = shared.marker_lock().await;
         loop {
-            // Conditional, so that a copy of this removal that arrives late removes nothing either.
+            // Conditional, so that a delayed duplicate of this request has no effect either.
             let expected = self.shared.marker();
             let txn = Txn::new()
-                .when(self.shared.unchanged_since(expected))
-                .then(self.shared.change())
-                .or_else(self.shared.own_key());
+                .when(self.shared.if_marker_is(expected))
+                .then(self.shared.bump_marker())
+                .or_else(self.shared.get_marker());
             let txn = self.keys().map(Delete::key).fold(txn, Txn::then);
             let request = || self.shared.client.txn(txn.clone());
-            let answer = self.shared.until_settled(request).await?;
-            let at = revision(answer.header.as_ref());
-            if answer.succeeded {
+            let response = self.shared.until_settled(request).await?;
+            let at = revision(response.header.as_ref());
+            if response.succeeded {
                 self.shared.marker_seen(at);
-                self.is_doubtful = false;
+                self.has_unknown_create = false;
                 return Ok(at);
             }
-            let marker = reads(answer).next().and_then(|mut kvs| kvs.pop());
+            let marker = reads(response).next().and_then(|mut kvs| kvs.pop());
             let marker = marker.map_or(0, |marker| marker.mod_revision);
             self.shared.marker_seen(marker);
         }
     }
 }
 
-/// Whether all were created by one transaction.
-fn is_of_one_attempt(own: &[KeyValue]) -> bool {
+fn too_many(semaphore::Request { wanted, limit }: semaphore::Request) -> Error {
+    Error::TooManyPermits { wanted, limit }
+}
+
+/// Whether one transaction created all these keys.
+fn is_from_one_txn(own: &[KeyValue]) -> bool {
     own.iter()
         .all(|key| key.create_revision == own[0].create_revision)
 }
@@ -675,10 +682,10 @@ async fn next_of(watchers: &mut [Watcher]) -> Result<Notification, WatchError> {
         .0
 }
 
-/// Whether a key was deleted, or put again. One that is new stands behind.
-fn is_news(told: &Notification) -> bool {
+/// Whether a key was deleted or rewritten. A new key is behind the waiter and cannot affect it.
+fn is_change(notified: &Notification) -> bool {
     let delete = EventType::Delete as i32;
-    told.events.iter().any(|event| {
+    notified.events.iter().any(|event| {
         event.r#type == delete || event.kv.as_ref().is_some_and(|pair| pair.version > 1)
     })
 }

@@ -1,6 +1,4 @@
-//! Semaphores: a number of permits that holders share, by the rules of [`permits`].
-
-mod permits;
+//! The counting semaphore. The rules are in [`baton_recipes_core::wait_queue::semaphore`].
 
 use std::collections::BTreeSet;
 use std::ops::Deref;
@@ -9,46 +7,42 @@ use baton_client::mvccpb::KeyValue;
 use baton_client::pb::compare::CompareResult;
 use baton_client::pb::range_request::{SortOrder, SortTarget};
 use baton_client::{Compare, Get, Put, Txn, prefix_end};
+use baton_recipes_core::wait_queue::keys;
+use baton_recipes_core::wait_queue::semaphore::{self, client_permits_of, limit_key};
 use tokio::sync::OnceCell;
 
-use crate::answers::{reads, revision};
-use crate::hold::{Hold, Kind};
+use crate::hold::{Hold, Kind, limit_of};
 use crate::labels::Labels;
-use crate::name::RESERVED;
-use crate::names::check_segment;
+use crate::name::check_segment;
+use crate::response::{reads, revision};
 use crate::{Acquire, Error, Grant, Name, Session, SessionId, Token};
 
-use permits::{limit_key, limit_of, line_prefix, permits_of, slots_key, slots_prefix};
-
-pub(crate) use permits::Permits;
-
-/// A number of permits, each of which one holder at a time can have. Cheap to clone.
+/// A fair counting semaphore. Cheap to clone.
 ///
-/// Permits are given out in the order in which they were asked for, and all that one asks for at once. So whoever wants
-/// many is not passed by those who want few, and two that want all of them never wait for each other.
+/// Requests are served in FIFO order, and each gets all its permits at once. A large request is therefore never starved by small
+/// ones, and two large requests cannot deadlock.
 #[derive(Clone, Debug)]
 pub struct Semaphore {
     session: Session,
-    /// As the caller knows it.
-    title: String,
-    name: Name,
+    name: String,
+    directory: Name,
     limit: u32,
 }
 
 impl Session {
-    /// Returns the semaphore with this name. If it has no limit yet, the first request gives it this one: so many
-    /// permits there are. If it has one, that counts. See [`set_limit`](Semaphore::set_limit).
+    /// Returns the semaphore with this name. The first request sets `limit` as the number of permits, unless the semaphore
+    /// already has a limit. See [`set_limit`](Semaphore::set_limit).
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`, or the limit is 0.
     pub fn semaphore(&self, name: impl Into<String>, limit: u32) -> Result<Semaphore, Error> {
-        let title = name.into();
-        check_segment("semaphore's name", &title)?;
+        let name = name.into();
+        check_segment("semaphore's name", &name)?;
         check_limit(limit)?;
         Ok(Semaphore {
             session: self.clone(),
-            name: Name::from(format!("{RESERVED}/semaphore/{title}")),
-            title,
+            directory: Name::from(keys::semaphore(&name)),
+            name,
             limit,
         })
     }
@@ -63,9 +57,9 @@ fn check_limit(limit: u32) -> Result<(), Error> {
 }
 
 impl Semaphore {
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &str {
-        &self.title
+        &self.name
     }
 
     /// Waits for a permit. See [`acquire_many`](Self::acquire_many).
@@ -73,147 +67,136 @@ impl Semaphore {
         self.acquire_many(1)
     }
 
-    /// Waits until so many permits are free and everyone who came before has had a turn, and takes them all at once.
+    /// Waits until all earlier requests are served and enough permits are free, then acquires them at once.
     ///
-    /// You can drop the future at any time, or wrap it in a timeout: no key is left behind.
+    /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
     ///
     /// # Errors
-    /// [`Error::TooManyPermits`] if there aren't as many, also if the limit is lowered during the wait; [`Error::Lost`]
+    /// [`Error::TooManyPermits`] if the request exceeds the limit, even one lowered during the wait; [`Error::Lost`]
     /// if the session ends or the key is removed during the wait; [`Error::TimedOut`]; [`Error::Invalid`] for no
-    /// permits; [`Error::Client`] if the server refuses. No key is left behind in any of these cases.
+    /// permits; [`Error::Client`] if the server rejects the request. No key is left behind in any of these cases.
     pub fn acquire_many(&self, permits: u32) -> Acquire<Permit> {
-        let kind = Kind::Permits {
+        let kind = Kind::Permits(semaphore::Request {
             wanted: permits,
             limit: self.limit,
-        };
-        Acquire::new(&self.session, &self.name, kind)
+        });
+        Acquire::new(&self.session, &self.directory, kind)
     }
 
-    /// Takes a permit if one is free and nobody is waiting.
+    /// Acquires a permit if one is free and there is no waiter.
     ///
     /// # Errors
-    /// The same as [`try_acquire_many`](Self::try_acquire_many).
+    /// As [`try_acquire_many`](Self::try_acquire_many).
     pub async fn try_acquire(&self) -> Result<Option<Permit>, Error> {
         self.try_acquire_many(1).await
     }
 
-    /// Takes so many permits if they are free and nobody is waiting.
+    /// Acquires this many permits if they are free and there is no waiter.
     ///
-    /// You can drop the future at any time: no key is left behind.
+    /// Cancel safe: dropping the future leaves no key behind.
     ///
     /// # Errors
-    /// The same as [`acquire_many`](Self::acquire_many), and [`Error::Client`] if the server can't be reached.
+    /// As [`acquire_many`](Self::acquire_many), and [`Error::Client`] if the server can't be reached.
     pub async fn try_acquire_many(&self, permits: u32) -> Result<Option<Permit>, Error> {
         let hold = self.acquire_many(permits).hold_if_free().await?;
         Ok(hold.map(Permit::from))
     }
 
-    /// How many permits there are.
+    /// The total number of permits.
     ///
     /// # Errors
-    /// [`Error::Client`] if there is no answer.
+    /// [`Error::Client`] if there is no response.
     pub async fn limit(&self) -> Result<u32, Error> {
-        let limit = limit_key(&self.name.prefix());
-        let answer = self.session.client().get(limit).await?;
-        answer.kvs.first().map_or(Ok(self.limit), limit_of)
+        let limit = limit_key(self.directory.as_str());
+        let response = self.session.client().get(limit).await?;
+        response.kvs.first().map_or(Ok(self.limit), limit_of)
     }
 
-    /// Changes how many permits there are, for everyone and at once. If there are fewer than are taken, nobody loses one:
-    /// new ones are given out when enough have been given back.
+    /// Changes the total number of permits for all clients. Lowering it revokes no permits: waiters acquire again once enough
+    /// have been released.
     ///
-    /// If you drop the future before it is done, the outcome is unknown. You can repeat the call.
+    /// If the future is dropped early, the outcome is unknown. The call is idempotent.
     ///
     /// # Errors
-    /// [`Error::Invalid`] for 0, [`Error::Client`] if there is no answer or the outcome is unknown.
+    /// [`Error::Invalid`] for 0, [`Error::Client`] if there is no response or the outcome is unknown.
     pub async fn set_limit(&self, limit: u32) -> Result<(), Error> {
         check_limit(limit)?;
-        let put = Put::new(limit_key(&self.name.prefix()), limit.to_string());
+        let put = Put::new(limit_key(self.directory.as_str()), limit.to_string());
         self.session.client().put(put).await?;
         Ok(())
     }
 
-    /// Returns who has permits and who is waiting, in order, as of one revision.
+    /// Returns the holders and the waiters, in order, as of one revision.
     ///
     /// # Errors
-    /// [`Error::Client`] if there is no answer.
+    /// [`Error::Client`] if there is no response.
     pub async fn inspect(&self) -> Result<SemaphoreInfo, Error> {
-        let semaphore = self.name.prefix();
-        let line = Get::prefix(line_prefix(&semaphore));
+        let semaphore = self.directory.as_str();
+        let queue = Get::prefix(semaphore::queue(semaphore) + "/");
         let txn = Txn::new()
-            .then(Get::key(limit_key(&semaphore)))
-            .then(line.sort(SortTarget::Create, SortOrder::Ascend));
-        let (answer, labels) = Labels::read_with(self.session.client(), txn).await?;
-        let revision = revision(answer.header.as_ref());
-        let mut reads = reads(answer);
+            .then(Get::key(limit_key(semaphore)))
+            .then(queue.sort(SortTarget::Create, SortOrder::Ascend));
+        let (response, labels) = Labels::read_with(self.session.client(), txn).await?;
+        let revision = revision(response.header.as_ref());
+        let mut reads = reads(response);
         let mut next = || reads.next().unwrap_or_default();
-        let (limit, line) = (next(), next());
+        let (limit, queue) = (next(), next());
         let limit = limit.first().map_or(Ok(self.limit), limit_of)?;
-        // They are in front, and the last of them may have told that it is one.
-        let mut holders = line
-            .iter()
-            .rposition(|place| place.version > 1)
-            .map_or(0, |last| last + 1);
-        let mut taken = 0;
-        for (place, number) in line.iter().zip(1..) {
-            taken += u64::from(permits_of(&place.key));
-            if taken <= u64::from(limit) {
-                holders = holders.max(number);
-            }
-        }
-        let mut line = line.into_iter().map(|place| PermitInfo::of(place, &labels));
+        let holders = semaphore::holder_count(&queue, limit, client_permits_of);
+        let mut queue = queue.into_iter().map(|pair| PermitInfo::of(pair, &labels));
         Ok(SemaphoreInfo {
             limit,
-            holders: line.by_ref().take(holders).collect::<Result<_, _>>()?,
-            waiters: line.collect::<Result<_, _>>()?,
+            holders: queue.by_ref().take(holders).collect::<Result<_, _>>()?,
+            waiters: queue.collect::<Result<_, _>>()?,
             revision,
         })
     }
 }
 
-/// Who has the permits of a semaphore, and who is waiting for some.
+/// The holders and the waiters of a semaphore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct SemaphoreInfo {
-    /// How many permits there are.
+    /// The total number of permits.
     pub limit: u32,
-    /// Those who have permits. If the limit was lowered a moment ago, some of them may be among the waiters instead.
+    /// The holders. Just after the limit was lowered, some holders may be listed as waiters.
     pub holders: Vec<PermitInfo>,
-    /// Those who are waiting, in order.
+    /// The waiters, in order.
     pub waiters: Vec<PermitInfo>,
-    /// The revision this was read at.
+    /// Revision of the read.
     pub revision: i64,
 }
 
-/// One who has permits, or waits for them.
+/// A holder or a waiter of a semaphore.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PermitInfo {
-    /// How many it has or wants.
+    /// Number of permits held or requested.
     pub permits: u32,
-    /// Its token.
+    /// The fencing token.
     pub token: Token,
-    /// Its session.
+    /// The session.
     pub session: SessionId,
-    /// The label of its session; empty if it has none.
+    /// Label of the session; empty if it has none.
     pub label: String,
 }
 
 impl PermitInfo {
-    fn of(place: KeyValue, labels: &Labels) -> Result<Self, Error> {
-        let token = Token::from_revision(place.create_revision).ok_or_else(|| {
+    fn of(pair: KeyValue, labels: &Labels) -> Result<Self, Error> {
+        let token = Token::from_revision(pair.create_revision).ok_or_else(|| {
             baton_client::Error::Malformed("a permit was taken at no revision".to_owned())
         })?;
         Ok(Self {
-            permits: permits_of(&place.key),
+            permits: client_permits_of(&pair.key),
             token,
-            session: SessionId::from_lease(place.lease),
-            label: labels.label(place.lease),
+            session: SessionId::from_lease(pair.lease),
+            label: labels.label(pair.lease),
         })
     }
 }
 
-/// One or more permits. Dropping it gives them back in the background; [`release`](Self::release) also waits until that is
-/// done. [`Grant`] has what you can do while holding them.
+/// The guard of one or more permits. Dropping it releases them in the background; [`release`](Self::release) also waits for that.
+/// It dereferences to [`Grant`].
 #[derive(Debug)]
 #[must_use = "dropped, it is given back at once"]
 pub struct Permit {
@@ -239,23 +222,23 @@ impl Deref for Permit {
 }
 
 impl Permit {
-    /// The hold without the right to give it back, to pass to others.
+    /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
     }
 
-    /// How many permits these are.
+    /// Returns the number of permits.
     pub fn permits(&self) -> u32 {
-        permits_of(self.fence().key.as_bytes())
+        client_permits_of(self.fence().key.as_bytes())
     }
 
-    /// A number for each permit, from 0 up and below the limit, that no other holder has: to choose a port, a shard or a
-    /// licence by. The first call takes two requests, later ones none.
+    /// Returns a slot number for each permit, between 0 and the limit, that no other holder has. Use it to pick a port, a shard
+    /// or a licence. The first call takes two requests, later calls none.
     ///
-    /// You can drop the future at any time, and call this again.
+    /// Cancel safe, and can be called again.
     ///
     /// # Errors
-    /// [`Error::Stale`] or [`Error::Lost`] if the permits are lost, [`Error::Client`] if the server refuses.
+    /// [`Error::Stale`] or [`Error::Lost`] if the permits are lost, [`Error::Client`] if the server rejects the request.
     pub async fn slots(&self) -> Result<&[u32], Error> {
         let slots = self.slots.get_or_try_init(|| self.take_slots());
         Ok(slots.await?)
@@ -264,16 +247,16 @@ impl Permit {
     async fn take_slots(&self) -> Result<Vec<u32>, Error> {
         let session = self.session().shared();
         let (own, token) = (&self.fence().key, self.token());
-        let semaphore = format!("{}/", self.fence().name);
-        let all = slots_prefix(&semaphore);
-        // It goes with the permits.
-        let key = slots_key(&semaphore, token);
+        let semaphore = &self.fence().name;
+        let all = semaphore::slots(semaphore) + "/";
+        // Releasing the permits deletes this key, too.
+        let key = semaphore::slots_key(semaphore, token.revision());
         loop {
             let read = || session.client.get(Get::prefix(&all));
-            let answer = session.until_answered("to look for slots", read).await?;
-            let next = revision(answer.header.as_ref()) + 1;
+            let response = session.until_answered("to look for slots", read).await?;
+            let next = revision(response.header.as_ref()) + 1;
             let mut taken = BTreeSet::new();
-            for pair in answer.kvs {
+            for pair in response.kvs {
                 let slots = String::from_utf8_lossy(&pair.value).into_owned();
                 let slots = slots.split(' ').filter_map(|slot| slot.parse().ok());
                 if pair.key == key {
@@ -291,11 +274,11 @@ impl Permit {
                 .when(is_unchanged.over(prefix_end(&all)))
                 .then(Put::new(&key, text.join(" ")).lease(session.id.lease()))
                 .or_else(Get::key(own).keys_only());
-            let answer = session.txn_until_answered("to take slots", &txn).await?;
-            if answer.succeeded {
+            let response = session.txn_until_answered("to take slots", &txn).await?;
+            if response.succeeded {
                 return Ok(slots);
             }
-            let found = reads(answer).next().unwrap_or_default();
+            let found = reads(response).next().unwrap_or_default();
             if found.first().map(|own| own.create_revision) != Some(token.revision()) {
                 return Err(Error::Stale {
                     fence: self.fence().clone(),
@@ -304,13 +287,13 @@ impl Permit {
         }
     }
 
-    /// Gives the permits back, and returns once the key is gone, with a revision at which it was. The request is repeated
-    /// until the outcome is known, for as long as the session lives.
+    /// Releases the permits and returns a revision at which the key was gone. Retries until the outcome is known or the session
+    /// ends.
     ///
     /// Dropping the future doesn't stop this.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the answer arrives. The key is gone
+    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The key is gone
     /// in both cases.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await

@@ -1,0 +1,159 @@
+//! [`Acquire`]: the builder and future that lock, campaign and acquire methods return.
+
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::time::Duration;
+
+use baton_client::BootInstant;
+use bytes::Bytes;
+use tokio::sync::oneshot;
+
+use super::attempt::{Attempt, OnEnqueued, Position};
+use super::kind::Kind;
+use super::owner::Hold;
+use super::reservation::Reservation;
+use super::waiter::Entry;
+use crate::{Error, LossReason, Name, Session};
+
+/// A request for a lock, permits or a leadership. Await it to get the guard.
+///
+/// Callers that share a session and a name first queue within the process, and only one of them at a time joins the server's
+/// queue. Sessions therefore alternate fairly, however many callers each has. A hold is never passed on within a process: each
+/// has its own fencing token.
+///
+/// Cancel safe: dropping it, for example on a timeout, leaves no key behind. The cleanup runs in the background.
+#[must_use = "it does nothing until it is awaited"]
+pub struct Acquire<G> {
+    session: Session,
+    /// Sorted, without duplicates.
+    names: Vec<Name>,
+    kind: Kind,
+    value: Bytes,
+    timeout: Option<Duration>,
+    on_enqueued: Option<OnEnqueued>,
+    over: Option<oneshot::Sender<()>>,
+    guard: PhantomData<fn() -> G>,
+}
+
+impl<G> std::fmt::Debug for Acquire<G> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Acquire")
+            .field("names", &self.names)
+            .field("timeout", &self.timeout)
+            .finish_non_exhaustive()
+    }
+}
+
+impl<G> Acquire<G> {
+    pub(crate) fn new(session: &Session, name: &Name, kind: Kind) -> Self {
+        Self::all(session, vec![name.clone()], kind)
+    }
+
+    /// Requests all of `names` together. They must be sorted and free of duplicates.
+    pub(crate) fn all(session: &Session, names: Vec<Name>, kind: Kind) -> Self {
+        Self {
+            session: session.clone(),
+            names,
+            kind,
+            value: Bytes::new(),
+            timeout: None,
+            on_enqueued: None,
+            over: None,
+            guard: PhantomData,
+        }
+    }
+
+    /// Gives up after this time, with [`Error::TimedOut`].
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
+    }
+
+    /// Sets the value of the key, which is visible to anyone who inspects the queue.
+    pub fn value(mut self, value: impl AsRef<[u8]>) -> Self {
+        self.value = Bytes::copy_from_slice(value.as_ref());
+        self
+    }
+
+    /// Calls this function after joining the server's queue, before waiting. Costs one read unless the request acquires at once.
+    pub fn on_enqueued(mut self, callback: impl FnOnce(Position) + Send + 'static) -> Self {
+        self.on_enqueued = Some(Box::new(callback));
+        self
+    }
+
+    /// Drops `over` when the attempt has ended and its cleanup is complete.
+    pub(crate) fn over(mut self, over: oneshot::Sender<()>) -> Self {
+        self.over = Some(over);
+        self
+    }
+
+    async fn hold(self) -> Result<Hold, Error> {
+        self.kind.check(&self.names)?;
+        self.session.shared().check_alive()?;
+        let timeout = self.timeout;
+        let hold = self.wait_for_hold();
+        match timeout {
+            None => hold.await,
+            Some(timeout) => match tokio::time::timeout(timeout, hold).await {
+                Ok(result) => result,
+                Err(_) => Err(Error::TimedOut(timeout)),
+            },
+        }
+    }
+
+    async fn wait_for_hold(self) -> Result<Hold, Error> {
+        let shared = self.session.shared();
+        let began = BootInstant::now();
+        let mut lost = self.session.lost();
+        let reservation = tokio::select! {
+            biased;
+            reason = &mut lost => return Err(Error::Lost(reason)),
+            reservation = Reservation::take(shared, self.kind, &self.names) => reservation,
+        };
+        let attempt = Attempt {
+            names: self.names,
+            kind: self.kind,
+            value: self.value,
+            entry: Entry::Wait,
+            on_enqueued: self.on_enqueued,
+            over: self.over,
+            began,
+        };
+        let hold = Hold::start(&self.session, attempt, reservation).await?;
+        hold.ok_or(Error::Lost(LossReason::Removed))
+    }
+
+    /// Acquires only if there is no need to wait.
+    pub(crate) async fn hold_if_free(self) -> Result<Option<Hold>, Error> {
+        self.hold_if(Entry::IfFree).await
+    }
+
+    /// Acquires at once if the conditions of `entry` hold, and otherwise returns `None`.
+    pub(crate) async fn hold_if(self, entry: Entry) -> Result<Option<Hold>, Error> {
+        self.kind.check(&self.names)?;
+        let shared = self.session.shared();
+        shared.check_alive()?;
+        let Some(reservation) = Reservation::try_take(shared, self.kind, &self.names) else {
+            return Ok(None);
+        };
+        let attempt = Attempt {
+            names: self.names,
+            kind: self.kind,
+            value: self.value,
+            entry,
+            on_enqueued: None,
+            over: self.over,
+            began: BootInstant::now(),
+        };
+        Hold::start(&self.session, attempt, reservation).await
+    }
+}
+
+impl<G: From<Hold> + 'static> IntoFuture for Acquire<G> {
+    type Output = Result<G, Error>;
+    type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async { self.hold().await.map(G::from) })
+    }
+}

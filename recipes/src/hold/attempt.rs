@@ -1,0 +1,233 @@
+//! The task behind a hold: it joins the queues, waits, serves the holder's commands and cleans up.
+
+use std::sync::Arc;
+
+use baton_client::{BootInstant, Txn};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use tokio::sync::{mpsc, oneshot, watch};
+
+use super::foreign_keys;
+use super::kind::Kind;
+use super::reservation::{Reservation, Turn};
+use super::step::Step;
+use super::waiter::{EnterError, Entry, Progress, Waiter};
+use crate::response::{reads, revision};
+use crate::session::{Shared, label_of};
+use crate::{Error, LossReason, Name, Token};
+
+/// A position in a wait queue: the number of waiters and holders ahead at the time of joining.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position(pub u64);
+
+pub(super) type OnEnqueued = Box<dyn FnOnce(Position) + Send>;
+
+pub(super) struct Attempt {
+    pub(super) names: Vec<Name>,
+    pub(super) kind: Kind,
+    pub(super) value: Bytes,
+    pub(super) entry: Entry,
+    pub(super) on_enqueued: Option<OnEnqueued>,
+    /// Dropped when the task ends.
+    pub(super) over: Option<oneshot::Sender<()>>,
+    pub(super) began: BootInstant,
+}
+
+/// The task's message to the caller when it has acquired.
+pub(super) struct Granted {
+    pub(super) token: Token,
+    /// In the order of the names.
+    pub(super) keys: Vec<String>,
+    pub(super) lost: watch::Receiver<Option<LossReason>>,
+    pub(super) commands: mpsc::UnboundedSender<Command>,
+}
+
+/// `None` means that the conditions for joining did not hold.
+type Reply = oneshot::Sender<Result<Option<Granted>, Error>>;
+
+/// A command from the holder to its task.
+pub(super) enum Command {
+    /// Release, and reply with a revision at which the keys were gone.
+    Release(oneshot::Sender<Result<i64, Error>>),
+    /// Release only the first key.
+    ReleaseFirst(Reply),
+    /// End the hold with this transaction. Its failure branch must read the holder's key and the key that would replace it.
+    EndBy(Txn, oneshot::Sender<Result<Option<i64>, Error>>),
+}
+
+impl Attempt {
+    pub(super) async fn run(self, shared: Arc<Shared>, reservation: Reservation, mut reply: Reply) {
+        let kind = self.kind.label();
+        let _over = self.over;
+        let Reservation { positions, turns } = reservation;
+        let mut waiter = Waiter::new(shared.clone(), positions);
+        let entered = waiter
+            .enter(&self.value, &self.entry, || !reply.is_closed())
+            .await;
+        let mut progress = match entered {
+            Ok(progress) => progress,
+            Err(error) => {
+                match error {
+                    EnterError::Taken => drop(reply.send(Ok(None))),
+                    EnterError::Abandoned => drop(reply),
+                    EnterError::Failed(error) => drop(reply.send(Err(error))),
+                }
+                let _ = waiter.leave(None).await;
+                return;
+            }
+        };
+        if self.entry != Entry::Wait && progress.step != Step::Hold {
+            let _ = reply.send(Ok(None));
+            let _ = waiter.leave(Some(progress.token)).await;
+            return;
+        }
+        if let Some(callback) = self.on_enqueued
+            && let Ok(ahead) = waiter.ahead(&progress).await
+        {
+            // Run the callback in its own task, so that a panic in it cannot skip the cleanup.
+            let _ = tokio::spawn(async move { callback(Position(ahead)) }).await;
+        }
+        if progress.step != Step::Hold {
+            let mut lost = shared.lost();
+            let warnings =
+                async {
+                    match self.kind {
+                        // A semaphore's directory is reserved, so it has no foreign keys.
+                        Kind::Permits(_) => std::future::pending().await,
+                        _ => {
+                            let watches = self.names.iter();
+                            join_all(watches.map(|name| {
+                                foreign_keys::warn_while_blocking(&shared.client, name)
+                            }))
+                            .await
+                        }
+                    }
+                };
+            let waited = tokio::select! {
+                biased;
+                () = reply.closed() => None,
+                reason = &mut lost => Some(Err(Error::Lost(reason))),
+                waited = waiter.wait(&mut progress) => Some(waited),
+                _ = warnings => unreachable!("it never ends"),
+            };
+            if !matches!(waited, Some(Ok(()))) {
+                if let Some(Err(error)) = waited {
+                    let _ = reply.send(Err(error));
+                }
+                let _ = waiter.leave(Some(progress.token)).await;
+                return;
+            }
+        }
+        let now = BootInstant::now();
+        metrics::histogram!("baton_recipes_wait_seconds", "recipe" => kind)
+            .record(now.since(self.began).as_secs_f64());
+        serve_hold(&shared, waiter, progress, turns, reply, kind).await;
+        metrics::histogram!("baton_recipes_hold_seconds", "recipe" => kind)
+            .record(BootInstant::now().since(now).as_secs_f64());
+    }
+}
+
+/// Serves the holder's commands until the hold ends. `turns` has one turn per key.
+async fn serve_hold(
+    shared: &Shared,
+    mut waiter: Waiter,
+    mut progress: Progress,
+    mut turns: Vec<Turn>,
+    mut reply: Reply,
+    kind: &'static str,
+) {
+    loop {
+        let (lost, receiver) = watch::channel(None);
+        let (commands, mut received) = mpsc::unbounded_channel();
+        let granted = Granted {
+            token: progress.token,
+            keys: waiter
+                .keys()
+                .map(|key| String::from_utf8_lossy(key).into_owned())
+                .collect(),
+            lost: receiver,
+            commands,
+        };
+        // If the caller has gone, this drops the command sender, and the loop below releases.
+        let _ = reply.send(Ok(Some(granted)));
+        loop {
+            let command = tokio::select! {
+                biased;
+                command = received.recv() => command,
+                reason = waiter.hold_ends(&mut progress) => {
+                    lost.send_replace(Some(reason));
+                    metrics::counter!(
+                        "baton_recipes_holds_lost_total", "recipe" => kind, "reason" => label_of(reason)
+                    )
+                    .increment(1);
+                    if reason == LossReason::Removed {
+                        tracing::warn!(session = %shared.id, token = %progress.token, "hold lost: {reason}");
+                        // The key is gone, but a create still in flight could bring it back.
+                        let _ = waiter.leave(Some(progress.token)).await;
+                    }
+                    return;
+                }
+            };
+            let leave = async |waiter: &mut Waiter| {
+                lost.send_replace(Some(LossReason::Released));
+                waiter.leave(Some(progress.token)).await
+            };
+            match command {
+                None => {
+                    metrics::counter!("baton_recipes_dropped_releases_total", "recipe" => kind)
+                        .increment(1);
+                    let _ = leave(&mut waiter).await;
+                    return;
+                }
+                Some(Command::Release(released)) => {
+                    let left = leave(&mut waiter).await;
+                    // Before the reply, so that the caller can reacquire at once.
+                    drop(turns);
+                    let _ = released.send(left);
+                    return;
+                }
+                Some(Command::EndBy(txn, ended)) => {
+                    let end = end_by(shared, txn, progress.token).await;
+                    if let Ok(None) | Err(Error::Client(_)) = end {
+                        let _ = ended.send(end);
+                        continue;
+                    }
+                    let _ = leave(&mut waiter).await;
+                    drop(turns);
+                    let _ = ended.send(end);
+                    return;
+                }
+                Some(Command::ReleaseFirst(next)) => {
+                    lost.send_replace(Some(LossReason::Released));
+                    if let Err(error) = waiter.release_first(progress.token).await {
+                        let _ = next.send(Err(error));
+                        let _ = waiter.leave(Some(progress.token)).await;
+                        return;
+                    }
+                    drop(turns.remove(0));
+                    reply = next;
+                    break;
+                }
+            }
+        }
+    }
+}
+
+/// Runs the transaction of [`Command::EndBy`]. Returns `None` if the hold continues.
+async fn end_by(shared: &Shared, txn: Txn, token: Token) -> Result<Option<i64>, Error> {
+    let response = shared.txn_until_answered("to hand over", &txn).await?;
+    let at = revision(response.header.as_ref());
+    if response.succeeded {
+        return Ok(Some(at));
+    }
+    let mut found = reads(response).map(|found| found.first().map_or(0, |key| key.create_revision));
+    let (own, next) = (found.next().unwrap_or(0), found.next().unwrap_or(0));
+    if own == token.revision() {
+        return Ok(None);
+    }
+    // A duplicate of this request may have succeeded.
+    match next {
+        0 => Err(Error::Lost(LossReason::Removed)),
+        since => Ok(Some(since)),
+    }
+}

@@ -1,0 +1,304 @@
+//! [`Grant`]: a shareable view of a hold, with fenced writes and release requests.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_client::{Client, Get, Op, Put, Txn, Watch, pb};
+use baton_recipes_core::wait_queue::keys::release_request;
+use futures_util::future::select_all;
+use futures_util::stream::{BoxStream, StreamExt, unfold};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::response::revision;
+use crate::retry::Backoff;
+use crate::{Error, Fence, LossReason, Lost, Name, Session, Token};
+
+/// A handle to a hold, for fenced writes and for detecting its loss. Clones may outlive the hold; their calls then return errors.
+#[derive(Clone)]
+pub struct Grant {
+    inner: Arc<GrantInner>,
+}
+
+struct GrantInner {
+    session: Session,
+    names: Vec<Name>,
+    /// One per name; never empty.
+    fences: Vec<Fence>,
+    lost: watch::Receiver<Option<LossReason>>,
+}
+
+impl std::fmt::Debug for Grant {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Grant")
+            .field("fences", &self.inner.fences)
+            .field("is_held", &self.is_held())
+            .finish_non_exhaustive()
+    }
+}
+
+impl Grant {
+    pub(super) fn new(
+        session: Session,
+        names: Vec<Name>,
+        fences: Vec<Fence>,
+        lost: watch::Receiver<Option<LossReason>>,
+    ) -> Self {
+        let inner = Arc::new(GrantInner {
+            session,
+            names,
+            fences,
+            lost,
+        });
+        Self { inner }
+    }
+
+    pub(super) fn names(&self) -> &[Name] {
+        &self.inner.names
+    }
+
+    /// Returns the hold in a serializable form. For a multi-lock, this is the fence of the first name.
+    pub fn fence(&self) -> &Fence {
+        &self.inner.fences[0]
+    }
+
+    /// Returns the fence of each lock of a multi-lock, ordered by name.
+    pub fn fences(&self) -> &[Fence] {
+        &self.inner.fences
+    }
+
+    /// Returns the fencing token. All locks of a multi-lock have the same token.
+    pub fn token(&self) -> Token {
+        self.fence().token
+    }
+
+    /// Returns the holder's session.
+    pub fn session(&self) -> &Session {
+        &self.inner.session
+    }
+
+    /// Resolves when the hold ends: it was released, its key was deleted, or its session ended. A session's deadline passes
+    /// before the server can grant the lock to another client.
+    pub fn lost(&self) -> Lost {
+        Lost::new(self.inner.lost.clone())
+    }
+
+    /// Whether this is still held, judging by the local clock and the renewals so far. Sends no request.
+    ///
+    /// The process can be suspended right after this check. Use [`put`](Self::put) and [`txn`](Self::txn) for writes that must
+    /// not happen after the hold has ended.
+    pub fn is_held(&self) -> bool {
+        self.inner.lost.borrow().is_none() && self.inner.session.is_alive()
+    }
+
+    /// Returns how long the hold is certain to last without another renewal; zero once it has ended.
+    pub fn remaining(&self) -> Duration {
+        if self.is_held() {
+            self.inner.session.remaining()
+        } else {
+            Duration::ZERO
+        }
+    }
+
+    /// Spawns a task that runs `work` for as long as this is held. If the hold ends first, `work` is dropped at
+    /// whatever point it has reached.
+    ///
+    /// # Errors
+    /// The task returns [`Error::Lost`] if `work` was dropped.
+    pub fn spawn<F>(&self, work: F) -> JoinHandle<Result<F::Output, Error>>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let lost = self.lost();
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                reason = lost => Err(Error::Lost(reason)),
+                result = work => Ok(result),
+            }
+        })
+    }
+
+    fn client(&self) -> &Client {
+        self.inner.session.client()
+    }
+
+    fn check_writes(&self, txn: &Txn) -> Result<(), Error> {
+        let session = self.inner.session.id();
+        let held = self.inner.names.iter().zip(&self.inner.fences);
+        for (name, fence) in held {
+            name.check_writes_beside(&fence.key, session, txn)?;
+        }
+        Ok(())
+    }
+
+    /// Returns a transaction that is conditional on the hold.
+    fn fenced(&self) -> Txn {
+        let fences = self.inner.fences.iter().map(Fence::compare);
+        fences.fold(Txn::new(), Txn::when)
+    }
+
+    fn stale(&self) -> Error {
+        Error::Stale {
+            fence: self.fence().clone(),
+        }
+    }
+
+    fn check_held(&self) -> Result<(), Error> {
+        if let Some(reason) = *self.inner.lost.borrow() {
+            return Err(Error::Lost(reason));
+        }
+        self.inner.session.shared().check_alive()
+    }
+
+    /// Runs a transaction only if this is still held, as decided by the server. The transaction's own conditions choose
+    /// between its branches as usual.
+    ///
+    /// If the future is dropped early, the outcome is unknown.
+    ///
+    /// # Errors
+    /// [`Error::Stale`] if the hold had ended by then, [`Error::Lost`] if that was known before anything was sent: in
+    /// both cases nothing was done. [`Error::Invalid`] if the transaction would write under the name of the lock, where
+    /// only its holder and waiters may have keys. [`Error::Client`], whose outcome may be unknown.
+    pub async fn txn(&self, txn: Txn) -> Result<pb::TxnResponse, Error> {
+        use pb::response_op::Response;
+        self.check_writes(&txn)?;
+        self.check_held()?;
+        let mut response = self.client().txn(self.fenced().then(txn)).await?;
+        if !response.succeeded {
+            return Err(self.stale());
+        }
+        match response
+            .responses
+            .pop()
+            .and_then(|response| response.response)
+        {
+            Some(Response::ResponseTxn(mut inner)) => {
+                inner.header = response.header;
+                Ok(inner)
+            }
+            _ => Err(baton_client::Error::Malformed(
+                "no answer to a transaction within a transaction".to_owned(),
+            )
+            .into()),
+        }
+    }
+
+    /// Writes a key only if this is still held, as decided by the server. Returns the revision.
+    ///
+    /// If the future is dropped early, the outcome is unknown.
+    ///
+    /// # Errors
+    /// As [`txn`](Self::txn).
+    pub async fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64, Error> {
+        self.do_if_held([Put::new(key, value)]).await
+    }
+
+    /// Changes the value of the holder's key, which is visible to anyone who inspects the queue.
+    ///
+    /// If the future is dropped early, the outcome is unknown.
+    ///
+    /// # Errors
+    /// As [`txn`](Self::txn).
+    pub async fn set_value(&self, value: impl AsRef<[u8]>) -> Result<i64, Error> {
+        let lease = self.inner.session.id().lease();
+        let fences = self.inner.fences.iter();
+        self.do_if_held(fences.map(|fence| Put::new(&fence.key, &value).lease(lease)))
+            .await
+    }
+
+    async fn do_if_held<O: Into<Op>>(
+        &self,
+        ops: impl IntoIterator<Item = O>,
+    ) -> Result<i64, Error> {
+        let txn = ops.into_iter().fold(self.fenced(), Txn::then);
+        self.check_writes(&txn)?;
+        self.check_held()?;
+        let response = self.client().txn(txn).await?;
+        if response.succeeded {
+            Ok(revision(response.header.as_ref()))
+        } else {
+            Err(self.stale())
+        }
+    }
+
+    /// Resolves with the reason when another client requests a release. The request is advisory: you decide whether to release.
+    ///
+    /// Cancel safe, and can be called again.
+    pub async fn on_revocation(&self) -> String {
+        self.next_release_request(self.token().revision()).await.0
+    }
+
+    /// Returns a stream of the reasons of all release requests for this hold. Requests in quick succession may be coalesced.
+    ///
+    /// The stream stays open after the hold has ended. It can be dropped at any time.
+    pub fn revocations(&self) -> BoxStream<'static, String> {
+        let requests = unfold(
+            (self.clone(), self.token().revision()),
+            |(grant, since)| async move {
+                let (reason, at) = grant.next_release_request(since).await;
+                Some((reason, (grant, at)))
+            },
+        );
+        requests.boxed()
+    }
+
+    /// Waits for a release request after revision `since`, and returns its reason and revision.
+    async fn next_release_request(&self, since: i64) -> (String, i64) {
+        let names = self.inner.names.iter();
+        select_all(names.map(|name| Box::pin(self.next_request_for(name, since))))
+            .await
+            .0
+    }
+
+    async fn next_request_for(&self, name: &Name, since: i64) -> (String, i64) {
+        let key = release_request(name.as_str(), self.inner.session.id().lease());
+        let mut backoff = Backoff::new();
+        loop {
+            if let Ok(response) = self.client().get(&key).await {
+                // Older requests were meant for an earlier hold of this session.
+                if let Some(request) = response.kvs.first()
+                    && request.mod_revision > since
+                {
+                    let reason = String::from_utf8_lossy(&request.value).into_owned();
+                    return (reason, request.mod_revision);
+                }
+                let from = revision(response.header.as_ref()) + 1;
+                let watch = Watch::key(&key).from(from).puts();
+                if let Ok(mut watcher) = self.client().watch(watch).await {
+                    while let Ok(notification) = watcher.next().await {
+                        if !notification.events.is_empty() {
+                            break;
+                        }
+                    }
+                }
+            }
+            backoff.pause().await;
+        }
+    }
+}
+
+// Not in `fence.rs`, which `Error` depends on.
+impl Fence {
+    /// Checks with the server that this is still held, and returns a revision at which it was. The result can be stale by the
+    /// time it arrives, so prefer to [fence](Self::compare) the write itself.
+    ///
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// [`Error::Stale`] if it isn't held any more, [`Error::Client`] if there is no response.
+    pub async fn verify(&self, client: &Client) -> Result<i64, Error> {
+        let txn = Txn::new()
+            .when(self.compare())
+            .then(Get::key(&self.key).keys_only())
+            .or_else(Get::key(&self.key).keys_only());
+        let response = client.txn(txn).await?;
+        if response.succeeded {
+            Ok(revision(response.header.as_ref()))
+        } else {
+            Err(Error::Stale {
+                fence: self.clone(),
+            })
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! The kinds of holds, and the validation of a request for each.
+
+use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
+use baton_recipes_core::wait_queue::{keys, semaphore};
+
+use crate::{Error, Name};
+
+/// The recipe that a hold belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    Mutex,
+    Election,
+    /// A worker's turn to claim from a job queue. The name is a reserved one.
+    Queue,
+    /// The lock of a run-once task. The name is a reserved one.
+    Once,
+    /// A candidacy with a priority.
+    Candidate {
+        /// 0 goes first.
+        priority: u16,
+    },
+    /// Several exclusive locks.
+    MultiLock,
+    /// A shared lock.
+    Read,
+    /// An exclusive lock that can be downgraded.
+    Write,
+    /// Permits. The name is the semaphore's directory.
+    Permits(semaphore::Request),
+}
+
+impl Kind {
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::Mutex => "mutex",
+            Self::Election => "election",
+            Self::Queue => "queue",
+            Self::Once => "once",
+            Self::Candidate { .. } => "candidate",
+            Self::MultiLock => "multi_lock",
+            Self::Read => "read_lock",
+            Self::Write => "write_lock",
+            Self::Permits(_) => "semaphore",
+        }
+    }
+
+    /// Returns the name under which the callers of one session take turns.
+    pub(super) fn turn(self, name: &Name) -> Name {
+        match self {
+            Self::Candidate { .. } => keys::candidates(name.as_str()).into(),
+            _ => name.clone(),
+        }
+    }
+
+    /// Whether a session can have only one such hold of a name at a time.
+    pub(super) fn is_exclusive(self) -> bool {
+        !matches!(self, Self::Read | Self::Permits(_))
+    }
+
+    /// # Errors
+    /// [`Error::Invalid`] for an invalid name or count.
+    pub(super) fn check(self, names: &[Name]) -> Result<(), Error> {
+        match self {
+            Self::Queue | Self::Once => Ok(()),
+            Self::Permits(semaphore::Request { wanted: 0, .. }) => Err(Error::Invalid(
+                "no permits were asked for: ask for one or more".to_owned(),
+            )),
+            Self::Permits(_) => Ok(()),
+            Self::MultiLock if names.is_empty() => Err(Error::Invalid(
+                "no lock was named: name one or more".to_owned(),
+            )),
+            Self::MultiLock if names.len() > MULTI_LOCK_MAX => Err(Error::Invalid(format!(
+                "{} locks are more than can be held together: name {MULTI_LOCK_MAX} at most",
+                names.len()
+            ))),
+            _ => names.iter().try_for_each(Name::check),
+        }
+    }
+}

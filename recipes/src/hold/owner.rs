@@ -1,0 +1,89 @@
+//! [`Hold`]: the RAII owner inside every guard, which sends commands to the hold's task.
+
+use baton_client::Txn;
+use tokio::sync::{mpsc, oneshot};
+
+use super::attempt::{Attempt, Command, Granted};
+use super::grant::Grant;
+use super::reservation::Reservation;
+use crate::{Error, Fence, LossReason, Name, Session};
+
+/// The owner of a hold. Dropping it releases the hold in the background.
+#[derive(Debug)]
+pub struct Hold {
+    pub(crate) grant: Grant,
+    commands: mpsc::UnboundedSender<Command>,
+}
+
+impl Hold {
+    /// Spawns the attempt's task and waits for its result. Returns `None` if the conditions for joining did not hold.
+    pub(super) async fn start(
+        session: &Session,
+        attempt: Attempt,
+        reservation: Reservation,
+    ) -> Result<Option<Self>, Error> {
+        let (reply, response) = oneshot::channel();
+        let names = attempt.names.clone();
+        tokio::spawn(attempt.run(session.shared().clone(), reservation, reply));
+        Self::granted(session, names, response).await
+    }
+
+    async fn granted(
+        session: &Session,
+        names: Vec<Name>,
+        response: oneshot::Receiver<Result<Option<Granted>, Error>>,
+    ) -> Result<Option<Self>, Error> {
+        let Ok(granted) = response.await else {
+            // The task was dropped, so the runtime is shutting down.
+            return Err(Error::Lost(LossReason::Closed));
+        };
+        let Some(granted) = granted? else {
+            return Ok(None);
+        };
+        let fence = |(name, key): (&Name, String)| Fence {
+            name: name.as_str().to_owned(),
+            key,
+            token: granted.token,
+            session: session.id(),
+        };
+        let fences = names.iter().zip(granted.keys).map(fence).collect();
+        Ok(Some(Self {
+            grant: Grant::new(session.clone(), names, fences, granted.lost),
+            commands: granted.commands,
+        }))
+    }
+
+    /// Releases the hold and waits until its keys are gone.
+    pub(crate) async fn release(&self) -> Result<i64, Error> {
+        self.send(Command::Release).await
+    }
+
+    /// Ends the hold with a transaction. Returns `None`, and keeps holding, if the transaction's conditions fail.
+    pub(crate) async fn end_by(&self, txn: Txn) -> Result<Option<i64>, Error> {
+        self.send(|reply| Command::EndBy(txn, reply)).await
+    }
+
+    async fn send<T>(
+        &self,
+        command: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Command,
+    ) -> Result<T, Error> {
+        let (reply, response) = oneshot::channel();
+        let reason = || Error::Lost(self.grant.lost().now().unwrap_or(LossReason::Closed));
+        if self.commands.send(command(reply)).is_err() {
+            return Err(reason());
+        }
+        response.await.unwrap_or_else(|_| Err(reason()))
+    }
+
+    /// Releases the first key and returns the hold of the remaining keys.
+    pub(crate) async fn release_first(self) -> Result<Self, Error> {
+        let (reply, response) = oneshot::channel();
+        let reason = || Error::Lost(self.grant.lost().now().unwrap_or(LossReason::Closed));
+        if self.commands.send(Command::ReleaseFirst(reply)).is_err() {
+            return Err(reason());
+        }
+        let names = self.grant.names().to_vec();
+        let hold = Self::granted(self.grant.session(), names, response).await?;
+        hold.ok_or_else(reason)
+    }
+}

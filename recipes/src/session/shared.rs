@@ -1,0 +1,255 @@
+//! The session state that handles and tasks share, and retry loops that last as long as the session.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use baton_client::{Client, Compare, Get, Put, Refusal, Txn, pb};
+use baton_recipes_core::wait_queue::keys;
+use parking_lot::Mutex as Lock;
+use tokio::sync::{Semaphore, watch};
+
+use super::id::SessionId;
+use super::state::{LossReason, Lost, SessionState, label_of};
+use crate::retry::{Backoff, is_transient};
+use crate::{Error, Name};
+
+/// The state that a session's handles share with its tasks. It does not keep the session alive.
+pub(crate) struct Shared {
+    pub(crate) client: Client,
+    pub(crate) id: SessionId,
+    pub(super) label: String,
+    pub(super) ttl: Duration,
+    pub(super) margin: Duration,
+    pub(super) state: watch::Sender<SessionState>,
+    pub(super) lost: watch::Sender<Option<LossReason>>,
+    /// Number of requests that were not [settled](Self::until_settled) within the margin. While there are any, the lease is not
+    /// renewed: losing the session is better than leaving an orphan key.
+    pub(super) overdue: watch::Sender<usize>,
+    /// Notified when an error suggests that the lease is gone.
+    pub(super) check: tokio::sync::Notify,
+    /// Last known mod revision of the session's key, or 0 if it was never written. Every create is conditional on it.
+    pub(super) marker: AtomicI64,
+    /// Serializes writes of the session's key, which would otherwise invalidate each other's conditions.
+    pub(super) marker_lock: tokio::sync::Mutex<()>,
+    /// The session's runtime. A guard may be dropped on a thread that has none.
+    pub(super) runtime: tokio::runtime::Handle,
+    /// An in-process mutex per name, because a session has only one exclusive key per name.
+    pub(super) turns: Lock<BTreeMap<Name, Weak<Semaphore>>>,
+}
+
+impl Shared {
+    pub(crate) fn is_alive(&self) -> bool {
+        match *self.state.borrow() {
+            SessionState::Safe { until } | SessionState::Jeopardy { until } => {
+                !until.remaining().is_zero()
+            }
+            SessionState::Lost(_) => false,
+        }
+    }
+
+    /// # Errors
+    /// [`Error::Lost`] if the session has ended.
+    pub(crate) fn check_alive(&self) -> Result<(), Error> {
+        if let SessionState::Lost(reason) = *self.state.borrow() {
+            return Err(Error::Lost(reason));
+        }
+        if self.is_alive() {
+            Ok(())
+        } else {
+            Err(Error::Lost(LossReason::DeadlinePassed))
+        }
+    }
+
+    pub(crate) fn lost(&self) -> Lost {
+        Lost::new(self.lost.subscribe())
+    }
+
+    /// Marks the session as lost. Returns the first reason that was recorded.
+    pub(super) fn lose(&self, reason: LossReason) -> LossReason {
+        let mut final_reason = reason;
+        let first = self.state.send_if_modified(|state| {
+            if let SessionState::Lost(earlier) = *state {
+                final_reason = earlier;
+                return false;
+            }
+            *state = SessionState::Lost(reason);
+            true
+        });
+        // Notify after setting the state, so that a woken task sees it.
+        if first {
+            self.lost.send_replace(Some(reason));
+            match reason {
+                LossReason::Closed | LossReason::Detached => {
+                    tracing::debug!(session = %self.id, "{reason}");
+                }
+                _ => tracing::warn!(session = %self.id, "session lost: {reason}"),
+            }
+            metrics::counter!("baton_recipes_sessions_ended_total", "reason" => label_of(reason))
+                .increment(1);
+        }
+        final_reason
+    }
+
+    /// Spawns cleanup work on the session's runtime, from any thread.
+    pub(crate) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.runtime.spawn(work);
+    }
+
+    /// Triggers an immediate renewal, to find out whether the lease is gone.
+    pub(crate) fn check_now(&self) {
+        self.check.notify_one();
+    }
+
+    /// Returns the FIFO mutex of a name.
+    pub(crate) fn turns(&self, name: &Name) -> Arc<Semaphore> {
+        let mut turns = self.turns.lock();
+        if let Some(turn) = turns.get(name).and_then(Weak::upgrade) {
+            return turn;
+        }
+        // Amortized cleanup of names that are no longer in use.
+        if turns.len().is_power_of_two() {
+            turns.retain(|_, turn| turn.strong_count() > 0);
+        }
+        let turn = Arc::new(Semaphore::new(1));
+        turns.insert(name.clone(), Arc::downgrade(&turn));
+        turn
+    }
+
+    /// Acquires the right to [bump the marker](Self::bump_marker).
+    pub(crate) async fn marker_lock(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        self.marker_lock.lock().await
+    }
+
+    /// Returns the last known mod revision of the session's key.
+    pub(crate) fn marker(&self) -> i64 {
+        self.marker.load(Ordering::Acquire)
+    }
+
+    /// Returns the condition that lets [`bump_marker`](Self::bump_marker) cancel a create.
+    pub(crate) fn if_marker_is(&self, marker: i64) -> Compare {
+        use baton_client::pb::compare::CompareResult;
+        Compare::mod_revision(keys::session(self.id.0), CompareResult::Equal, marker)
+    }
+
+    /// Rewrites the session's key, which cancels all creates in flight.
+    pub(crate) fn bump_marker(&self) -> Put {
+        Put::new(keys::session(self.id.0), &self.label).lease(self.id.0)
+    }
+
+    /// Records a mod revision of the session's key. A stale value only costs the next create a retry.
+    pub(crate) fn marker_seen(&self, mod_revision: i64) {
+        self.marker.store(mod_revision, Ordering::Release);
+    }
+
+    pub(crate) fn get_marker(&self) -> Get {
+        Get::key(keys::session(self.id.0)).keys_only()
+    }
+
+    /// Retries an idempotent transaction. See [`until_answered`](Self::until_answered).
+    pub(crate) async fn txn_until_answered(
+        &self,
+        what: &str,
+        txn: &Txn,
+    ) -> Result<pb::TxnResponse, Error> {
+        let request = || self.client.txn(txn.clone());
+        self.until_answered(what, request).await
+    }
+
+    /// Retries an idempotent request for as long as its errors are [transient](is_transient).
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if the session ends first, [`Error::Client`] for a permanent error.
+    pub(crate) async fn until_answered<T, F>(
+        &self,
+        what: &str,
+        mut request: impl FnMut() -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, baton_client::Error>>,
+    {
+        let mut lost = self.lost();
+        let mut backoff = Backoff::new();
+        loop {
+            tokio::select! {
+                biased;
+                reason = &mut lost => return Err(Error::Lost(reason)),
+                result = request() => match result {
+                    Ok(response) => return Ok(response),
+                    Err(error) if !is_transient(&error) => return Err(error.into()),
+                    Err(error) => tracing::debug!(session = %self.id, "{what}, once more: {error}"),
+                }
+            }
+            tokio::select! {
+                biased;
+                reason = &mut lost => return Err(Error::Lost(reason)),
+                () = backoff.pause() => {}
+            }
+        }
+    }
+
+    /// Retries a request whose outcome must become known, such as the deletion of an orphan key, on any error until the session
+    /// ends. Lease renewal pauses while the request takes longer than the margin, and as soon as it is denied permission: the key
+    /// blocks its queue, and then only lease expiry can delete it.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if the session ends first.
+    pub(crate) async fn until_settled<T, F>(
+        &self,
+        mut request: impl FnMut() -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, baton_client::Error>>,
+    {
+        let mut lost = self.lost();
+        let settled = async {
+            let mut backoff = Backoff::new();
+            let mut denied = None;
+            loop {
+                match request().await {
+                    Ok(response) => return response,
+                    Err(error) => {
+                        let refusal = error.refusal();
+                        if refusal.is_some_and(Refusal::is_lease_not_found) {
+                            self.check_now();
+                        }
+                        if refusal.is_some_and(Refusal::is_permission_denied) && denied.is_none() {
+                            denied = Some(Overdue::new(self));
+                        }
+                        tracing::debug!(session = %self.id, "to settle a key, once more: {error}");
+                    }
+                }
+                backoff.pause().await;
+            }
+        };
+        let late = async {
+            tokio::time::sleep(self.margin).await;
+            let _overdue = Overdue::new(self);
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            // Checked first: the keys of a detached session must not be deleted.
+            reason = &mut lost => Err(Error::Lost(reason)),
+            response = settled => Ok(response),
+            () = late => unreachable!("it waits to be dropped"),
+        }
+    }
+}
+
+/// Pauses lease renewal for as long as it exists.
+struct Overdue<'a>(&'a Shared);
+
+impl<'a> Overdue<'a> {
+    fn new(shared: &'a Shared) -> Self {
+        shared.overdue.send_modify(|count| *count += 1);
+        Self(shared)
+    }
+}
+
+impl Drop for Overdue<'_> {
+    fn drop(&mut self) {
+        self.0.overdue.send_modify(|count| *count -= 1);
+    }
+}

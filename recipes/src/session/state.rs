@@ -1,0 +1,120 @@
+//! The state of a session, and the notification that a session or a hold has ended.
+
+use std::fmt;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use baton_client::BootInstant;
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+
+/// Why a session, a wait or a hold ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum LossReason {
+    /// No renewal succeeded in time. The lease has expired or is about to.
+    #[error("the session's deadline passed without an answered renewal")]
+    DeadlinePassed,
+    /// The lease no longer exists on the server: a client revoked it.
+    #[error("the session's lease was revoked")]
+    Revoked,
+    /// The session was closed in this process, or its last handle was dropped.
+    #[error("the session was closed")]
+    Closed,
+    /// The session was detached for another process, and is no longer renewed in this one.
+    #[error("the session was detached")]
+    Detached,
+    /// Another client deleted the key. The session is still alive.
+    #[error("the key was removed by somebody else: it was forced to be released")]
+    Removed,
+    /// The owner released it.
+    #[error("it was released")]
+    Released,
+    /// A job's visibility timeout passed without a heartbeat. The session is still alive.
+    #[error("its time limit passed without a heartbeat")]
+    TimeLimit,
+}
+
+/// The state of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionState {
+    /// Renewals are succeeding.
+    Safe {
+        /// The lease exists until this time, unless it is revoked.
+        until: BootInstant,
+    },
+    /// The last renewal failed or is overdue. Finish work that must not be interrupted.
+    Jeopardy {
+        /// The lease exists until this time, unless it is revoked.
+        until: BootInstant,
+    },
+    /// The session has ended permanently.
+    Lost(LossReason),
+}
+
+/// A future that resolves with the reason when a session or a hold has ended. It can be cloned, and dropping it has no effect.
+pub struct Lost {
+    state: watch::Receiver<Option<LossReason>>,
+    waiting: Option<BoxFuture<'static, LossReason>>,
+}
+
+impl Lost {
+    pub(crate) fn new(state: watch::Receiver<Option<LossReason>>) -> Self {
+        Self {
+            state,
+            waiting: None,
+        }
+    }
+
+    /// Returns the reason if the session or hold has already ended.
+    pub fn now(&self) -> Option<LossReason> {
+        *self.state.borrow()
+    }
+}
+
+impl Clone for Lost {
+    fn clone(&self) -> Self {
+        Self::new(self.state.clone())
+    }
+}
+
+impl fmt::Debug for Lost {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Lost").field(&self.now()).finish()
+    }
+}
+
+impl Future for Lost {
+    type Output = LossReason;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<LossReason> {
+        let this = self.get_mut();
+        let waiting = this.waiting.get_or_insert_with(|| {
+            let mut state = this.state.clone();
+            Box::pin(async move {
+                // A dropped sender means that the runtime is shutting down.
+                let ended = state.wait_for(Option::is_some).await;
+                ended
+                    .ok()
+                    .and_then(|reason| *reason)
+                    .unwrap_or(LossReason::Closed)
+            })
+        });
+        let reason = ready!(waiting.as_mut().poll(context));
+        this.waiting = None;
+        Poll::Ready(reason)
+    }
+}
+
+/// Returns the `reason` label for metrics.
+pub(crate) fn label_of(reason: LossReason) -> &'static str {
+    match reason {
+        LossReason::DeadlinePassed => "deadline",
+        LossReason::Revoked => "revoked",
+        LossReason::Closed => "closed",
+        LossReason::Detached => "detached",
+        LossReason::Removed => "removed",
+        LossReason::Released => "released",
+        LossReason::TimeLimit => "time limit",
+    }
+}
