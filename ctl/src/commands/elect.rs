@@ -1,4 +1,4 @@
-//! Elections: running a command while being the leader, and watching who leads.
+//! `batonctl elect`: runs a command as leader, observes an election, and hands leadership over.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -94,7 +94,7 @@ const WORDS: Words = Words {
     under: Under::Lead,
 };
 
-/// Before standing again: a cluster that is down is not to be asked all the time.
+/// Pause before campaigning again, so that a cluster that is down is not flooded.
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl Elect {
@@ -134,7 +134,7 @@ impl Elect {
             return Err(Failure::arguments("no proposal argument but -l not set"));
         }
         let mut signals = Signals::new(!self.command.is_empty())?;
-        // What cannot be reached from the start is more likely misspelt than down.
+        // An endpoint that was never reachable is more likely misspelt than down.
         let mut has_stood = false;
         let story = Story {
             quiet: self.options.quiet,
@@ -147,7 +147,7 @@ impl Elect {
                 Err(failure)
                     if self.repeat && has_stood && (failure.code == LOST || failure.is_passing) =>
                 {
-                    // Advice to look for a misspelt address is behind the first line.
+                    // Print only the first line: the rest is advice about misspelt endpoints.
                     let what = failure.text.lines().next().unwrap_or_default();
                     story.tell(format_args!("{what}; standing again"));
                     tokio::select! {
@@ -259,7 +259,7 @@ impl Elect {
         let mut changes = election.observe();
         let mut asked = None;
         loop {
-            // In this order: whoever is no candidate any more may lead by now.
+            // The order matters: a session that is no longer a candidate may have become the leader.
             let mut waiting = election.successors().await?.into_iter();
             let successor = waiting.find(|candidate| candidate.value == value);
             let mut line = election.candidates().await?.into_iter();
@@ -292,13 +292,13 @@ impl Elect {
             }
             tokio::select! {
                 change = changes.next() => drop(change.transpose()?),
-                () = tokio::time::sleep(LOOK_AGAIN) => {}
+                () = tokio::time::sleep(RECHECK_INTERVAL) => {}
             }
         }
     }
 }
 
-/// Has the server make a candidate the leader in place of the one with this token.
+/// Asks the server to replace the leader that has `token` with a candidate.
 async fn force(context: &Context, name: &str, token: Token, to: SessionId) -> Result<()> {
     let mut baton = BatonClient::new(context.client.raw().await?);
     let request = pb::HandOverRequest {
@@ -311,12 +311,12 @@ async fn force(context: &Context, name: &str, token: Token, to: SessionId) -> Re
     Ok(())
 }
 
-/// Between two looks whether the successor still stands.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+/// Interval between checks that the successor is still a candidate.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// One who leads or wants to.
+/// The leader or a candidate.
 struct Row {
-    /// `None` for one that came without.
+    /// `None` for a candidate without a priority.
     priority: Option<u16>,
     session: String,
     label: String,

@@ -1,17 +1,17 @@
-//! Writes that are done only while a lock is held.
+//! The `--fence` flag: writes that succeed only while a lock is held.
 
 use baton_client::{Compare, Op, Txn};
 use baton_proto::etcdserverpb as pb;
 use baton_recipes::Name;
+use baton_recipes_core::wait_queue::lock::read_lock_of;
 use clap::Args;
 use pb::response_op::Response;
 
-use super::lock::lock_of;
 use crate::cli::Context;
 use crate::failure::{Failure, LOST, Result};
 use crate::go;
 
-/// Where a command finds the keys of the further locks that it runs under, one a line.
+/// Environment variable with the keys of a multi-lock's other locks, one per line.
 pub const OTHER_KEYS: &str = "BATON_OTHER_LOCK_KEYS";
 
 /// Makes a write conditional on a fencing token.
@@ -29,12 +29,12 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// The flag is there.
+    /// Whether the flag was given.
     pub fn is_given(&self) -> bool {
         self.fence.is_some()
     }
 
-    /// One for each lock that has to be held; `None` without the flag.
+    /// Returns one condition per lock, or `None` without the flag.
     pub fn compares(&self) -> Result<Option<Vec<Compare>>> {
         let Some(fence) = &self.fence else {
             return Ok(None);
@@ -61,7 +61,7 @@ impl Fence {
     }
 }
 
-/// The keys of all locks that are held together, and the token that they share.
+/// Returns the keys of the held locks and their shared fencing token.
 fn from_environment() -> Result<(Vec<String>, String)> {
     let variable = |name| std::env::var(name).ok().filter(|value| !value.is_empty());
     let first = variable("BATON_LOCK_KEY");
@@ -79,7 +79,7 @@ fn from_environment() -> Result<(Vec<String>, String)> {
         })
 }
 
-/// Does an operation if all these locks are held; gives its answer and the header of the whole.
+/// Runs an operation if all these locks are held. Returns the transaction's header and the operation's response.
 pub async fn fenced(
     context: &Context,
     held: Vec<Compare>,
@@ -88,12 +88,12 @@ pub async fn fenced(
     let keys: Vec<_> = held.iter().map(|held| held.compare.key.clone()).collect();
     let txn = held.into_iter().fold(Txn::new(), Txn::when).then(op);
     for key in &keys {
-        // Any key can be a condition, but only a lock's has a line.
+        // Any key can be a fence, but only a lock's key has a queue to protect.
         let own = String::from_utf8_lossy(key);
         if let Some((name, session)) = own.rsplit_once('/')
             && let Ok(session) = session.parse()
         {
-            Name::from(lock_of(name)).check_writes(session, &txn)?;
+            Name::from(read_lock_of(name).unwrap_or(name)).check_writes(session, &txn)?;
         }
     }
     let mut answer = context.client.txn(txn).await?;
@@ -115,7 +115,7 @@ pub async fn fenced(
     Ok((answer.header, response.ok_or_else(unexpected)?))
 }
 
-/// The server's answer makes no sense.
+/// The error for a response of the wrong type.
 pub fn unexpected() -> Failure {
     Failure::error("the server answered another operation than the one that was asked")
 }

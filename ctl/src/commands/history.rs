@@ -1,4 +1,4 @@
-//! Who held which lock, and when.
+//! `batonctl history`: shows and configures the record of past lock holders and leaders.
 
 use std::time::{Duration, SystemTime};
 

@@ -1,4 +1,4 @@
-//! What `lock`, `semaphore` and `elect` share: a session, the wait in line, and what happens while it is held.
+//! Code shared by `lock`, `semaphore` and `elect`: opening a session, waiting, supervising the hold and releasing it.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
@@ -23,7 +23,7 @@ use crate::output::{Answer, on_one_line, word};
 use crate::signals::Signals;
 use crate::supervise::{self, End, Story, Task, tell_of_renewals};
 
-/// A server has so much time for its first answer, however short somebody wants to wait in line.
+/// Minimum time allowed for the server's first response, however short `--timeout` is.
 const ANSWER_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// Options shared by all commands that acquire and hold something.
@@ -54,7 +54,7 @@ pub struct Options {
 }
 
 impl Options {
-    /// Opens a session with this TTL and label, and tells if the server has made the TTL longer.
+    /// Opens a session with this TTL and label, and reports if the server raised the TTL.
     pub async fn open(
         &self,
         context: &Context,
@@ -74,15 +74,15 @@ impl Options {
         Ok(session)
     }
 
-    /// With a timeout of 0, it takes what is free, or nothing.
+    /// Whether `--timeout` is 0, which is equivalent to `--try`.
     pub fn never_waits(&self) -> bool {
         self.timeout == Some(Duration::ZERO)
     }
 
-    /// Between SIGTERM and SIGKILL, out of the time a session has without renewals.
+    /// Returns the time between SIGTERM and SIGKILL, given how long the session is safe without renewals.
     pub fn grace_of(&self, safe: Duration) -> Result<Duration> {
         let Some(grace) = self.grace else {
-            return Ok((safe / 4).min(LONGEST_GRACE));
+            return Ok((safe / 4).min(DEFAULT_GRACE_MAX));
         };
         if grace > safe / 2 {
             return Err(Failure::arguments(format!(
@@ -95,7 +95,7 @@ impl Options {
     }
 }
 
-/// A time as a number of seconds, as etcdctl takes it, or as Go writes it.
+/// Parses a number of seconds, as etcdctl does, or a Go duration.
 pub fn seconds(text: &str) -> std::result::Result<Duration, String> {
     let is_number = text.bytes().all(|it| it.is_ascii_digit() || it == b'.');
     let seconds = text.parse().ok().filter(|_| is_number);
@@ -106,7 +106,7 @@ pub fn seconds(text: &str) -> std::result::Result<Duration, String> {
     }
 }
 
-/// Something held.
+/// The guard of any kind of hold.
 pub enum Held {
     Lock(MutexGuard),
     Locks(MultiGuard),
@@ -155,7 +155,7 @@ held_from!(
     Lead(Leadership)
 );
 
-/// Words for people.
+/// The wording of a command's messages.
 #[derive(Clone, Copy, Debug)]
 pub struct Words {
     /// `the lock` or `the leadership of`.
@@ -168,28 +168,28 @@ pub struct Words {
     pub under: Under,
 }
 
-/// Who is in front of one that waits.
+/// A description of the holders and waiters ahead.
 #[derive(Debug, Default)]
 pub struct Front {
     /// The end of a sentence.
     pub text: String,
-    /// One of them is a key that is no session's.
+    /// Whether a foreign key is among them.
     is_blocked: bool,
 }
 
-/// A session with what is to be done through it.
+/// The session and settings of one acquisition.
 pub struct Holding<'a> {
     pub context: &'a Context,
     pub options: &'a Options,
     pub name: &'a str,
     pub words: Words,
     pub session: Session,
-    /// What is waited for, where that is no line of a lock.
+    /// Set when waiting for permits instead of a lock.
     pub semaphore: Option<Semaphore>,
-    /// Whoever asks for it gets it.
+    /// Whether to release on request (`--yield`).
     pub yields: bool,
     pub story: Story,
-    /// All from the beginning: one that comes between two steps must not be overheard.
+    /// Registered from the start, so that no signal is missed between two steps.
     signals: &'a mut Signals,
     grace: Duration,
 }
@@ -201,7 +201,7 @@ fn is_denied(error: &Error) -> bool {
     error.refusal().is_some_and(Refusal::is_permission_denied)
 }
 
-/// A user who may do all with the keys of a lock still needs one key for the session.
+/// Explains a denied session: permission on a lock's keys does not cover the session's own key.
 fn why_no_session(error: Error, options: &Options) -> Failure {
     let is_denied = is_denied(&error);
     let mut failure = Failure::from(error);
@@ -269,7 +269,7 @@ impl<'a> Holding<'a> {
         })
     }
 
-    /// Waits in line, and says so.
+    /// Waits in the queue and reports progress.
     pub async fn wait<G>(&mut self, acquire: Acquire<G>) -> Result<Held>
     where
         G: From<Hold> + Into<Held> + 'static,
@@ -284,13 +284,13 @@ impl<'a> Holding<'a> {
         self.wait_for(acquire.into_future(), position).await
     }
 
-    /// Waits beside the line, as candidates with a priority do, and says so.
+    /// Waits as a candidate with a priority, outside the queue, and reports progress.
     pub async fn wait_beside<G: Into<Held>>(
         &mut self,
         acquiring: impl Future<Output = std::result::Result<G, Error>>,
     ) -> Result<Held> {
         let (enqueued, position) = oneshot::channel();
-        // Whoever is in line is ahead.
+        // The whole queue is ahead of such a candidate.
         let _ = enqueued.send(Position(1));
         let Some(limit) = self.options.timeout else {
             return self.wait_for(acquiring, position).await;
@@ -327,7 +327,7 @@ impl<'a> Holding<'a> {
                         )))
                     }
                     Err(Error::Lost(reason)) => {
-                        let _ = tokio::time::timeout(FAREWELL, self.close()).await;
+                        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.close()).await;
                         Err(Failure::new(NOT_OBTAINED, format!(
                             "{} {:?} was not obtained, and the place in line is lost: {reason}",
                             self.words.what, self.name
@@ -363,7 +363,7 @@ impl<'a> Holding<'a> {
                         self.tell_of_line(&mut told).await;
                     }
                 }
-                () = tokio::time::sleep(LOOK_AGAIN), if !told.is_empty() => self.tell_of_line(&mut told).await,
+                () = tokio::time::sleep(PROGRESS_INTERVAL), if !told.is_empty() => self.tell_of_line(&mut told).await,
                 signal = self.signals.end() => {
                     self.story.tell(format_args!("gave up waiting for {} {:?}", self.words.what, self.name));
                     self.close().await;
@@ -373,7 +373,7 @@ impl<'a> Holding<'a> {
         }
     }
 
-    /// What there is without waiting, or exit code 75.
+    /// Returns the result of a try, or fails with exit code 75.
     pub async fn take<G: Into<Held>>(
         &self,
         tried: std::result::Result<Option<G>, Error>,
@@ -421,10 +421,12 @@ impl<'a> Holding<'a> {
         }
     }
 
-    /// Who is in front, if somebody is.
+    /// Describes the holders and waiters ahead, if any.
     pub async fn front(&self) -> Option<Front> {
-        // The story may wait; the lock must not wait for it.
-        tokio::time::timeout(STORY, self.look()).await.ok()?
+        // Diagnostics must not delay the acquisition.
+        tokio::time::timeout(DIAGNOSTICS_TIMEOUT, self.look())
+            .await
+            .ok()?
     }
 
     async fn look(&self) -> Option<Front> {
@@ -493,7 +495,7 @@ impl<'a> Holding<'a> {
             return self.until_signal(held).await;
         }
         let what = format!("{} {:?}", self.words.what, self.name);
-        let mut wish = None;
+        let mut request = None;
         let asked = self.asked(held.grant().clone());
         let task = Task {
             command,
@@ -506,7 +508,7 @@ impl<'a> Holding<'a> {
             stdout: None,
             what: what.clone(),
             under: self.words.under,
-            asked: Box::pin(async { wish = Some(asked.await) }),
+            asked: Box::pin(async { request = Some(asked.await) }),
         };
         let lost = held.grant().lost();
         let end = supervise::run(&self.session, lost, task, self.story, self.signals).await;
@@ -519,8 +521,8 @@ impl<'a> Holding<'a> {
                     Err(Failure::silent(code))
                 }
             }
-            Ok(End::Stopped(None)) if let Some(wish) = wish => {
-                let given = self.give(held, wish).await;
+            Ok(End::Stopped(None)) if let Some(request) = request => {
+                let given = self.give(held, request).await;
                 Err(Failure::new(
                     LOST,
                     format!("{given}; the command was stopped"),
@@ -559,7 +561,7 @@ impl<'a> Holding<'a> {
                     self.release_quietly(held).await;
                     return Err(Failure::error(format!("session expired: {reason}")));
                 }
-                wish = &mut asked => return Err(Failure::new(LOST, self.give(held, wish).await)),
+                request = &mut asked => return Err(Failure::new(LOST, self.give(held, request).await)),
                 Ok(()) = state.changed() => {
                     let state = *state.borrow_and_update();
                     tell_of_renewals(self.story, state, &what, &mut in_jeopardy);
@@ -572,14 +574,14 @@ impl<'a> Holding<'a> {
         }
     }
 
-    /// Hears what others ask of the holder, and returns once that is to be done.
-    fn asked(&self, grant: Grant) -> impl Future<Output = Wish> + Send + use<> {
+    /// Reports release requests, and resolves with the first one to act on.
+    fn asked(&self, grant: Grant) -> impl Future<Output = Request> + Send + use<> {
         let Self { words, story, .. } = *self;
         let (session, name) = (self.session.clone(), self.name.to_owned());
         let yields = self.yields;
         async move {
-            // Nothing is missed: this only spares short commands two requests.
-            tokio::time::sleep(DEAF).await;
+            // Earlier requests are still seen. The delay only saves short commands two RPCs.
+            tokio::time::sleep(LISTEN_DELAY).await;
             let what = format!("{} {name:?}", words.what);
             let mut requests = grant.revocations();
             while let Some(request) = requests.next().await {
@@ -589,8 +591,8 @@ impl<'a> Holding<'a> {
                     .and_then(|session| session.parse::<SessionId>().ok())
                     .filter(|_| words.under == Under::Lead);
                 if let Some(successor) = successor {
-                    if can_follow(&session.election(&*name), successor).await {
-                        return Wish::HandOver(successor);
+                    if can_succeed(&session.election(&*name), successor).await {
+                        return Request::HandOver(successor);
                     }
                     continue;
                 }
@@ -600,17 +602,17 @@ impl<'a> Holding<'a> {
                 };
                 story.tell(format_args!("somebody asks for {what}{why}"));
                 if yields {
-                    return Wish::Release;
+                    return Request::Release;
                 }
             }
             std::future::pending().await
         }
     }
 
-    /// Does what others asked for, and tells it.
-    async fn give(self, held: Held, wish: Wish) -> String {
+    /// Releases or hands over as requested, and returns the message to print.
+    async fn give(self, held: Held, request: Request) -> String {
         let what = format!("{} {:?}", self.words.what, self.name);
-        if let (Wish::HandOver(to), Held::Lead(leadership)) = (wish, &held) {
+        if let (Request::HandOver(to), Held::Lead(leadership)) = (request, &held) {
             let limit = self.context.flags.command_timeout;
             let handed = tokio::time::timeout(limit, leadership.hand_over(to)).await;
             if matches!(handed, Ok(Ok(_))) {
@@ -644,17 +646,17 @@ impl<'a> Holding<'a> {
                 self.name,
                 go::duration(self.session.ttl())
             ));
-            let _ = tokio::time::timeout(FAREWELL, self.close()).await;
+            let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.close()).await;
         }
     }
 
-    /// There may be nothing left to release, and nobody who answers.
+    /// Best-effort release: the hold may be gone and the server unreachable.
     async fn release_quietly(self, held: Held) {
         let gone = async {
             let _ = held.release().await;
             let _ = self.session.clone().close().await;
         };
-        let _ = tokio::time::timeout(FAREWELL, gone).await;
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, gone).await;
     }
 
     async fn close(&self) {
@@ -663,8 +665,8 @@ impl<'a> Holding<'a> {
     }
 }
 
-/// Whether the leader could hand over to this candidate. It stops its command for nothing else.
-async fn can_follow(election: &Election, successor: SessionId) -> bool {
+/// Whether a handover to this candidate can succeed. Otherwise the leader keeps its command running.
+async fn can_succeed(election: &Election, successor: SessionId) -> bool {
     let (line, waiting) = tokio::join!(election.candidates(), election.successors());
     let (Ok(line), Ok(waiting)) = (line, waiting) else {
         return false;
@@ -673,7 +675,7 @@ async fn can_follow(election: &Election, successor: SessionId) -> bool {
     line.len() == 1 && waiting.any(|candidate| candidate.session == successor)
 }
 
-/// Asks something through a session of its own.
+/// Runs a request in a temporary session.
 pub async fn with_session<T>(
     context: &Context,
     ask: impl AsyncFnOnce(&Session) -> std::result::Result<T, Error>,
@@ -684,7 +686,7 @@ pub async fn with_session<T>(
     Ok(answer?)
 }
 
-/// Waits for something. After the time limit, if there is one, that fails with exit code 75 and a sentence that ends with the time.
+/// Awaits `waiting`. On timeout, fails with exit code 75 and the message "`failed` within `limit`".
 pub async fn within<T, E: Into<Failure>>(
     limit: Option<Duration>,
     waiting: impl Future<Output = std::result::Result<T, E>>,
@@ -702,39 +704,39 @@ pub async fn within<T, E: Into<Failure>>(
     }
 }
 
-/// Ends a session that is not needed any more; if the server does not answer, it ends with its lease.
+/// Closes a session. If the server does not respond, the lease expires.
 pub async fn close(context: &Context, session: Session) {
     let _ = tokio::time::timeout(context.flags.command_timeout, session.close()).await;
 }
 
 /// The TTL of a session that holds nothing.
 pub const SHORT: Duration = Duration::from_secs(10);
-/// What others want of the holder.
+/// A request from another client to the holder.
 #[derive(Clone, Copy, Debug)]
-enum Wish {
+enum Request {
     Release,
     HandOver(SessionId),
 }
 
-/// What a leader is asked, with the session of its successor. Other programs that lead may do it, too.
+/// Prefix of a release request that asks for a handover, followed by the successor's session. Other programs may honor it, too.
 pub const HAND_OVER: &str = "hand over to session ";
-/// A holder begins to listen to others after this time.
-const DEAF: Duration = Duration::from_secs(1);
-/// A command that is asked to end is not given longer than that by default.
-const LONGEST_GRACE: Duration = Duration::from_secs(5);
-/// To a server that did not answer before.
-const FAREWELL: Duration = Duration::from_secs(1);
-/// To find out what is only told.
-const STORY: Duration = Duration::from_secs(1);
-/// Between two looks at who is in front.
-const LOOK_AGAIN: Duration = Duration::from_secs(5);
+/// Delay before a holder watches for release requests.
+const LISTEN_DELAY: Duration = Duration::from_secs(1);
+/// Upper bound on the default grace period.
+const DEFAULT_GRACE_MAX: Duration = Duration::from_secs(5);
+/// Timeout for cleanup after the server has already failed to respond.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for reads that only feed messages.
+const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Interval between progress reports while waiting.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The exit code of a process that ended because of a signal.
 pub fn code_of(signal: Signal) -> u8 {
     u8::try_from(128 + signal.as_raw()).unwrap_or(255)
 }
 
-/// Why a command was stopped, for people.
+/// Describes why a command was stopped.
 pub fn why(reason: Option<LossReason>) -> String {
     reason.map_or_else(
         || "no renewal was answered in time".to_owned(),
@@ -742,7 +744,7 @@ pub fn why(reason: Option<LossReason>) -> String {
     )
 }
 
-/// Who holds or waits, for people.
+/// Describes a holder or waiter.
 pub fn who(waiter: &Waiter) -> String {
     match (on_one_line(&waiter.label), waiter.session) {
         (label, None) if label.is_empty() => format!("no session: the key {:?}", waiter.key),
@@ -752,7 +754,7 @@ pub fn who(waiter: &Waiter) -> String {
     }
 }
 
-/// Who this is: `alice@web1 pid 4711: ./report.sh`.
+/// Returns the default session label, such as `alice@web1 pid 4711: ./report.sh`.
 fn label(command: &[OsString]) -> String {
     let user = ["USER", "LOGNAME"]
         .iter()

@@ -1,10 +1,10 @@
-//! Locks: running commands under them, and looking at who holds and who waits.
+//! `batonctl lock`: runs a command under a lock, and lists, shows and force-releases locks.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
-use baton_client::{Get, mvccpb::KeyValue};
+use baton_client::Get;
 use baton_proto::v1 as pb;
 use baton_proto::v1::ask_to_release_request::Of;
 use baton_proto::v1::baton_client::BatonClient;
@@ -13,10 +13,10 @@ use clap::{Args, Subcommand};
 
 use super::fence::OTHER_KEYS;
 use super::hold::{Holding, Options, Words, who};
-use super::{stray, text};
+use super::stray::{self, name_of};
+use super::text;
 use crate::cli::{Context, is_slip};
 use crate::failure::{Failure, Result};
-use crate::go;
 use crate::guard::Under;
 use crate::output::{self, Column, complain, json_line, table_or_columns, word};
 use crate::signals::Signals;
@@ -168,7 +168,7 @@ impl Lock {
     }
 }
 
-/// `lock shwo NAME` would take a lock called `shwo`, to run a program that there is not.
+/// Catches typos: `lock shwo NAME` would acquire a lock called `shwo` to run a program that does not exist.
 fn refuse_slip(name: &str, command: &[OsString]) -> Result<()> {
     let [program, ..] = command else {
         return Ok(());
@@ -195,7 +195,7 @@ fn is_program(name: &OsStr) -> bool {
 
 impl Run {
     async fn run(self, context: &Context) -> Result<()> {
-        // A name can stand behind the separator too: one that is a subcommand's.
+        // The name may follow `--`, which allows names that are also subcommands.
         let words: Vec<OsString> = self
             .arguments
             .iter()
@@ -252,7 +252,7 @@ impl Run {
     }
 }
 
-/// Removes who holds or waits with this token.
+/// Removes the holder or waiter with this token.
 async fn release(context: &Context, name: &str, token: Token) -> Result<()> {
     match LockInfo::force_release(&context.client, &name.into(), token).await {
         Ok(_) => output::print(format!("Lock {name} released from token {token}\n")),
@@ -264,7 +264,7 @@ async fn release(context: &Context, name: &str, token: Token) -> Result<()> {
     }
 }
 
-/// Tells the holders, or the one with this token, that somebody would like to have the lock.
+/// Sends a release request to all holders, or to the one with this token.
 async fn ask_to_release(
     context: &Context,
     name: String,
@@ -297,7 +297,7 @@ async fn time_left(context: &Context, waiter: &Waiter) -> i64 {
     left.map_or(-1, |left| left.ttl)
 }
 
-/// What is left, for people. Only a session's key is known to end.
+/// Formats the remaining TTL, which only a session's key has.
 fn left(waiter: &Waiter, ttl: i64) -> String {
     match waiter.session {
         Some(_) => format!("{ttl}s"),
@@ -311,7 +311,7 @@ async fn show(context: &Context, name: &str) -> Result<()> {
     let mut rows = Vec::new();
     for (place, waiter) in info.holder.iter().chain(&info.waiters).enumerate() {
         rows.push(Row {
-            // Those who read together are all holders.
+            // All leading readers are holders, at position 0.
             place: (place + 1).saturating_sub(holders),
             ttl: time_left(context, waiter).await,
             waiter: waiter.clone(),
@@ -346,7 +346,7 @@ async fn show(context: &Context, name: &str) -> Result<()> {
     table_or_columns(&context.output, &columns, cells)
 }
 
-/// One in the line.
+/// A holder or waiter in the output of `lock show`.
 struct Row {
     place: usize,
     ttl: i64,
@@ -393,26 +393,6 @@ impl Row {
         json.text("label", &waiter.label);
         json.bytes("value", &waiter.value);
     }
-}
-
-/// The lock whose line a place is in: readers stand a little further down.
-pub fn lock_of(place: &str) -> &str {
-    let Some((name, number)) = place.rsplit_once("/+readers/") else {
-        return place;
-    };
-    match number.parse::<u32>() {
-        Ok(_) => name,
-        Err(_) => place,
-    }
-}
-
-/// A lock's name, if a key is that of one who holds or waits: the name, and the lease in hexadecimal.
-pub fn name_of(pair: &KeyValue) -> Option<&str> {
-    let key = std::str::from_utf8(&pair.key).ok()?;
-    let (name, lease) = key.rsplit_once('/')?;
-    let is_waiter = pair.lease != 0 && go::parse_int(lease, 16) == Ok(pair.lease);
-    let is_ours = name.starts_with("baton.recipes/");
-    (is_waiter && !is_ours && !name.is_empty()).then_some(lock_of(name))
 }
 
 async fn list(context: &Context, prefix: &str) -> Result<()> {
@@ -489,29 +469,5 @@ async fn list(context: &Context, prefix: &str) -> Result<()> {
     table_or_columns(&context.output, &columns, cells)
 }
 
-/// Keys read at once.
+/// Number of keys per range request.
 const PAGE: i64 = 1000;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn pair(key: &'static str, lease: i64) -> KeyValue {
-        KeyValue {
-            key: key.into(),
-            lease,
-            ..Default::default()
-        }
-    }
-
-    #[test]
-    fn only_keys_named_after_their_lease_are_locks() {
-        assert_eq!(name_of(&pair("a/b/1f", 31)), Some("a/b"));
-        assert_eq!(name_of(&pair("a/-5", -5)), Some("a"));
-        assert_eq!(name_of(&pair("a/+readers/2/1f", 31)), Some("a"));
-        assert_eq!(name_of(&pair("a/1f", 0)), None);
-        assert_eq!(name_of(&pair("a/1f", 30)), None);
-        assert_eq!(name_of(&pair("1f", 31)), None);
-        assert_eq!(name_of(&pair("baton.recipes/sessions/1f", 31)), None);
-    }
-}

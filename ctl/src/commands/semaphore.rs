@@ -1,4 +1,4 @@
-//! Semaphores: running commands of which only so many may run at a time.
+//! `batonctl semaphore`: runs a command while holding permits, shows a semaphore, and sets its limit.
 
 use std::ffi::OsString;
 

@@ -1,4 +1,4 @@
-//! Why somebody waits.
+//! `batonctl why`: explains a blocked lock, semaphore or job queue.
 
 use std::collections::BTreeMap;
 
@@ -6,6 +6,7 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::why_request::Of;
 use baton_recipes::SessionId;
+use baton_recipes_core::wait_queue::keys;
 use clap::Args;
 
 use crate::cli::Context;
@@ -43,21 +44,21 @@ impl Why {
         let answer = baton.why(pb::WhyRequest { of: Some(of) }).await;
         let answer = answer.map_err(|status| Failure::error(status.message().to_owned()))?;
         let answer = answer.into_inner();
-        let mut people = People::default();
+        let mut names = SessionNames::default();
         for place in &answer.places {
-            people.meet(context, place.session, &place.value).await;
+            names.load(context, place.session, &place.value).await;
         }
         for wait in answer.waits.iter().chain(&answer.deadlock) {
-            people.meet(context, wait.session, &wait.value).await;
-            people.meet(context, wait.behind, "").await;
+            names.load(context, wait.session, &wait.value).await;
+            names.load(context, wait.behind, "").await;
         }
         match context.output.is_json() {
-            true => self.print_json(&answer, &people),
-            false => output::print(self.tell(&answer, &people)),
+            true => self.print_json(&answer, &names),
+            false => output::print(self.render(&answer, &names)),
         }
     }
 
-    fn tell(&self, answer: &pb::WhyResponse, people: &People) -> String {
+    fn render(&self, answer: &pb::WhyResponse, names: &SessionNames) -> String {
         let name = on_one_line(&self.name);
         let mut text = String::new();
         let mut line = |words: String| {
@@ -72,7 +73,7 @@ impl Why {
         }
         let mut place = 0;
         for one in &answer.places {
-            let who = people.who(one.session);
+            let who = names.who(one.session);
             let time = go::duration(std::time::Duration::from_secs(one.since_ms / 1000));
             if !one.holds {
                 place += 1;
@@ -100,7 +101,7 @@ impl Why {
                 "" => "something else".to_owned(),
                 name => format!("\"{}\"", on_one_line(name)),
             };
-            let (who, before) = (people.who(wait.session), people.who(wait.behind));
+            let (who, before) = (names.who(wait.session), names.who(wait.behind));
             format!("{who} waits for {what}, where {before} is before it")
         };
         for wait in &answer.waits {
@@ -118,7 +119,7 @@ impl Why {
         text
     }
 
-    fn print_json(&self, answer: &pb::WhyResponse, people: &People) -> Result<()> {
+    fn print_json(&self, answer: &pb::WhyResponse, names: &SessionNames) -> Result<()> {
         json_line(|json| {
             json.object(|json| {
                 json.field("name").text(&self.name);
@@ -126,7 +127,7 @@ impl Why {
                     json.object(|json| {
                         json.field("holds").plain(place.holds);
                         json.field("session").text(&hex(place.session));
-                        json.text("who", people.name(place.session));
+                        json.text("who", names.name(place.session));
                         json.field("token").plain(place.fencing_token);
                         json.field("since_ms").plain(place.since_ms);
                         json.text("job", &place.job);
@@ -136,7 +137,7 @@ impl Why {
                     json.field(field).array(waits, |json, wait| {
                         json.object(|json| {
                             json.field("session").text(&hex(wait.session));
-                            json.text("who", people.name(wait.session));
+                            json.text("who", names.name(wait.session));
                             json.field("name").text(&wait.name);
                             json.field("behind").text(&hex(wait.behind));
                         });
@@ -151,19 +152,19 @@ fn hex(session: i64) -> String {
     SessionId::from_lease(session).to_string()
 }
 
-/// What sessions say of themselves: by a label, or by the value of their place.
+/// Display names of sessions: the label, or else the value of the waiter's key.
 #[derive(Default)]
-struct People(BTreeMap<i64, String>);
+struct SessionNames(BTreeMap<i64, String>);
 
-impl People {
-    async fn meet(&mut self, context: &Context, session: i64, value: &str) {
+impl SessionNames {
+    async fn load(&mut self, context: &Context, session: i64, value: &str) {
         if let Some(name) = self.0.get_mut(&session) {
             if name.is_empty() {
                 *name = value.to_owned();
             }
             return;
         }
-        let label = format!("baton.recipes/sessions/{}", hex(session));
+        let label = keys::session(session);
         let label = context.client.get(label).await.ok();
         let label = label.and_then(|mut found| found.kvs.pop());
         let label = label.map(|label| String::from_utf8_lossy(&label.value).into_owned());
