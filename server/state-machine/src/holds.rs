@@ -1,38 +1,35 @@
-//! Who held which lock, and when: a record that compaction leaves alone.
+//! Hold history: which session held which lock and when. Compaction does not affect it.
 //!
-//! A hold begins when its key becomes the first in line, and ends when it is not any more, whatever client did that. The times
-//! come with the entries.
+//! A hold begins when its key becomes first in the queue and ends when the key stops being first, whichever client caused that.
+//! Times come from the log entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::log::command::Op;
 use baton_proto::log::stored_hold::End;
 use baton_proto::log::{Command, StoredHold};
+use baton_recipes_core::RESERVED;
+use baton_recipes_core::wait_queue::keys;
+use baton_recipes_core::wait_queue::lock::READERS;
 use bytes::Bytes;
 
 use crate::entry::with_value;
 use crate::revision::Changes;
-use crate::{Archive, Event, Holder, Response, State, place, rows};
+use crate::{Archive, Event, Holder, Response, State, rows};
 
-/// Longest name of a lock that is recorded.
+/// Locks with longer names are not recorded.
 const NAME_BYTES_MAX: usize = 4096;
-/// So much is recorded of what a holder says of itself.
+/// Values and labels are truncated to this length.
 const VALUE_BYTES_MAX: usize = 256;
-/// The recipes keep their own keys under this. In its directory `sessions/`, each session has a key that says what it is.
-pub(crate) const RECIPES: &[u8] = b"baton.recipes/";
-const SESSIONS: &[u8] = b"baton.recipes/sessions";
-/// Those who only read under a lock stand in its line behind this.
-const READERS: &[u8] = b"/+readers/";
-
-/// The record.
+/// The hold history.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Holds {
-    /// How many are kept of those that are over. 0: none is recorded.
+    /// Number of finished holds to keep. 0 disables recording.
     count: u32,
-    over: BTreeMap<u64, StoredHold>,
-    /// By the names of their locks.
-    lasting: BTreeMap<Bytes, (u64, StoredHold)>,
-    /// The number of the last that began.
+    finished: BTreeMap<u64, StoredHold>,
+    /// Current holds and their numbers, by lock name.
+    active: BTreeMap<Bytes, (u64, StoredHold)>,
+    /// Number of the most recent hold.
     last: u64,
 }
 
@@ -41,13 +38,13 @@ impl Holds {
         self.count
     }
 
-    /// Takes in what is stored.
+    /// Loads a stored hold.
     pub fn restore(&mut self, number: u64, hold: StoredHold) {
         self.last = self.last.max(number);
         if hold.end() == End::None {
-            self.lasting.insert(hold.lock.clone(), (number, hold));
+            self.active.insert(hold.lock.clone(), (number, hold));
         } else {
-            self.over.insert(number, hold);
+            self.finished.insert(number, hold);
         }
     }
 
@@ -59,63 +56,75 @@ impl Holds {
         self.count = count;
         changes.rows.push(rows::history(count));
         if count == 0 {
-            let lasting = self.lasting.values().map(|(number, _)| number);
-            let all = self.over.keys().chain(lasting);
+            let active = self.active.values().map(|(number, _)| number);
+            let all = self.finished.keys().chain(active);
             changes
                 .rows
                 .extend(all.map(|number| rows::hold(*number, None)));
             *self = Self::default();
         }
-        self.forget(changes);
+        self.trim(changes);
     }
 
-    /// Forgets the first of those that are over, while there are too many.
-    fn forget(&mut self, changes: &mut Changes) {
-        while self.over.len() > self.count as usize
-            && let Some((number, _)) = self.over.pop_first()
+    /// Drops the oldest finished holds beyond `count`.
+    fn trim(&mut self, changes: &mut Changes) {
+        while self.finished.len() > self.count as usize
+            && let Some((number, _)) = self.finished.pop_first()
         {
             changes.rows.push(rows::hold(number, None));
         }
     }
 
     fn end(&mut self, lock: &Bytes, end: End, time: u64, changes: &mut Changes) {
-        if let Some((number, mut hold)) = self.lasting.remove(lock) {
-            // Another member may have another time.
+        if let Some((number, mut hold)) = self.active.remove(lock) {
+            // The two times may come from different members' clocks.
             hold.until = time.max(hold.from);
             hold.set_end(end);
             changes.rows.push(rows::hold(number, Some(&hold)));
-            self.over.insert(number, hold);
-            self.forget(changes);
+            self.finished.insert(number, hold);
+            self.trim(changes);
         }
     }
 
     fn begin(&mut self, hold: StoredHold, changes: &mut Changes) {
         self.last += 1;
         changes.rows.push(rows::hold(self.last, Some(&hold)));
-        self.lasting.insert(hold.lock.clone(), (self.last, hold));
+        let replaced = self.active.insert(hold.lock.clone(), (self.last, hold));
+        assert!(
+            replaced.is_none(),
+            "a lock's previous hold must end before the next begins"
+        );
     }
 }
 
 impl State {
-    /// How many holds are remembered that are over; 0 where none are recorded.
+    /// Returns the number of finished holds to keep; 0 if recording is disabled.
     pub fn holds_kept(&self) -> u32 {
         self.holds.count()
     }
 
-    /// The holds that are recorded, with numbers above `after`, in the order in which they began.
+    /// Returns the recorded holds with numbers above `after`, in the order in which they began.
     pub fn holds_after(&self, after: u64) -> impl Iterator<Item = (u64, &StoredHold)> {
-        let mut lasting: BTreeMap<u64, &StoredHold> = BTreeMap::new();
-        let all = self.holds.lasting.values();
-        lasting.extend(
+        let mut active: BTreeMap<u64, &StoredHold> = BTreeMap::new();
+        let all = self.holds.active.values();
+        active.extend(
             all.filter(|(number, _)| *number > after)
                 .map(|(number, hold)| (*number, hold)),
         );
-        let mut over = self.holds.over.range(after.saturating_add(1)..).peekable();
-        let mut lasting = lasting.into_iter().peekable();
-        std::iter::from_fn(move || match (over.peek(), lasting.peek()) {
-            (Some((ended, _)), Some((lasts, _))) if lasts < ended => lasting.next(),
-            (None, _) => lasting.next(),
-            (Some(_), _) => over.next().map(|(number, hold)| (*number, hold)),
+        let mut finished = self
+            .holds
+            .finished
+            .range(after.saturating_add(1)..)
+            .peekable();
+        let mut active = active.into_iter().peekable();
+        std::iter::from_fn(move || match (finished.peek(), active.peek()) {
+            (Some((finished_number, _)), Some((active_number, _)))
+                if active_number < finished_number =>
+            {
+                active.next()
+            }
+            (None, _) => active.next(),
+            (Some(_), _) => finished.next().map(|(number, hold)| (*number, hold)),
         })
     }
 
@@ -124,7 +133,7 @@ impl State {
         Response::Done
     }
 
-    /// Takes note of who holds what after a command.
+    /// Records the holds that a command began or ended.
     pub(crate) fn record_holds(
         &mut self,
         command: &Command,
@@ -141,19 +150,19 @@ impl State {
         for lock in locks {
             let holder = self.holder(&lock);
             let token = holder.as_ref().map(|holder| holder.fencing_token);
-            let before = self.holds.lasting.get(&lock);
+            let before = self.holds.active.get(&lock);
             if before.map(|(_, hold)| hold.fencing_token) == token {
                 continue;
             }
             self.holds.end(&lock, end, command.time, changes);
-            let begun = holder.and_then(|it| self.begun(lock, &it, command.time, archive));
-            if let Some(hold) = begun {
+            let new_hold = holder.and_then(|it| self.new_hold(lock, &it, command.time, archive));
+            if let Some(hold) = new_hold {
                 self.holds.begin(hold, changes);
             }
         }
     }
 
-    fn begun(
+    fn new_hold(
         &self,
         lock: Bytes,
         holder: &Holder,
@@ -161,37 +170,37 @@ impl State {
         archive: &dyn Archive,
     ) -> Option<StoredHold> {
         let own = self.index.get(&holder.key)?;
-        let label = self.index.get(&place(SESSIONS, own.0.lease));
-        let cut = |value: &[u8]| Bytes::copy_from_slice(&value[..value.len().min(VALUE_BYTES_MAX)]);
-        let some = |visible| with_value(visible, archive, cut);
+        let label = self.index.get(keys::session(own.0.lease).as_bytes());
+        let truncate =
+            |value: &[u8]| Bytes::copy_from_slice(&value[..value.len().min(VALUE_BYTES_MAX)]);
+        let value_of = |visible| with_value(visible, archive, truncate);
         Some(StoredHold {
             lock,
             fencing_token: holder.fencing_token,
             session: own.0.lease,
-            label: label.map(some).unwrap_or_default(),
-            value: some(own),
+            label: label.map(value_of).unwrap_or_default(),
+            value: value_of(own),
             from,
             ..StoredHold::default()
         })
     }
 }
 
-/// The lock in whose line somebody came or went.
+/// Returns the lock whose queue an event joined or left.
 fn lock_of(event: &Event) -> Option<Bytes> {
-    // Whoever was there before, and still is, only changed the value.
+    // With an unchanged lease, only the value changed.
     let leases = [event.kv.lease, event.lease_before()];
     if leases[0] == leases[1] {
         return None;
     }
-    let key = &event.kv.key;
-    let slash = key.iter().rposition(|byte| *byte == b'/')?;
-    let name = &key[..slash];
-    let is_place = leases
-        .iter()
-        .any(|lease| *lease != 0 && place(name, *lease) == *key);
-    if !is_place || name.starts_with(RECIPES) || name.len() > NAME_BYTES_MAX {
+    let mut leases = leases.into_iter().filter(|lease| *lease != 0);
+    let name = leases.find_map(|lease| keys::waiter_directory(&event.kv.key, lease))?;
+    if name.starts_with(RESERVED.as_bytes()) || name.len() > NAME_BYTES_MAX {
         return None;
     }
-    let readers = name.windows(READERS.len()).position(|part| part == READERS);
-    Some(Bytes::copy_from_slice(&name[..readers.unwrap_or(slash)]))
+    // A reader's directory continues with `/+readers/` after the name of the lock.
+    let is_readers =
+        |part: &[u8]| matches!(part, [b'/', segment @ .., b'/'] if segment == READERS.as_bytes());
+    let end = name.windows(READERS.len() + 2).position(is_readers);
+    Some(Bytes::copy_from_slice(&name[..end.unwrap_or(name.len())]))
 }

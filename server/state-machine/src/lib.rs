@@ -32,7 +32,7 @@ mod load;
 mod members;
 pub mod planted;
 mod range_scan;
-pub mod reserved;
+mod reserved; // TEMP-ALIAS
 mod restoring;
 mod revision;
 mod rows;
@@ -61,11 +61,12 @@ pub use key_range::KeyRange;
 pub use lease::Lease;
 pub use load::{LoadError, Loading};
 pub use range_scan::RangeScan;
+pub use reserved::hex; // TEMP-ALIAS
 pub use rows::COMPACT as COMPACT_KEY;
 pub use state::State;
 pub use txn_scan::TxnScan;
-pub use values::ValuesKept;
-pub use wait_queue::{Holder, hex, place};
+pub use values::ValuesKept; // TEMP-ALIAS
+pub use wait_queue::Holder;
 
 /// One changed row of the state store: what survives a restart, and what a snapshot is made of.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,38 +1,28 @@
-//! Who stands in line under a name: live keys of a directory, in the order of their create revisions.
+//! Wait queue queries: the live keys of a directory, ordered by create revision.
 
+use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 
 use crate::State;
 use crate::entry::KeyEntry;
 use crate::key_range::KeyRange;
 
-/// A lease as keys have it.
-pub fn hex(lease: i64) -> String {
-    let sign = if lease < 0 { "-" } else { "" };
-    format!("{sign}{:x}", lease.unsigned_abs())
-}
-
-/// The key by which the owner of `lease` stands in line for `name`.
-pub fn place(name: &[u8], lease: i64) -> Bytes {
-    [name, b"/", hex(lease).as_bytes()].concat().into()
-}
-
-/// Who has a lock, or leads.
+/// The exclusive holder of a lock, or the leader of an election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Holder {
-    /// The key of the hold.
+    /// The holder's key.
     pub key: Bytes,
-    /// Its create revision.
+    /// Create revision of the key.
     pub fencing_token: i64,
 }
 
 impl State {
-    /// Who holds a lock, or leads. Those who only read together hold nothing.
+    /// Returns the exclusive holder of a lock or election. Readers are not holders here.
     pub fn holder(&self, name: &[u8]) -> Option<Holder> {
         let first = self.first_created(&KeyRange::directory(name))?;
         let (first, _) = self.index.get(first)?;
-        // Whoever writes may have another place, among those who read, which was made at the same revision.
-        let key = place(name, first.lease);
+        // The first key may be the writer's standby reader key, which has the same create revision.
+        let key = keys::waiter(name, first.lease);
         let (own, _) = self.index.get(&key)?;
         let is_hold = first.lease != 0
             && (own.lease, own.create_revision) == (first.lease, first.create_revision);
@@ -42,37 +32,37 @@ impl State {
         })
     }
 
-    /// The create revision of a key, `None` where it does not exist.
+    /// Returns the create revision of a key, if it exists.
     pub fn create_revision(&self, key: &[u8]) -> Option<i64> {
         Some(self.index.get(key)?.0.create_revision)
     }
 
-    /// The lease that a key is attached to, 0 for none; `None` where it does not exist.
+    /// Returns the lease of a key (0 for none), if it exists.
     pub fn lease_of(&self, key: &[u8]) -> Option<i64> {
         Some(self.index.get(key)?.0.lease)
     }
 
-    /// The revision of a key's last modification, `None` where it does not exist.
+    /// Returns the mod revision of a key, if it exists.
     pub fn mod_revision(&self, key: &[u8]) -> Option<i64> {
         Some(self.index.get(key)?.0.main)
     }
 
-    /// The key of `directory` created last before `create_revision`.
+    /// Returns the newest key of `directory` that is older than `create_revision`.
     pub fn predecessor(&self, directory: &KeyRange, create_revision: i64) -> Option<&[u8]> {
         self.last_created(directory, create_revision, |_| true)
     }
 
-    /// The same without the keys of `apart`, which has whole directories of it.
+    /// Like [`predecessor`](Self::predecessor), but skips `excluded`, which must consist of whole subdirectories.
     pub fn predecessor_but(
         &self,
         directory: &KeyRange,
-        apart: &KeyRange,
+        excluded: &KeyRange,
         create_revision: i64,
     ) -> Option<&[u8]> {
-        self.last_created(directory, create_revision, |key| !apart.contains(key))
+        self.last_created(directory, create_revision, |key| !excluded.contains(key))
     }
 
-    /// `counts` says the same of all keys of a directory.
+    /// `counts` must return the same result for all keys of a subdirectory.
     fn last_created(
         &self,
         directory: &KeyRange,
@@ -92,7 +82,7 @@ impl State {
             .map(|(_, key)| key)
     }
 
-    /// The key of `directory` created first after `create_revision`.
+    /// Returns the oldest key of `directory` that is newer than `create_revision`.
     pub fn successor(&self, directory: &KeyRange, create_revision: i64) -> Option<&[u8]> {
         let after = create_revision + 1;
         let Some(covering) = self.index.covering(directory) else {
@@ -104,23 +94,23 @@ impl State {
         self.created(first).min().map(|(_, key)| key)
     }
 
-    /// Keys of `directory` created before `create_revision`, in no order: all, or at least `most`.
-    pub fn earlier(&self, directory: &KeyRange, create_revision: i64, most: usize) -> Vec<&[u8]> {
+    /// Returns the keys of `directory` older than `create_revision`, unordered: all of them, or at least `enough`.
+    pub fn earlier(&self, directory: &KeyRange, create_revision: i64, enough: usize) -> Vec<&[u8]> {
         let before = create_revision - 1;
         match self.index.covering(directory) {
             Some(covering) => {
-                let first = covering.first_created(i64::MIN, before, most);
+                let first = covering.first_created(i64::MIN, before, enough);
                 self.created(first).map(|(_, key)| key).collect()
             }
             None => {
                 let created = self.created_in(directory);
                 let earlier = created.filter(|(created, _)| *created <= before);
-                earlier.take(most).map(|(_, key)| key).collect()
+                earlier.take(enough).map(|(_, key)| key).collect()
             }
         }
     }
 
-    /// The key of `directory` created first.
+    /// Returns the oldest key of `directory`.
     pub fn first_created(&self, directory: &KeyRange) -> Option<&[u8]> {
         let Some(covering) = self.index.covering(directory) else {
             return Some(self.created_in(directory).min()?.1);
@@ -129,7 +119,7 @@ impl State {
         self.created(first).min().map(|(_, key)| key)
     }
 
-    /// How many keys of `directory` were created before `revision`. Visits each.
+    /// Counts the keys of `directory` older than `revision`, in linear time.
     pub fn ahead(&self, directory: &KeyRange, revision: i64) -> usize {
         match self.index.covering(directory) {
             Some(covering) => covering.created_before(revision),
@@ -140,18 +130,18 @@ impl State {
         }
     }
 
-    /// The keys of all directories in `range`, one directory after the other, and in each the first created first.
+    /// Returns the keys in `range`, ordered by directory and then by create revision.
     pub fn by_directory(&self, range: &KeyRange) -> impl Iterator<Item = &[u8]> {
         self.index.by_directory(range).map(KeyEntry::key)
     }
 
-    /// Live keys, each with its create revision.
+    /// Pairs each live key with its create revision.
     fn created(&self, keys: Vec<Vec<u8>>) -> impl Iterator<Item = (i64, &[u8])> {
         let found = keys.into_iter().filter_map(|key| self.index.find(&key));
         found.filter_map(|entry| Some((entry.created()?, entry.key())))
     }
 
-    /// By a scan: the index keeps no order over so many directories.
+    /// Scans `directory`. This is the fallback when it has too many subdirectories for the index.
     fn created_in(&self, directory: &KeyRange) -> impl Iterator<Item = (i64, &[u8])> {
         let keys = self.index.live(directory);
         keys.filter_map(|entry| Some((entry.created()?, entry.key())))

@@ -5,6 +5,7 @@ use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest};
 use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, Command};
+use baton_recipes_core::wait_queue;
 use bytes::Bytes;
 
 use super::grants::{Access, Rights};
@@ -12,7 +13,7 @@ use super::{Auth, session_keys};
 use crate::index::Index;
 use crate::lease::LeaseTable;
 use crate::planted::{Mutant, planted};
-use crate::{ApplyError, KeyRange, State, reserved};
+use crate::{ApplyError, KeyRange, State};
 
 /// Checks that the caller may renew, revoke and attach keys to a lease.
 type LeaseCheck<'a> = &'a mut dyn FnMut(i64) -> Result<(), ApplyError>;
@@ -90,7 +91,7 @@ impl State {
         self.auth.rights(caller)?.check(Access::Write, &one(key))
     }
 
-    /// Checks access to each key of a lease, except [markers](reserved::is_marker). A lease that does not exist has no keys.
+    /// Checks access to each key of a lease, except [markers](wait_queue::keys::is_marker). A lease that does not exist has no keys.
     ///
     /// # Errors
     /// The caller may not.
@@ -198,7 +199,7 @@ fn may_delete(
     if delete.prev_kv {
         may_access(rights, leases, Access::Read, &range)?;
     }
-    let prefix = reserved::RESERVED.as_bytes();
+    let prefix = baton_recipes_core::RESERVED.as_bytes();
     if !range.start().starts_with(prefix) && !range.contains(prefix) {
         return Ok(());
     }
@@ -209,7 +210,7 @@ fn may_delete(
 /// Checks that the caller may write the hold, if any, that a reserved key refers to. Otherwise permission for `baton.recipes/`
 /// would suffice to stand in any election, or to depose any holder.
 fn may_affect_hold(rights: &Rights<'_>, key: &[u8]) -> Result<(), ApplyError> {
-    match reserved::hold_of(key).filter(|_| rights.has_recipe_rules()) {
+    match wait_queue::referenced_hold(key).filter(|_| rights.has_recipe_rules()) {
         Some(hold) => rights.check(Access::Write, &one(&hold)),
         None => Ok(()),
     }
@@ -255,7 +256,7 @@ fn check_keys<'a>(
     }
     // Others attach markers, so markers must not change who can use the lease.
     keys.into_iter()
-        .filter(|key| !(rights.has_recipe_rules() && reserved::is_marker(key)))
+        .filter(|key| !(rights.has_recipe_rules() && wait_queue::keys::is_marker(key)))
         // Listing leases takes read access, and must not reveal sessions that hold nothing yet.
         .filter(|key| {
             access == Access::Read || session_keys::lease_of(rights, access, key).is_none()
