@@ -1,5 +1,4 @@
-//! What lock and campaign have in common: standing in line until the turn comes, and the answer that
-//! tells so.
+//! Blocking acquisition for etcd's `Lock` and `Campaign` RPCs, and the wait metrics that all recipes share.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,17 +10,17 @@ use tonic::Response;
 use tonic::metadata::MetadataMap;
 
 use super::Coordinator;
-use super::wait_queue::{NoPlace, Place, Spot};
+use super::wait_queue::{Position, WaitError, Waiter};
 use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
 use crate::rpc::metadata::FENCING_TOKEN;
 use crate::rpc::receipt::Receipt;
 
-/// Seconds a hold lives whose caller brought no lease.
+/// TTL in seconds of the lease for a request without one.
 const ORPHAN_TTL: i64 = 60;
 
-/// What one stands in line for.
+/// The kind of recipe, which selects the metrics and the expiry error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Lock,
@@ -53,7 +52,7 @@ impl Kind {
         }
     }
 
-    fn lapsed(self) -> Counter {
+    fn expirations(self) -> Counter {
         match self {
             Self::Lock => counter!("baton_lock_expired_total"),
             Self::Election => counter!("baton_election_expired_total"),
@@ -70,7 +69,7 @@ impl Kind {
     }
 }
 
-/// A call that stands in line. Dropped before it is told how that ended, its caller went away.
+/// Tracks a waiting call in the metrics. If it is dropped without an outcome, the call counts as cancelled.
 pub(crate) struct Waiting {
     kind: Kind,
     has_ended: AtomicBool,
@@ -89,17 +88,17 @@ impl Waiting {
         self.has_ended.store(true, Ordering::Relaxed);
     }
 
-    /// The caller was told that it holds.
+    /// Records that the client was told that it holds.
     pub(crate) fn granted(&self) {
         self.ended();
         self.kind.granted().increment(1);
     }
 
-    /// The caller is told why it never will.
+    /// Records that the call failed.
     pub(crate) fn failed(&self, error: &RpcError) {
         self.ended();
         if *error == self.kind.expired() {
-            self.kind.lapsed().increment(1);
+            self.kind.expirations().increment(1);
         }
     }
 }
@@ -113,36 +112,36 @@ impl Drop for Waiting {
     }
 }
 
-impl From<NoPlace> for RpcError {
-    fn from(error: NoPlace) -> Self {
+impl From<WaitError> for RpcError {
+    fn from(error: WaitError) -> Self {
         match error {
-            NoPlace::Failed(error) => error.into(),
-            NoPlace::InLine => Self::InLineAlready,
-            NoPlace::NotNow => Self::HeldByAnother,
-            NoPlace::Expired => Self::MutexExpired,
-            NoPlace::TooManyPermits => Self::TooManyPermits,
-            NoPlace::NoLimit => Self::StoredLimit,
-            NoPlace::Unread(error) => error.into(),
+            WaitError::Failed(error) => error.into(),
+            WaitError::AlreadyQueued => Self::InLineAlready,
+            WaitError::NotFree => Self::HeldByAnother,
+            WaitError::Expired => Self::MutexExpired,
+            WaitError::TooManyPermits => Self::TooManyPermits,
+            WaitError::InvalidLimit => Self::StoredLimit,
+            WaitError::Read(error) => error.into(),
         }
     }
 }
 
-/// What is held.
+/// An acquired lock or leadership.
 pub(crate) struct Held {
-    pub place: Place,
-    /// The lease it lives by.
+    pub waiter: Waiter,
+    /// Lease of the holder's key.
     pub lease: i64,
-    /// The revision that made it so.
+    /// Revision at which it was acquired.
     pub since: i64,
     waiting: Waiting,
 }
 
 impl Coordinator {
-    /// Stands in line for `name` until it is held. Dropped before, the place is given up.
+    /// Waits until the caller holds `name`. Dropping the future leaves the queue.
     ///
     /// # Errors
-    /// It was refused, the key went away, or the member cannot go on; all but a stopping member leave no
-    /// key behind.
+    /// The request was rejected, the key was deleted, or the member cannot continue. Only a stopping member leaves the key
+    /// behind.
     pub(crate) async fn hold(
         &self,
         caller: &Caller,
@@ -156,12 +155,12 @@ impl Coordinator {
         let end = metadata::stream_end(self.core.clone(), metadata::requires_leader(request));
         let held = tokio::select! {
             biased;
-            held = self.stand(caller, kind, name, lease, value) => held,
+            held = self.enter_and_wait(caller, kind, name, lease, value) => held,
             error = end => Err(error),
         };
         match held {
-            Ok((place, lease, since)) => Ok(Held {
-                place,
+            Ok((waiter, lease, since)) => Ok(Held {
+                waiter,
                 lease,
                 since,
                 waiting,
@@ -173,30 +172,30 @@ impl Coordinator {
         }
     }
 
-    async fn stand(
+    async fn enter_and_wait(
         &self,
         caller: &Caller,
         kind: Kind,
         name: &[u8],
         lease: i64,
         value: Option<Bytes>,
-    ) -> Result<(Place, i64, i64), RpcError> {
+    ) -> Result<(Waiter, i64, i64), RpcError> {
         self.make_room(name, value.as_ref()).await?;
         let lease = match lease {
             0 => Box::pin(self.orphan_lease(caller, name)).await?,
             lease => lease,
         };
-        let spots = vec![Spot::alone(name, lease)];
-        let place = self.line.enter(caller, spots, lease, value).await?;
-        // A candidate may well lead elsewhere for ever, and be the next where others lead.
-        if kind == Kind::Lock && !place.is_first {
-            Box::pin(self.check_circle(caller, &place, lease)).await?;
+        let positions = vec![Position::exclusive(name, lease)];
+        let waiter = self.line.enter(caller, positions, lease, value).await?;
+        // Elections are exempt: a session may legitimately lead one forever while it waits in another.
+        if kind == Kind::Lock && !waiter.is_first {
+            Box::pin(self.check_deadlock(caller, &waiter, lease)).await?;
         }
-        let since = self.turn(caller, kind, &place).await?;
-        Ok((place, lease, since))
+        let since = self.turn(caller, kind, &waiter).await?;
+        Ok((waiter, lease, since))
     }
 
-    /// Waits until there is room for a key in line.
+    /// Applies admission control to a new waiter's key.
     pub(crate) async fn make_room(
         &self,
         name: &[u8],
@@ -207,30 +206,30 @@ impl Coordinator {
         Ok(self.rpc.admission.backlog()?)
     }
 
-    /// Waits until `place` holds, and gives the revision that made it so.
+    /// Waits until `waiter` acquires, and returns the revision at which it did.
     pub(crate) async fn turn(
         &self,
         caller: &Caller,
         kind: Kind,
-        place: &Place,
+        waiter: &Waiter,
     ) -> Result<i64, RpcError> {
-        if place.is_first {
-            return Ok(place.entered_at);
+        if waiter.is_first {
+            return Ok(waiter.entered_at);
         }
-        let turn = self.line.wait(place).await;
+        let turn = self.line.wait(waiter).await;
         let since = turn.map_err(|error| match error {
-            NoPlace::Expired => kind.expired(),
+            WaitError::Expired => kind.expired(),
             error => error.into(),
         })?;
-        // It may have stood for long, and its rights have gone. That of its place goes with them.
+        // The caller may have lost its permission during the wait.
         let state = self.core.state().read();
-        for key in place.keys() {
+        for key in waiter.keys() {
             state.may_write(Some(caller), key)?;
         }
         Ok(since)
     }
 
-    /// What etcd gives whoever brings none. Nobody renews it.
+    /// Grants a lease for a request without one, as etcd does. The lease is never renewed.
     async fn orphan_lease(&self, caller: &Caller, name: &[u8]) -> Result<i64, RpcError> {
         let grant = pb::LeaseGrantRequest {
             id: 0,
@@ -249,15 +248,17 @@ impl Coordinator {
 }
 
 impl Held {
-    /// The answer, with the fencing token. The hold is given up if it does not go out.
+    /// Builds the response with the fencing token. The hold is released unless the response is sent.
     pub(crate) fn answer<T>(self, message: T) -> Response<T> {
-        let Self { place, waiting, .. } = self;
+        let Self {
+            waiter, waiting, ..
+        } = self;
         let mut response = Response::new(message);
         response
             .metadata_mut()
-            .insert(FENCING_TOKEN, place.create_revision.into());
+            .insert(FENCING_TOKEN, waiter.create_revision.into());
         response.extensions_mut().insert(Receipt::new(move || {
-            place.keep();
+            waiter.keep();
             waiting.granted();
         }));
         response

@@ -1,4 +1,4 @@
-//! Refuses to wait where that would be for ever, and says why.
+//! Rejects a wait that would deadlock, and describes the cycle to the client.
 
 use std::fmt::Write as _;
 
@@ -6,35 +6,37 @@ use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 
 use super::Coordinator;
-use super::wait_queue::{Place, Wait};
+use super::wait_queue::{Wait, Waiter};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
-/// Sessions of a circle that are named.
-const TOLD_MAX: usize = 10;
+/// Maximum number of edges in the description.
+const DESCRIBED_MAX: usize = 10;
 
 impl Coordinator {
-    /// Looks whether a session waits for itself by waiting for `place`.
+    /// Checks whether `waiter` makes its session wait for itself, directly or through other sessions.
     ///
     /// # Errors
-    /// It does.
-    pub(crate) async fn check_circle(
+    /// The wait would deadlock.
+    pub(crate) async fn check_deadlock(
         &self,
         caller: &Caller,
-        place: &Place,
+        waiter: &Waiter,
         session: i64,
     ) -> Result<(), RpcError> {
-        match self.line.circle(place, session).await? {
-            Some(circle) => Err(RpcError::Circle(told(self, caller, &circle).await.into())),
+        match self.line.cycle(waiter, session).await? {
+            Some(cycle) => Err(RpcError::Circle(
+                describe(self, caller, &cycle).await.into(),
+            )),
             None => Ok(()),
         }
     }
 }
 
-/// A circle in words. Of keys that the caller may not read it says only that they are there.
-async fn told(coordinator: &Coordinator, caller: &Caller, circle: &[Wait]) -> String {
+/// Describes a cycle. Names and values of keys that the caller may not read are omitted.
+async fn describe(coordinator: &Coordinator, caller: &Caller, cycle: &[Wait]) -> String {
     let mut text = String::new();
-    for wait in circle.iter().take(TOLD_MAX) {
+    for wait in cycle.iter().take(DESCRIBED_MAX) {
         let own = RangeRequest {
             key: wait.key.clone(),
             ..RangeRequest::default()
@@ -57,8 +59,8 @@ async fn told(coordinator: &Coordinator, caller: &Caller, circle: &[Wait]) -> St
             "{separator}session {session}{who} waits for {what}, and session {behind} is before it"
         );
     }
-    if circle.len() > TOLD_MAX {
-        let _ = write!(text, "; and {} more", circle.len() - TOLD_MAX);
+    if cycle.len() > DESCRIBED_MAX {
+        let _ = write!(text, "; and {} more", cycle.len() - DESCRIBED_MAX);
     }
     text
 }

@@ -1,19 +1,17 @@
-//! Following who leads an election: the leader there is, and every leader and value after it.
+//! etcd's `Observe` RPC: streams an election's current leader, then every later leader and value.
 //!
-//! The leader is the key created first. As long as it lives an observer watches this key alone, so what
-//! other candidates do costs it nothing; once it is gone the observer finds who was first *at that
-//! revision*, however far the store has come since, and goes on from there. Without a leader it watches
-//! for the first key to come. It says nothing when a leader goes: only when another comes.
+//! The leader is the oldest key. While it exists the observer watches only that key, so other candidates cost it nothing. When
+//! the key is deleted, the observer reads who was first *at that revision*, however far the store has advanced. Without a leader
+//! it watches the whole queue. A leader's departure sends nothing; the next leader does.
 //!
 //! ```text
-//! look at R: first key?  some -> send it, watch it from R + 1      none -> watch all from R + 1
+//! read at R: leader?     yes -> send it, watch its key from R + 1     no -> watch the queue from R + 1
 //! put of the key         send the new value
-//! anything else at R'    look at R'
-//! compacted to R'        look at R'
+//! other event at R'      read at R'
+//! compacted to R'        read at R'
 //! ```
 //!
-//! So nothing is left out but what was compacted before the observer came to it, and is no longer among the
-//! most recent revisions either.
+//! A leader is skipped only if its revisions were compacted and have also left the ring of recent revisions.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -38,13 +36,13 @@ use crate::rpc::error::RpcError;
 use crate::rpc::header;
 use crate::watch::{Batch, Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 
-/// Revisions searched for who stood in line at a past one; beyond, all keys are read as of then.
+/// Maximum number of recent revisions searched for a past leader. Beyond it, the whole queue is read at that revision.
 const REVISIONS_SEARCHED_MAX: usize = 1000;
 
-/// What an observer is told.
+/// The response stream of an observer.
 pub(crate) type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
-/// Follows who leads `name` until `end` says why not to go on.
+/// Streams the leaders of `name` until `end` resolves with an error.
 pub(crate) fn leaders(
     coordinator: Coordinator,
     caller: Caller,
@@ -52,7 +50,7 @@ pub(crate) fn leaders(
     end: impl Future<Output = RpcError> + Send + 'static,
 ) -> Leaders {
     let observer = Observer {
-        users: coordinator.rpc.auth.revision(),
+        auth_revision: coordinator.rpc.auth.revision(),
         coordinator,
         caller,
         directory: KeyRange::directory(name),
@@ -79,17 +77,16 @@ pub(crate) fn leaders(
 
 struct Observer {
     coordinator: Coordinator,
-    /// Who may be told.
     caller: Caller,
-    /// Changes when its rights may have.
-    users: watch::Receiver<u64>,
+    /// Changes when the caller's permissions may have changed.
+    auth_revision: watch::Receiver<u64>,
     directory: KeyRange,
     mailbox: Arc<Mailbox>,
-    /// The revision to look at next; `None`, at first, for the newest.
+    /// Revision of the next read; `None` for the latest.
     at: Option<i64>,
-    /// What is watched; `None` where it has to look first.
+    /// `None` until the leader has been read.
     watch: Option<Watch>,
-    /// Creation and modification of what was sent last.
+    /// Create and mod revision of the last response.
     sent: Option<(i64, i64)>,
     outbox: VecDeque<LeaderResponse>,
 }
@@ -101,10 +98,10 @@ struct Watch {
     leader: Option<i64>,
 }
 
-/// Who was first at a past revision, by what changed since.
+/// The leader at a past revision, derived from the changes since.
 enum First {
-    Nobody,
-    /// As it was then.
+    NoLeader,
+    /// The leader's key as of that revision.
     Pair(KeyValue),
     /// A key that has not changed since.
     Unchanged(Bytes),
@@ -113,8 +110,8 @@ enum First {
 impl Observer {
     async fn next(&mut self) -> Result<LeaderResponse, RpcError> {
         loop {
-            if self.users.has_changed().unwrap_or_default() {
-                self.users.mark_unchanged();
+            if self.auth_revision.has_changed().unwrap_or_default() {
+                self.auth_revision.mark_unchanged();
                 let all = wait_queue::first_created(&self.directory);
                 self.coordinator
                     .core
@@ -126,11 +123,11 @@ impl Observer {
                 return Ok(response);
             }
             match &mut self.watch {
-                None => self.look().await?,
+                None => self.find_leader().await?,
                 Some(watch) if watch.cursor.is_caught_up() => {
                     tokio::select! {
                         () = self.mailbox.announced() => {}
-                        Ok(()) = self.users.changed() => self.users.mark_changed(),
+                        Ok(()) = self.auth_revision.changed() => self.auth_revision.mark_changed(),
                     }
                     let mut announced = self.mailbox.take().into_iter();
                     if let Some((_, due)) = announced.find(|(id, _)| *id == watch.watcher.id()) {
@@ -143,12 +140,12 @@ impl Observer {
     }
 
     /// Finds the leader and watches from there on.
-    async fn look(&mut self) -> Result<(), RpcError> {
+    async fn find_leader(&mut self) -> Result<(), RpcError> {
         reach(Point::ObserveLook).await;
         let found = match self.at {
             None => self.first_now().await,
             Some(revision) => match self.first_at(revision).await {
-                // What led meanwhile cannot be told any more: on from the oldest that can.
+                // Skip to the oldest revision that can still be read.
                 Err(RpcError::Compacted) => {
                     self.at = Some(self.coordinator.core.state().read().compact_revision());
                     return Ok(());
@@ -204,10 +201,10 @@ impl Observer {
             .await
     }
 
-    /// Who was first at a past revision.
+    /// Returns the leader at a past revision.
     async fn first_at(&self, revision: i64) -> Result<(Option<KeyValue>, i64), RpcError> {
         let request = match self.recent_first_at(revision) {
-            Some(First::Nobody) => return Ok((None, revision)),
+            Some(First::NoLeader) => return Ok((None, revision)),
             Some(First::Pair(kv)) => return Ok((Some(kv), revision)),
             Some(First::Unchanged(key)) => RangeRequest {
                 key,
@@ -223,9 +220,8 @@ impl Observer {
         Ok((kv, revision))
     }
 
-    /// The same by what changed since, which is little, and known even where it was compacted: either the
-    /// key that is first now was so already, or one that has gone meanwhile. `None` where that cannot be
-    /// told.
+    /// Derives the leader at a past revision from the ring of recent revisions, which is cheap and survives compaction. The
+    /// leader was either the current first key or a key deleted since. Returns `None` if the ring does not reach back that far.
     fn recent_first_at(&self, revision: i64) -> Option<First> {
         let core = &self.coordinator.core;
         let state = core.state().read();
@@ -233,7 +229,7 @@ impl Observer {
         let first = state.first_created(&self.directory);
         let first =
             first.and_then(|key| Some((state.create_revision(key)?, Bytes::copy_from_slice(key))));
-        let mut stood: Vec<(i64, Bytes)> = first.into_iter().collect();
+        let mut queued: Vec<(i64, Bytes)> = first.into_iter().collect();
         let since = if now > revision {
             let ring = core.history().ring();
             ring.read(revision + 1, now, REVISIONS_SEARCHED_MAX)?
@@ -251,14 +247,14 @@ impl Observer {
                 && let Some(before) = &event.previous
             {
                 let before = before.known();
-                stood.push((before.create_revision, before.key.clone()));
+                queued.push((before.create_revision, before.key.clone()));
             }
         }
-        stood.retain(|(create_revision, _)| *create_revision <= revision);
-        let Some((_, key)) = stood.into_iter().min() else {
-            return Some(First::Nobody);
+        queued.retain(|(create_revision, _)| *create_revision <= revision);
+        let Some((_, key)) = queued.into_iter().min() else {
+            return Some(First::NoLeader);
         };
-        // Before its first change since it was as it was then.
+        // The previous value of its first change is its value at `revision`.
         let changed = events().find(|event| event.kv.key == key);
         Some(match changed.and_then(|event| event.previous.as_ref()) {
             // It may be compacted by now.
@@ -279,15 +275,15 @@ impl Observer {
         };
         let leader = watch.leader;
         match watch.cursor.read(&watch.watcher, source).await {
-            Read::Events(batch) => self.take_in(leader, &batch),
+            Read::Events(batch) => self.handle_events(leader, &batch),
             Read::CaughtUp => {}
-            Read::Compacted { compact_revision } => self.look_again(Some(compact_revision)),
+            Read::Compacted { compact_revision } => self.reread(Some(compact_revision)),
             Read::Lost => return Err(RpcError::HistoryLost),
         }
         Ok(())
     }
 
-    fn take_in(&mut self, leader: Option<i64>, batch: &Batch) {
+    fn handle_events(&mut self, leader: Option<i64>, batch: &Batch) {
         for Event { r#type, kv, .. } in batch.events.iter().flat_map(decode) {
             let Some(kv) = kv else { continue };
             let revision = kv.mod_revision;
@@ -295,19 +291,19 @@ impl Observer {
             if is_put && leader == Some(kv.create_revision) {
                 self.send(kv, revision);
             } else {
-                self.look_again(Some(revision));
+                self.reread(Some(revision));
                 return;
             }
         }
     }
 
-    fn look_again(&mut self, at: Option<i64>) {
+    fn reread(&mut self, at: Option<i64>) {
         self.at = at.filter(|_| !planted(Mutant::ObserveSkips));
         self.watch = None;
     }
 }
 
-/// The events of a batch are fields of a watch response each.
+/// Decodes an event of a batch, which is encoded as a field of a watch response.
 fn decode(event: &Bytes) -> Vec<Event> {
     WatchResponse::decode(event.clone()).map_or_else(|_| Vec::new(), |response| response.events)
 }

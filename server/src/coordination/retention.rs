@@ -1,7 +1,7 @@
 //! Keeps the keys of a hold after its call has ended, for as long as the client may still rely on them.
 //!
-//! The last [`Stay`] of a key removes the key when it is dropped. A retention is one more stay for each key. Leaving the keys to
-//! their lease would not do: other calls may share the lease and keep renewing it.
+//! Dropping the last [`KeyRef`] of a key deletes the key, so a retention is one more reference to each key. Leaving the keys to
+//! their lease would not work: other calls may share the lease and keep renewing it.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::time::sleep;
 
 use super::Coordinator;
-use super::wait_queue::{News, Stay};
+use super::wait_queue::{ChangeListener, KeyRef};
 
 /// Keys that this member does not remove until the retention is dropped. Clients can still delete them.
 pub(crate) struct Retention {
@@ -21,7 +21,7 @@ pub(crate) struct Retention {
 struct Retained {
     key: Bytes,
     create_revision: Option<i64>,
-    _stay: Stay,
+    _key_ref: KeyRef,
 }
 
 impl Retention {
@@ -31,7 +31,7 @@ impl Retention {
             Retained {
                 key: key.clone(),
                 create_revision,
-                _stay: coordinator.line.retain(key),
+                _key_ref: coordinator.line.retain(key),
             }
         };
         Self {
@@ -44,9 +44,9 @@ impl Retention {
     pub(crate) async fn expire_after(self, coordinator: &Coordinator, time: Duration) {
         let core = &coordinator.core;
         let released = async {
-            let news = News::of_keys(core, self.keys.iter().map(|it| it.key.clone()));
+            let changes = ChangeListener::of_keys(core, self.keys.iter().map(|it| it.key.clone()));
             while self.is_held(&core.state().read()) {
-                news.next().await;
+                changes.next().await;
             }
         };
         let mut stopping = core.stopping();

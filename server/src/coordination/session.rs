@@ -1,4 +1,4 @@
-//! A lease that lives for as long as a call.
+//! The lease of a `Hold` call, which the server renews on the client's behalf.
 
 use std::time::Duration;
 
@@ -12,32 +12,30 @@ use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
 use crate::rpc::error::RpcError;
 
-/// The time to live of those whose caller names none.
+/// Default TTL.
 const TTL_MILLIS: u32 = 10_000;
-/// Renewals within a time to live.
+/// Number of renewals per TTL.
 const RENEWALS: u32 = 3;
-/// Clocks run at slightly different rates. So what is told to be safe ends a tenth sooner than the lease can, and so much at
-/// least, or a quarter of a short one.
+/// Minimum margin for clock drift, capped at a quarter of the TTL. Long leases use a tenth of the TTL.
 const MARGIN: Duration = Duration::from_millis(200);
 
-/// A lease, and what is known of how long it lives.
+/// A lease, and a lower bound on its remaining lifetime.
 pub(crate) struct Session {
     pub(crate) lease: i64,
     pub(crate) ttl: Duration,
-    /// Until then it lives even if no further renewal succeeds. Since the machine started, by a clock that also runs while it is
-    /// suspended.
+    /// The lease lives until this time even without another renewal. Measured as uptime, which includes suspension.
     until: Mutex<Duration>,
 }
 
 impl Session {
-    /// Grants a lease, or renews that which a call had whose member stopped.
+    /// Grants a lease, or renews the lease `resumed` of an earlier call.
     pub(crate) async fn open(
         coordinator: &Coordinator,
         caller: &Caller,
         resumed: i64,
         ttl_millis: u32,
     ) -> Result<Self, RpcError> {
-        let asked = uptime();
+        let sent_at = uptime();
         let (lease, ttl) = if resumed == 0 {
             let millis = match ttl_millis {
                 0 => TTL_MILLIS,
@@ -61,11 +59,11 @@ impl Session {
         Ok(Self {
             lease,
             ttl,
-            until: Mutex::new(deadline(asked, ttl)),
+            until: Mutex::new(deadline(sent_at, ttl)),
         })
     }
 
-    /// For how long the lease lives even if no further renewal succeeds.
+    /// Returns how long the lease is certain to live without another renewal.
     pub(crate) fn safe_for(&self) -> Duration {
         self.until.lock().saturating_sub(uptime())
     }
@@ -75,20 +73,20 @@ impl Session {
         (*self.until.lock() + margin(self.ttl)).saturating_sub(uptime())
     }
 
-    /// Renews the lease, and calls `renewed` each time, until that fails. Gives the reason.
+    /// Keeps the lease alive, calling `renewed` after each renewal. Returns the reason when the lease is lost.
     pub(crate) async fn keep(&self, coordinator: &Coordinator, renewed: impl Fn()) -> &'static str {
         loop {
-            // Sooner, if the last renewal took long.
+            // Renew sooner if the last renewal was slow.
             sleep((self.ttl / RENEWALS).min(self.safe_for() / 2)).await;
-            let asked = uptime();
+            let sent_at = uptime();
             if planted(Mutant::HoldUnrenewed) {
-                *self.until.lock() = deadline(asked, self.ttl);
+                *self.until.lock() = deadline(sent_at, self.ttl);
                 renewed();
                 continue;
             }
             match timeout(self.safe_for(), coordinator.rpc.renew(self.lease)).await {
                 Ok(Ok(1..)) => {
-                    *self.until.lock() = deadline(asked, self.ttl);
+                    *self.until.lock() = deadline(sent_at, self.ttl);
                     renewed();
                 }
                 Ok(Ok(_)) => return ENDED,
@@ -101,11 +99,11 @@ impl Session {
     }
 }
 
-/// Why nothing is held by a lease that there is not.
+/// The reason reported for a hold whose lease no longer exists.
 pub(crate) const ENDED: &str = "its lease has expired, or somebody revoked it";
 
-fn deadline(asked: Duration, ttl: Duration) -> Duration {
-    asked + ttl.saturating_sub(margin(ttl))
+fn deadline(sent_at: Duration, ttl: Duration) -> Duration {
+    sent_at + ttl.saturating_sub(margin(ttl))
 }
 
 fn margin(ttl: Duration) -> Duration {

@@ -1,11 +1,11 @@
-//! `v3electionpb.Election`: leadership by one call each.
+//! etcd's `v3electionpb.Election` service.
 //!
-//! Beyond etcd, on the same wire: the answer to `Campaign` has the fencing token as metadata
-//! `baton-fencing-token`, the same number as the `rev` of its leader key. A candidate whose key is gone
-//! is told so at once and never wins.
+//! As an extension, the `Campaign` response carries the fencing token, which equals the leader key's `rev`, in the
+//! `baton-fencing-token` metadata. A candidate whose key is deleted fails immediately and never wins.
 
 use baton_proto::log::Caller;
 use baton_proto::v3electionpb as pb;
+use baton_recipes_core::wait_queue::txn;
 use baton_state_machine::KeyRange;
 use tonic::{Request, Response, Status};
 
@@ -20,7 +20,7 @@ use crate::rpc::error::RpcError;
 use crate::rpc::validate::check_unreserved;
 use crate::rpc::{header, metadata};
 
-/// The service.
+/// The `Election` service.
 pub(super) struct Election {
     coordinator: Coordinator,
 }
@@ -32,7 +32,7 @@ impl Election {
         }
     }
 
-    /// Puts the value if the key is still that of the leadership. Gives the revision after.
+    /// Writes the value if the leader key is still current. Returns the resulting revision.
     async fn put(&self, caller: &Caller, request: pb::ProclaimRequest) -> Result<i64, RpcError> {
         let Context {
             core, admission, ..
@@ -41,11 +41,11 @@ impl Election {
         if leader.key.is_empty() {
             return Err(RpcError::KeyNotProvided);
         }
-        // A revision of 0 would be that of a key which is missing.
+        // Revision 0 would match a missing key.
         if leader.rev <= 0 {
             return Err(RpcError::ElectionNotLeader);
         }
-        let put = wait_queue::put_if_created(&leader.key, leader.rev, request.value);
+        let put = txn::put_if_created(&leader.key, leader.rev, request.value);
         admission.space(txn_cost(&put)).await?;
         admission.backlog()?;
         let committed = core.propose(caller, put).await?;
@@ -55,7 +55,7 @@ impl Election {
         }
     }
 
-    /// Deletes the key if it is still that of the leadership. Gives the revision after.
+    /// Deletes the leader key if it is still current. Returns the resulting revision.
     async fn delete(
         &self,
         caller: &Caller,
@@ -69,7 +69,7 @@ impl Election {
             return Err(RpcError::KeyNotProvided);
         }
         admission.backlog()?;
-        let delete = wait_queue::delete_if_created(&leader.key, leader.rev);
+        let delete = txn::delete_if_created(&leader.key, leader.rev);
         Ok(core.propose(caller, delete).await?.revision)
     }
 
@@ -110,12 +110,12 @@ impl pb::election_server::Election for Election {
             .await
             .map_err(RpcError::beneath)?;
         let response = pb::CampaignResponse {
-            // As in etcd that of the key's creation, however long the candidate waited afterwards.
-            header: Some(header::at(core, held.place.entered_at)),
+            // As in etcd, the revision at which the key was created, however long the candidate waited.
+            header: Some(header::at(core, held.waiter.entered_at)),
             leader: Some(pb::LeaderKey {
                 name: name.clone(),
-                key: held.place.key().clone(),
-                rev: held.place.create_revision,
+                key: held.waiter.key().clone(),
+                rev: held.waiter.create_revision,
                 lease: held.lease,
             }),
         };

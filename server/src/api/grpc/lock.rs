@@ -1,34 +1,34 @@
-//! `v3lockpb.Lock`: a fair lock by one call each way.
+//! etcd's `v3lockpb.Lock` service.
 //!
-//! Beyond etcd, on the same wire: the answer to `Lock` has the fencing token of the hold as metadata
-//! `baton-fencing-token`, and an `Unlock` that brings it back releases that hold and no later one of the
-//! same lease. Where the token's hold is over already, there is nothing to do and the answer is the same.
+//! As an extension, the `Lock` response carries the fencing token in the `baton-fencing-token` metadata. An `Unlock` with that
+//! metadata releases only that hold, never a later one of the same lease, and succeeds if the hold has already ended.
 
 use baton_proto::log::Caller;
 use baton_proto::v3lockpb as pb;
+use baton_recipes_core::wait_queue::txn;
 use bytes::Bytes;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status};
 
 use crate::coordination::Coordinator;
 use crate::coordination::acquire::Kind;
-use crate::coordination::wait_queue;
+
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
 use crate::rpc::metadata::FENCING_TOKEN;
 use crate::rpc::validate::check_unreserved_lock;
 
-/// The service.
+/// The `Lock` service.
 pub(super) struct Lock {
     coordinator: Coordinator,
 }
 
-/// What became of a release.
+/// The outcome of a conditional release.
 enum Released {
-    /// There is no such key now; the store is at this revision.
+    /// The key does not exist as of this revision.
     Gone(i64),
-    /// The key is there, and younger.
-    Younger,
+    /// A newer key has the same name.
+    Replaced,
 }
 
 impl Lock {
@@ -38,7 +38,7 @@ impl Lock {
         }
     }
 
-    /// Releases the hold of `token`, or that which there is. Gives the revision after.
+    /// Releases the hold with `token`, or else the current hold. Returns the resulting revision.
     async fn unlock(
         &self,
         caller: &Caller,
@@ -49,7 +49,7 @@ impl Lock {
             return Err(RpcError::KeyNotProvided);
         }
         self.coordinator.rpc.admission.backlog()?;
-        // Or somebody would learn whether there is such a key.
+        // Check first, so that the response does not reveal whether the key exists.
         self.coordinator
             .core
             .state()
@@ -60,7 +60,7 @@ impl Lock {
         };
         match self.release(caller, key, token).await? {
             Released::Gone(revision) => Ok(revision),
-            Released::Younger => Ok(self.coordinator.core.state().read().revision()),
+            Released::Replaced => Ok(self.coordinator.core.state().read().revision()),
         }
     }
 
@@ -71,22 +71,19 @@ impl Lock {
         key: &Bytes,
         create_revision: i64,
     ) -> Result<Released, RpcError> {
-        let txn = wait_queue::delete_if_created(key, create_revision);
+        let txn = txn::delete_if_created(key, create_revision);
         let committed = self.coordinator.core.propose(caller, txn).await?;
         let response = committed.response;
-        Ok(
-            if response.succeeded || wait_queue::found(&response).is_none() {
-                Released::Gone(committed.revision)
-            } else {
-                Released::Younger
-            },
-        )
+        Ok(if response.succeeded || txn::found(&response).is_none() {
+            Released::Gone(committed.revision)
+        } else {
+            Released::Replaced
+        })
     }
 
-    /// Deletes the key as it is now, and not what may take its place meanwhile. Gives the revision after.
+    /// Deletes the current key, but not a key that replaces it during the call. Returns the resulting revision.
     ///
-    /// What this member has applied is mostly what is now. Where the key is not as it says, it may be behind:
-    /// then it catches up and looks again.
+    /// The applied state is usually current. If it turns out to be stale, this retries after a read barrier.
     async fn release_current(&self, caller: &Caller, key: &Bytes) -> Result<i64, RpcError> {
         let core = &self.coordinator.core;
         let created = || core.state().read().create_revision(key);
@@ -105,7 +102,7 @@ impl Lock {
     }
 }
 
-/// The hold an unlock request means, where it says so.
+/// Parses the optional fencing token of an unlock request.
 fn fencing_token(metadata: &MetadataMap) -> Result<Option<i64>, RpcError> {
     let Some(token) = metadata.get(FENCING_TOKEN) else {
         return Ok(None);
@@ -132,7 +129,7 @@ impl pb::lock_server::Lock for Lock {
             .map_err(RpcError::beneath)?;
         let response = pb::LockResponse {
             header: Some(header::at(core, held.since)),
-            key: held.place.key().clone(),
+            key: held.waiter.key().clone(),
         };
         Ok(held.answer(response))
     }

@@ -1,4 +1,4 @@
-//! Who waits for more than the deletion of some keys hears of every change of theirs.
+//! An in-process watch that signals any write or deletion of some keys, without delivering the events.
 
 use std::sync::Arc;
 
@@ -8,21 +8,21 @@ use bytes::Bytes;
 use crate::core::Core;
 use crate::watch::{Mailbox, Watched, Watcher, WatcherSpec};
 
-/// Tells when keys may have changed.
+/// Signals that watched keys may have changed.
 #[derive(Debug)]
-pub struct News {
+pub struct ChangeListener {
     mailbox: Arc<Mailbox>,
     _watchers: Vec<Watcher>,
 }
 
-impl News {
-    /// Of every key in a range.
+impl ChangeListener {
+    /// Listens to every key in a range.
     pub fn of_range(core: &Core, range: &KeyRange) -> Self {
         let (start, end) = range.bounds_on_wire();
         Self::of(core, Watched::new(start, end))
     }
 
-    /// Of these keys.
+    /// Listens to these keys.
     pub fn of_keys(core: &Core, keys: impl IntoIterator<Item = Bytes>) -> Self {
         let keys = keys.into_iter();
         Self::of(core, keys.filter_map(|key| Watched::new(key, Bytes::new())))
@@ -45,7 +45,7 @@ impl News {
         }
     }
 
-    /// Returns at once if there were news since it was last called. Safe to drop half-way.
+    /// Waits for a change, or returns at once if there was one since the last call. Cancel safe.
     pub async fn next(&self) {
         self.mailbox.announced().await;
         self.mailbox.take();

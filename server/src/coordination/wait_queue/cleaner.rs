@@ -1,31 +1,30 @@
-//! Removes the keys of those who went away, many at a time, until it is certain that they are gone.
+//! Deletes the keys of departed waiters in batches, and retries until they are gone.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::TxnRequest;
-use baton_proto::etcdserverpb::request_op::Request;
-use baton_state_machine::reserved::taken_over;
+use baton_recipes_core::txn::{delete, if_created, if_modified, if_modified_by, nested, when};
+use baton_recipes_core::wait_queue::election::{leader_key_of, withdraw};
+use baton_recipes_core::wait_queue::keys::taken_over;
 use metrics::counter;
 use tokio::sync::mpsc;
 
-use super::election::withdraw;
 use super::key_refs::Removal;
-use super::requests::{delete, if_created, if_modified, if_modified_by, op};
 use crate::core::proposal::ITSELF;
 use crate::core::{Core, ProposeError};
 
-/// Keys removed by one entry: applying it must stay short.
+/// Maximum number of keys per log entry, which keeps applying it short.
 const BATCH_KEYS_MAX: usize = 128;
-/// Bytes of removals after which a batch takes no further one.
+/// Maximum size of a batch.
 const BATCH_BYTES_MAX: usize = 128 << 10;
-/// What a removal takes beside its key, which is in it three times at most.
+/// Encoded size of a removal without its key, which it contains up to three times.
 const REMOVAL_OVERHEAD_BYTES: usize = 128;
-/// The first pause after a failure, and the longest.
+/// Initial and maximum backoff.
 const RETRY: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
 
-/// Removes what comes from `removals`, for as long as it is polled or until the member stops. A key that
-/// cannot be removed is tried again for as long as it is there: its lease ends it at the latest.
+/// Processes `removals` until the member stops. A failed removal is retried for as long as the key exists, at most until its
+/// lease ends.
 pub async fn run(core: Core, mut removals: mpsc::UnboundedReceiver<Removal>) {
     let mut pending = VecDeque::new();
     let mut pause = RETRY.0;
@@ -61,12 +60,11 @@ pub async fn run(core: Core, mut removals: mpsc::UnboundedReceiver<Removal>) {
     }
 }
 
-/// The next keys that are still there. This member has applied what made them, so one that is not there
-/// is gone for good.
+/// Takes the next removals whose keys still exist. This member has applied their creation, so a missing key is gone for good.
 fn take_batch(core: &Core, pending: &mut VecDeque<Removal>) -> Vec<Removal> {
     let mut batch = Vec::new();
     let mut bytes = 0;
-    // A removal alone is never too large to propose: it has a key less often than what made it.
+    // A single removal always fits in a proposal: the transaction that created the key had more copies of it.
     let bytes_max = BATCH_BYTES_MAX.min(core.identity().request_bytes_max / 2);
     let state = core.state().read();
     while batch.len() < BATCH_KEYS_MAX
@@ -76,12 +74,12 @@ fn take_batch(core: &Core, pending: &mut VecDeque<Removal>) -> Vec<Removal> {
         if !batch.is_empty() && bytes + size > bytes_max {
             break;
         }
-        let is_there = match removal.is_own {
+        let exists = match removal.is_own {
             true => state.create_revision(&removal.key) == Some(removal.create_revision),
             false => state.mod_revision(&removal.key) == Some(removal.mod_revision),
         };
         let removal = pending.pop_front();
-        if is_there {
+        if exists {
             bytes += size;
             batch.extend(removal);
         }
@@ -89,7 +87,7 @@ fn take_batch(core: &Core, pending: &mut VecDeque<Removal>) -> Vec<Removal> {
     batch
 }
 
-/// A transaction for each, in one: none depends on another.
+/// Nests one independent transaction per removal.
 fn delete_each(batch: &[Removal]) -> TxnRequest {
     let ops = batch.iter().map(|removal| {
         let key = &removal.key;
@@ -101,17 +99,12 @@ fn delete_each(batch: &[Removal]) -> TxnRequest {
             false => vec![if_modified(key, removal.mod_revision)],
         };
         let mut success = vec![delete(key)];
-        if removal.is_own {
-            success.splice(..0, withdraw(key));
+        if removal.is_own
+            && let Some((_, leader_key)) = leader_key_of(key)
+        {
+            success.insert(0, withdraw(key, &leader_key));
         }
-        op(Request::RequestTxn(TxnRequest {
-            compare,
-            success,
-            failure: Vec::new(),
-        }))
+        nested(when(compare, success))
     });
-    TxnRequest {
-        success: ops.collect(),
-        ..TxnRequest::default()
-    }
+    when(Vec::new(), ops.collect())
 }

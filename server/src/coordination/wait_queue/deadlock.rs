@@ -1,84 +1,88 @@
-//! Circles of sessions that wait for each other.
+//! Deadlock detection on the wait-for graph of sessions.
 //!
-//! A session waits for all that it stands in line for, so it goes on once each of these turns has come. From the one that asks,
-//! this follows who is in whose way, takes out those who can go on, and then those who can after these; whoever is left can't.
+//! A session can proceed once it has acquired in every queue that it has joined. Starting from one session, the search builds the
+//! graph of blockers, then repeatedly removes the sessions that can proceed. The remaining sessions are deadlocked.
 //!
-//! Only places are looked at that are not younger than that of the one who asks, and each looks when its own is there. So of
-//! those who close a circle together the last one finds it, and no other.
+//! Each waiter searches after it has joined, and ignores younger keys. If several waiters close a cycle concurrently, only the
+//! last of them finds it.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use baton_state_machine::reserved::candidates;
+use baton_recipes_core::wait_queue::keys::candidates;
+use baton_recipes_core::wait_queue::semaphore::{limit_key, permits_of};
+use baton_recipes_core::wait_queue::{Position, Rule};
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
-use super::election::leads_of;
-use super::position::{Rule, Spot};
-use super::semaphore::{limit_key, limit_of, permits_of, semaphore_of};
-use super::{Line, NoPlace, Place};
+use super::WaitQueues;
+use super::position::{blocker, queue_of, readers_of};
+use super::semaphore::limit_of;
+use super::waiter::{WaitError, Waiter};
 use crate::base::core_thread;
 use crate::core::scan;
 
-/// So many who are in somebody's way are looked at. Where there are more, no circle is found.
-const LOOKED_AT_MAX: usize = 10_000;
+/// Maximum number of blocking keys that one search visits. A larger graph reports no deadlock.
+const VISITED_MAX: usize = 10_000;
 
-/// So many who wait for whom are told, and so many right behind each place.
+/// Maximum number of edges that [`WaitQueues::waits_around`] collects.
 const WAITS_MAX: usize = 100;
+/// Maximum number of successors that it examines per key.
 const BEHIND_MAX: usize = 10;
 
-/// A session that waits for another one.
+/// An edge of the wait-for graph.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wait {
-    /// Its lease.
+    /// Lease of the waiting session.
     pub session: i64,
-    /// The key by which it waits.
+    /// Key of the waiter.
     pub key: Bytes,
-    /// What it waits for, as the recipes call it.
+    /// See [`Position::name`].
     pub name: String,
-    /// The lease of one that is in its way.
+    /// Lease of the blocking session.
     pub behind: i64,
 }
 
-/// A place whose turn has not come.
+/// A waiter that has not acquired.
 #[derive(Debug)]
-struct Waiting {
+struct Blocked {
     key: Bytes,
     name: String,
-    /// The leases that are in its way, with what each of them takes.
-    before: Vec<(i64, u64)>,
-    /// Its turn comes when those who are left take no more than this.
-    room: u64,
+    /// The lease of each blocking key, with its weight: its permits, or 1 for a lock.
+    older: Vec<(i64, u64)>,
+    /// The waiter acquires when the remaining blockers weigh no more than this.
+    capacity: u64,
 }
 
-/// Limits of semaphores by their keys, with the revision that set them.
+/// Semaphore limits by key, each with its mod revision.
 type Limits = BTreeMap<Bytes, (Option<i64>, u32)>;
 
-/// One of the places of a session.
-type At = (i64, usize);
+/// A session's lease, and the index of one of its blocked waiters.
+type WaiterId = (i64, usize);
 
 /// Why a search ended early.
-enum Halt {
-    /// This limit has to be read first.
+enum Interrupt {
+    /// The caller must read this limit and search again.
     Limit(Bytes),
     TooMany,
 }
 
-/// All who wait, from one session on, by their leases.
+/// The wait-for graph: the blocked waiters of each reachable session.
 #[derive(Default)]
 struct Graph {
-    waiting: BTreeMap<i64, Vec<Waiting>>,
-    looked_at: usize,
+    waiting: BTreeMap<i64, Vec<Blocked>>,
+    visited: usize,
 }
 
 impl Graph {
-    /// `tried` are places that one of the sessions does not have, as if it had them.
+    /// Builds the graph from `sessions`, ignoring keys created after `until`. The positions in `tried` count as if their keys
+    /// existed.
     fn from(
         state: &State,
         sessions: &[i64],
-        tried: &[Spot],
+        tried: &[Position],
         until: i64,
         limits: &Limits,
-    ) -> Result<Self, Halt> {
+    ) -> Result<Self, Interrupt> {
         let mut graph = Self::default();
         let mut next = sessions.to_vec();
         while let Some(session) = next.pop() {
@@ -86,114 +90,117 @@ impl Graph {
                 continue;
             }
             let keys = state.lease(session).into_iter().flat_map(|it| &it.keys);
-            let tried = tried.iter().map(|spot| &spot.key);
+            let tried = tried.iter().map(|position| &position.key);
             let keys = keys.chain(tried.filter(|key| state.create_revision(key).is_none()));
             let mut waiting = Vec::new();
-            for spot in keys.filter_map(|key| Spot::of_key(key, session)) {
-                let created = state.create_revision(&spot.key).unwrap_or(until);
+            for position in keys.filter_map(|key| Position::parse(key, session)) {
+                let created = state.create_revision(&position.key).unwrap_or(until);
                 if created <= until {
-                    waiting.extend(graph.waiting_at(state, &spot, created, until, limits)?);
+                    waiting.extend(graph.blocked_at(state, &position, created, until, limits)?);
                 }
             }
-            let before = waiting.iter().flat_map(|place| &place.before);
-            next.extend(before.map(|(session, _)| *session));
+            let older = waiting.iter().flat_map(|waiter| &waiter.older);
+            next.extend(older.map(|(session, _)| *session));
             graph.waiting.insert(session, waiting);
         }
         Ok(graph)
     }
 
-    /// `None` if its turn has come.
-    fn waiting_at(
+    /// Returns `None` if the waiter has acquired.
+    fn blocked_at(
         &mut self,
         state: &State,
-        spot: &Spot,
+        position: &Position,
         created: i64,
         until: i64,
         limits: &Limits,
-    ) -> Result<Option<Waiting>, Halt> {
-        let mut before = Vec::new();
-        let mut room = 0;
-        let mut name = spot.name();
-        match spot.rule {
-            Rule::Shared => before.extend(spot.before(state, created)),
-            Rule::Alone => before = in_line(state, spot, &spot.directory, created),
-            Rule::Kept => {
-                let Some(leads) = leads_of(&spot.key) else {
+    ) -> Result<Option<Blocked>, Interrupt> {
+        let mut older = Vec::new();
+        let mut capacity = 0;
+        let mut name = position.name();
+        match position.rule {
+            Rule::Shared | Rule::Standby => older.extend(blocker(state, position, created)),
+            Rule::Exclusive => older = blockers(state, position, created),
+            Rule::Candidate => {
+                let Some(leader) = position.leader() else {
                     return Ok(None);
                 };
-                // One that leads already has nobody but those before it in its way, and not itself.
-                let own = state.create_revision(&leads.key);
+                // A candidate that already has a leader key is blocked only by older keys.
+                let own = state.create_revision(&leader.key);
                 let until = own.unwrap_or(until.saturating_add(1));
-                before = in_line(state, &leads, &leads.directory, until);
-                name = leads.name();
+                older = blockers(state, &leader, until);
+                name = leader.name();
             }
-            Rule::Permits { wanted, .. } => {
-                let key = limit_key(&semaphore_of(spot));
-                let limited_at = state.mod_revision(&key);
-                let known = limits.get(&key).filter(|(at, _)| *at == limited_at);
-                let (_, limit) = known.ok_or(Halt::Limit(key))?;
-                before = state.earlier(&spot.directory, created, LOOKED_AT_MAX);
-                room = u64::from(limit.saturating_sub(wanted));
+            Rule::Permits(request) => {
+                let key = limit_key(&name);
+                let limit_revision = state.mod_revision(&key);
+                let known = limits.get(&key).filter(|(at, _)| *at == limit_revision);
+                let (_, limit) = known.ok_or(Interrupt::Limit(key))?;
+                older = state.earlier(&queue_of(position), created, VISITED_MAX);
+                capacity = u64::from(limit.saturating_sub(request.wanted));
             }
         }
-        self.looked_at += before.len();
-        if self.looked_at >= LOOKED_AT_MAX {
-            return Err(Halt::TooMany);
+        self.visited += older.len();
+        if self.visited >= VISITED_MAX {
+            return Err(Interrupt::TooMany);
         }
-        let takes = |key: &[u8]| match spot.rule {
-            Rule::Permits { .. } => u64::from(permits_of(key)),
+        let weight = |key: &[u8]| match position.rule {
+            Rule::Permits(_) => u64::from(permits_of(key)),
             _ => 1,
         };
-        let before: Vec<_> = before
+        let older: Vec<_> = older
             .into_iter()
-            .map(|key| (state.lease_of(key).unwrap_or_default(), takes(key)))
+            .map(|key| (state.lease_of(key).unwrap_or_default(), weight(key)))
             .collect();
-        let taken: u64 = before.iter().map(|(_, takes)| takes).sum();
-        Ok((taken > room).then(|| Waiting {
-            key: spot.key.clone(),
+        let taken: u64 = older.iter().map(|(_, weight)| weight).sum();
+        Ok((taken > capacity).then(|| Blocked {
+            key: position.key.clone(),
             name,
-            before,
-            room,
+            older,
+            capacity,
         }))
     }
 
-    /// Takes out all who can go on, and then those who can after these.
-    fn keep_stuck(&mut self) {
-        let places = self.waiting.iter().flat_map(|(session, places)| {
-            let places = places.iter().enumerate();
-            places.map(move |(at, place)| ((*session, at), place))
+    /// Repeatedly removes the sessions that can proceed.
+    fn retain_deadlocked(&mut self) {
+        let waiters = self.waiting.iter().flat_map(|(session, waiters)| {
+            let waiters = waiters.iter().enumerate();
+            waiters.map(move |(at, waiter)| ((*session, at), waiter))
         });
-        // What is still in the way of each place, and whose way each session is in.
+        // The remaining weight that blocks each waiter, and the waiters that each session blocks.
         let mut left = BTreeMap::new();
-        let mut behind: BTreeMap<i64, Vec<(At, u64)>> = BTreeMap::new();
-        for (at, place) in places {
-            left.insert(at, place.before.iter().map(|(_, takes)| takes).sum::<u64>());
-            for (session, takes) in &place.before {
-                behind.entry(*session).or_default().push((at, *takes));
+        let mut behind: BTreeMap<i64, Vec<(WaiterId, u64)>> = BTreeMap::new();
+        for (at, waiter) in waiters {
+            left.insert(
+                at,
+                waiter.older.iter().map(|(_, weight)| weight).sum::<u64>(),
+            );
+            for (session, weight) in &waiter.older {
+                behind.entry(*session).or_default().push((at, *weight));
             }
         }
         let mut waits: BTreeMap<i64, usize> = self
             .waiting
             .iter()
-            .map(|(session, places)| (*session, places.len()))
+            .map(|(session, waiters)| (*session, waiters.len()))
             .collect();
-        let free = waits.iter().filter(|(_, places)| **places == 0);
+        let free = waits.iter().filter(|(_, waiters)| **waiters == 0);
         let mut free: Vec<i64> = free.map(|(session, _)| *session).collect();
         while let Some(session) = free.pop() {
             self.waiting.remove(&session);
-            for (at, takes) in behind.remove(&session).unwrap_or_default() {
-                let (Some(left), Some(places)) = (left.get_mut(&at), waits.get_mut(&at.0)) else {
+            for (at, weight) in behind.remove(&session).unwrap_or_default() {
+                let (Some(left), Some(waiters)) = (left.get_mut(&at), waits.get_mut(&at.0)) else {
                     continue;
                 };
-                let room = self
+                let capacity = self
                     .waiting
                     .get(&at.0)
-                    .map_or(u64::MAX, |places| places[at.1].room);
-                let had_to_wait = *left > room;
-                *left -= takes;
-                if had_to_wait && *left <= room {
-                    *places -= 1;
-                    if *places == 0 {
+                    .map_or(u64::MAX, |waiters| waiters[at.1].capacity);
+                let had_to_wait = *left > capacity;
+                *left -= weight;
+                if had_to_wait && *left <= capacity {
+                    *waiters -= 1;
+                    if *waiters == 0 {
                         free.push(at.0);
                     }
                 }
@@ -201,42 +208,42 @@ impl Graph {
         }
     }
 
-    /// One in which those who are left go round.
-    fn any_circle(&self) -> Option<Vec<Wait>> {
+    /// Returns any cycle in the graph.
+    fn any_cycle(&self) -> Option<Vec<Wait>> {
         let mut at = *self.waiting.keys().next()?;
         let mut seen = BTreeSet::new();
         while seen.insert(at) {
-            let before = self.waiting[&at].iter().flat_map(|place| &place.before);
-            let mut before = before.map(|(session, _)| *session);
-            at = before.find(|session| self.waiting.contains_key(session))?;
+            let older = self.waiting[&at].iter().flat_map(|waiter| &waiter.older);
+            let mut older = older.map(|(session, _)| *session);
+            at = older.find(|session| self.waiting.contains_key(session))?;
         }
-        self.circle(at)
+        self.cycle(at)
     }
 
-    /// The shortest way from a session back to itself.
-    fn circle(&self, session: i64) -> Option<Vec<Wait>> {
-        let mut came_by: BTreeMap<i64, Wait> = BTreeMap::new();
+    /// Returns the shortest cycle through `session`.
+    fn cycle(&self, session: i64) -> Option<Vec<Wait>> {
+        let mut reached_by: BTreeMap<i64, Wait> = BTreeMap::new();
         let mut next = VecDeque::from([session]);
         let mut seen = BTreeSet::from([session]);
         while let Some(at) = next.pop_front() {
-            for place in self.waiting.get(&at).into_iter().flatten() {
-                let stuck = place.before.iter().map(|(session, _)| *session);
-                for behind in stuck.filter(|session| self.waiting.contains_key(session)) {
+            for waiter in self.waiting.get(&at).into_iter().flatten() {
+                let deadlocked = waiter.older.iter().map(|(session, _)| *session);
+                for behind in deadlocked.filter(|session| self.waiting.contains_key(session)) {
                     let wait = Wait {
                         session: at,
-                        key: place.key.clone(),
-                        name: place.name.clone(),
+                        key: waiter.key.clone(),
+                        name: waiter.name.clone(),
                         behind,
                     };
                     if behind == session {
-                        let mut circle = vec![wait];
-                        while let Some(before) = came_by.get(&circle[0].session) {
-                            circle.insert(0, before.clone());
+                        let mut cycle = vec![wait];
+                        while let Some(older) = reached_by.get(&cycle[0].session) {
+                            cycle.insert(0, older.clone());
                         }
-                        return Some(circle);
+                        return Some(cycle);
                     }
                     if seen.insert(behind) {
-                        came_by.insert(behind, wait);
+                        reached_by.insert(behind, wait);
                         next.push_back(behind);
                     }
                 }
@@ -246,58 +253,59 @@ impl Graph {
     }
 }
 
-/// Who is in the way of one that wants to be alone: all that share with the last before it, and the one that doesn't, behind
-/// which everybody else is.
-fn in_line<'a>(
-    state: &'a State,
-    spot: &Spot,
-    directory: &KeyRange,
-    mut created: i64,
-) -> Vec<&'a [u8]> {
-    let mut before = Vec::new();
-    while before.len() < LOOKED_AT_MAX
-        && let Some(key) = state.predecessor(directory, created)
+/// Returns the direct blockers of an exclusive waiter: the readers directly ahead of it, and the nearest writer. That writer
+/// waits for all older keys.
+fn blockers<'a>(state: &'a State, position: &Position, mut created: i64) -> Vec<&'a [u8]> {
+    let (queue, readers) = (queue_of(position), readers_of(position));
+    let mut older = Vec::new();
+    while older.len() < VISITED_MAX
+        && let Some(key) = state.predecessor(&queue, created)
     {
-        before.push(key);
-        if !spot.readers().contains(key) {
+        older.push(key);
+        if !readers.contains(key) {
             break;
         }
         created = state.create_revision(key).unwrap_or_default();
     }
-    before
+    older
 }
 
-/// Whether somebody stands behind a session elsewhere than at its newest place. Else it closes no circle, however long the line
-/// is in which it waits: whoever came behind it there looks for itself.
-fn is_in_the_way(state: &State, session: i64, newest: &Place) -> bool {
+/// Whether a session may block another one with a key other than those of `newest`. If not, it cannot close a cycle: waiters that
+/// joined behind `newest` run their own search.
+fn blocks_others(state: &State, session: i64, newest: &Waiter) -> bool {
     let keys = state.lease(session).into_iter().flat_map(|it| &it.keys);
     let keys = keys.filter(|key| !newest.keys().any(|own| own == *key));
-    let mut spots = keys.filter_map(|key| Spot::of_key(key, session));
-    spots.any(|spot| {
-        let created = state.create_revision(&spot.key).unwrap_or(i64::MAX);
-        // Those who wait to lead with a priority don't stand in the leader's line.
+    let mut positions = keys.filter_map(|key| Position::parse(key, session));
+    positions.any(|position| {
+        let created = state.create_revision(&position.key).unwrap_or(i64::MAX);
+        // Candidates with a priority are not in the leader's queue.
         let waits_to_lead = || {
-            let others = KeyRange::directory(candidates(&spot.name()).as_bytes());
+            let others = KeyRange::directory(candidates(&position.name()).as_bytes());
             let mut others = state.by_directory(&others);
             others.any(|key| state.lease_of(key) != Some(session))
         };
-        let is_behind = |own: &Spot| own.directory == spot.directory;
-        state.successor(&spot.directory, created).is_some()
-            || newest.spots.iter().any(is_behind)
-            || spot.rule == Rule::Alone && waits_to_lead()
+        let is_behind = |own: &Position| own.queue == position.queue;
+        state.successor(&queue_of(&position), created).is_some()
+            || newest.positions.iter().any(is_behind)
+            || position.rule == Rule::Exclusive && waits_to_lead()
     })
 }
 
-fn around(state: &State, sessions: &[i64], name: &str, limits: &Limits) -> Result<Vec<Wait>, Halt> {
+fn around(
+    state: &State,
+    sessions: &[i64],
+    name: &str,
+    limits: &Limits,
+) -> Result<Vec<Wait>, Interrupt> {
     let now = i64::MAX - 1;
     let mut graph = Graph::from(state, sessions, &[], now, limits)?;
     let mut waits = Vec::new();
-    for (session, places) in &graph.waiting {
-        for place in places.iter().filter(|place| place.name != name) {
-            waits.extend(place.before.first().map(|(behind, _)| Wait {
+    for (session, waiters) in &graph.waiting {
+        for waiter in waiters.iter().filter(|waiter| waiter.name != name) {
+            waits.extend(waiter.older.first().map(|(behind, _)| Wait {
                 session: *session,
-                key: place.key.clone(),
-                name: place.name.clone(),
+                key: waiter.key.clone(),
+                name: waiter.name.clone(),
                 behind: *behind,
             }));
         }
@@ -308,30 +316,31 @@ fn around(state: &State, sessions: &[i64], name: &str, limits: &Limits) -> Resul
         && waits.len() < WAITS_MAX
     {
         let keys = state.lease(session).into_iter().flat_map(|it| &it.keys);
-        for spot in keys.filter_map(|key| Spot::of_key(key, session)) {
-            if spot.name() == name {
+        for position in keys.filter_map(|key| Position::parse(key, session)) {
+            if position.name() == name {
                 continue;
             }
-            let mut created = state.create_revision(&spot.key).unwrap_or(now);
+            let mut created = state.create_revision(&position.key).unwrap_or(now);
             for _ in 0..BEHIND_MAX {
-                let Some(key) = state.successor(&spot.directory, created) else {
+                let Some(key) = state.successor(&queue_of(&position), created) else {
                     break;
                 };
                 created = state.create_revision(key).unwrap_or(now);
                 let other = state.lease_of(key).unwrap_or_default();
-                let Some(behind) = Spot::of_key(key, other).filter(|_| !seen.contains(&other))
+                let Some(behind) = Position::parse(key, other).filter(|_| !seen.contains(&other))
                 else {
                     continue;
                 };
-                let waiting = graph.waiting_at(state, &behind, created, now, limits)?;
-                let is_behind = |place: &Waiting| place.before.iter().any(|(it, _)| *it == session);
-                if let Some(place) = waiting.filter(is_behind) {
+                let waiting = graph.blocked_at(state, &behind, created, now, limits)?;
+                let is_behind =
+                    |waiter: &Blocked| waiter.older.iter().any(|(it, _)| *it == session);
+                if let Some(waiter) = waiting.filter(is_behind) {
                     seen.insert(other);
                     next.push_back(other);
                     waits.push(Wait {
                         session: other,
-                        key: place.key,
-                        name: place.name,
+                        key: waiter.key,
+                        name: waiter.name,
                         behind: session,
                     });
                 }
@@ -341,66 +350,78 @@ fn around(state: &State, sessions: &[i64], name: &str, limits: &Limits) -> Resul
     Ok(waits)
 }
 
-impl Line {
-    /// The circle that the session of a place closes by waiting for it: who waits for whom, from that session on.
+impl WaitQueues {
+    /// Returns the cycle that `session` closes by waiting with `waiter`, starting at that session.
     ///
     /// # Errors
-    /// A limit cannot be read.
-    pub async fn circle(&self, place: &Place, session: i64) -> Result<Option<Vec<Wait>>, NoPlace> {
+    /// A semaphore's limit cannot be read.
+    pub async fn cycle(
+        &self,
+        waiter: &Waiter,
+        session: i64,
+    ) -> Result<Option<Vec<Wait>>, WaitError> {
         core_thread::leave_if_many_keys(self.core.state(), session).await;
-        if !is_in_the_way(&self.core.state().read(), session, place) {
+        if !blocks_others(&self.core.state().read(), session, waiter) {
             return Ok(None);
         }
         core_thread::leave().await;
-        let (sessions, until) = ([session], place.create_revision);
-        let stuck = self.stuck(&sessions, &place.spots, until).await?;
-        Ok(stuck.circle(session))
+        let (sessions, until) = ([session], waiter.create_revision);
+        let deadlocked = self.deadlocked(&sessions, &waiter.positions, until).await?;
+        Ok(deadlocked.cycle(session))
     }
 
-    /// A circle that none of its sessions can leave, if one of these is in it or waits for it.
+    /// Returns a deadlock that one of `sessions` is part of or waits for.
     ///
     /// # Errors
-    /// A limit cannot be read.
-    pub async fn deadlock(&self, sessions: &[i64]) -> Result<Option<Vec<Wait>>, NoPlace> {
-        Ok(self.stuck(sessions, &[], i64::MAX - 1).await?.any_circle())
+    /// A semaphore's limit cannot be read.
+    pub async fn deadlock(&self, sessions: &[i64]) -> Result<Option<Vec<Wait>>, WaitError> {
+        Ok(self
+            .deadlocked(sessions, &[], i64::MAX - 1)
+            .await?
+            .any_cycle())
     }
 
-    /// Who of these sessions, and of those they wait for, can never go on, by the places that are not younger than `until`.
-    async fn stuck(&self, sessions: &[i64], tried: &[Spot], until: i64) -> Result<Graph, NoPlace> {
+    /// Returns the deadlocked part of the graph from `sessions`, ignoring keys created after `until`.
+    async fn deadlocked(
+        &self,
+        sessions: &[i64],
+        tried: &[Position],
+        until: i64,
+    ) -> Result<Graph, WaitError> {
         let mut limits = Limits::new();
         loop {
             let graph = Graph::from(&self.core.state().read(), sessions, tried, until, &limits);
             match graph {
                 Ok(mut graph) => {
-                    graph.keep_stuck();
+                    graph.retain_deadlocked();
                     return Ok(graph);
                 }
-                Err(Halt::TooMany) => return Ok(Graph::default()),
-                Err(Halt::Limit(key)) => self.learn(&mut limits, key).await?,
+                Err(Interrupt::TooMany) => return Ok(Graph::default()),
+                Err(Interrupt::Limit(key)) => self.read_limit(&mut limits, key).await?,
             }
         }
     }
 
-    async fn learn(&self, limits: &mut Limits, key: Bytes) -> Result<(), NoPlace> {
+    async fn read_limit(&self, limits: &mut Limits, key: Bytes) -> Result<(), WaitError> {
         let stored = scan::pair(&self.core, &key).await?;
-        let limited_at = stored.as_ref().map(|stored| stored.mod_revision);
+        let limit_revision = stored.as_ref().map(|stored| stored.mod_revision);
         let limit = stored.map_or(Ok(0), |stored| limit_of(&stored.value))?;
-        limits.insert(key, (limited_at, limit));
+        limits.insert(key, (limit_revision, limit));
         Ok(())
     }
 
-    /// What the sessions in the line for `name` wait for elsewhere, who waits for what they have there, and so on.
+    /// Returns the edges around the queue `name`: what its sessions wait for elsewhere and who waits for them, transitively.
     ///
     /// # Errors
-    /// A limit cannot be read.
-    pub async fn waits_around(&self, sessions: &[i64], name: &str) -> Result<Vec<Wait>, NoPlace> {
+    /// A semaphore's limit cannot be read.
+    pub async fn waits_around(&self, sessions: &[i64], name: &str) -> Result<Vec<Wait>, WaitError> {
         let mut limits = Limits::new();
         loop {
             let waits = around(&self.core.state().read(), sessions, name, &limits);
             match waits {
                 Ok(waits) => return Ok(waits),
-                Err(Halt::TooMany) => return Ok(Vec::new()),
-                Err(Halt::Limit(key)) => self.learn(&mut limits, key).await?,
+                Err(Interrupt::TooMany) => return Ok(Vec::new()),
+                Err(Interrupt::Limit(key)) => self.read_limit(&mut limits, key).await?,
             }
         }
     }

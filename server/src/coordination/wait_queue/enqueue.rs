@@ -1,108 +1,111 @@
-//! Into a line: the keys of a place are created by one transaction, and its caller may go away at any moment.
+//! Joins wait queues: creates a waiter's keys in one transaction, even though the caller may go away at any moment.
 
 use std::sync::Arc;
 
 use baton_proto::etcdserverpb::request_op::Request;
-use baton_proto::etcdserverpb::response_op::Response as Answer;
+use baton_proto::etcdserverpb::response_op::Response;
 use baton_proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, TxnResponse,
 };
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
+use baton_recipes_core::txn::{self, if_created, if_modified, op};
+use baton_recipes_core::wait_queue::txn::get_metadata;
+use baton_recipes_core::wait_queue::{Position, Rule};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{Notify, oneshot, watch};
 
-use super::key_refs::{Claim, Stay, Stays};
-use super::position::{Rule, Spot};
-use super::requests::{first_created, if_created, if_modified, op, read};
-use super::{NoPlace, Place};
+use super::key_refs::{Claim, KeyRef, KeyRefs};
+use super::position::{first_created, queue_of};
+use super::waiter::{WaitError, Waiter};
 use crate::core::{Committed, Core, ProposeError};
 
-/// Proposals of the same keys that may be under way at once, where the outcome of the first is not known.
+/// Maximum number of proposals in flight for the same keys while no outcome is known.
 const ATTEMPTS_MAX: usize = 4;
 
-/// A call on its way into a line, or into several at once.
-pub(super) struct Entrance {
+/// A request to join one or more queues.
+pub(super) struct Enqueue {
     pub(super) core: Core,
     pub(super) caller: Caller,
-    pub(super) stays: Arc<Stays>,
+    pub(super) refs: Arc<KeyRefs>,
     /// Never empty.
-    pub(super) spots: Vec<Spot>,
+    pub(super) positions: Vec<Position>,
     pub(super) lease: i64,
     pub(super) value: Option<Bytes>,
-    /// Only if these hold, if the keys are not there already.
+    /// Further conditions for creating the keys. They do not apply to keys that already exist.
     pub(super) conditions: Vec<Compare>,
-    /// What else is done when the keys are created.
-    pub(super) with: Vec<RequestOp>,
-    /// The keys are the call's, whoever made or writes them.
+    /// Further operations of the transaction that creates the keys.
+    pub(super) extra_ops: Vec<RequestOp>,
+    /// Whether the call [owns](KeyRef::own) the keys.
     pub(super) is_own: bool,
 }
 
-/// What became of the attempt to create the keys.
-struct Looked {
+/// The outcome of the transaction that creates the keys.
+struct Outcome {
     is_created: bool,
-    /// No key of the line was created earlier. Known only of one that wants to be alone in one line.
+    /// See [`Waiter::is_first`].
     is_first: bool,
     create_revision: i64,
     mod_revision: i64,
-    /// Of the store, after it.
+    /// Store revision after the transaction.
     revision: i64,
 }
 
-impl Entrance {
-    /// A caller that went away may stand in line again on another member, with the same key, before this
-    /// is over. So a key that is found without a caller is left alone: it is not this call's.
-    pub(super) async fn pass(
+impl Enqueue {
+    /// Creates or adopts the keys. A caller that has gone may already have rejoined on another member with the same keys, so
+    /// existing keys are adopted only while the caller is still there.
+    pub(super) async fn run(
         self,
-        mut stays: Vec<Stay>,
-        caller: &mut oneshot::Sender<Result<Place, NoPlace>>,
-    ) -> Result<Place, NoPlace> {
-        let begun_at = self.core.state().read().revision();
+        mut refs: Vec<KeyRef>,
+        caller: &mut oneshot::Sender<Result<Waiter, WaitError>>,
+    ) -> Result<Waiter, WaitError> {
+        let started_at = self.core.state().read().revision();
         loop {
-            let (looked, has_lost) = self.create(caller).await?;
-            let mut mod_revision = looked.mod_revision;
-            if !looked.is_created {
-                match self.share(&stays, looked.create_revision, caller).await? {
+            let (outcome, has_unknown_attempt) = self.create(caller).await?;
+            let mut mod_revision = outcome.mod_revision;
+            if !outcome.is_created {
+                match self.adopt(&refs, outcome.create_revision, caller).await? {
                     Some(revision) => mod_revision = revision,
                     None => continue,
                 }
             }
-            // An attempt of which nothing can be heard any more may have made it.
-            let is_own = looked.is_created || has_lost && looked.create_revision > begun_at;
-            for stay in &mut stays {
-                stay.entered(Claim {
-                    create_revision: looked.create_revision,
+            // An attempt with an unknown outcome may have created the keys.
+            let is_own =
+                outcome.is_created || has_unknown_attempt && outcome.create_revision > started_at;
+            for key_ref in &mut refs {
+                key_ref.entered(Claim {
+                    create_revision: outcome.create_revision,
                     mod_revision,
-                    held_before: looked.is_first && !is_own,
+                    held_before: outcome.is_first && !is_own,
                 });
-                // Its caller may have gone away already.
+                // Done here, because the caller may never receive the waiter.
                 if self.is_own {
-                    stay.own();
+                    key_ref.own();
                 }
             }
-            return Ok(Place {
-                create_revision: looked.create_revision,
-                entered_at: looked.revision,
-                is_first: looked.is_first,
-                spots: self.spots,
-                stays,
-                waits: Notify::new(),
+            return Ok(Waiter {
+                create_revision: outcome.create_revision,
+                entered_at: outcome.revision,
+                is_first: outcome.is_first,
+                positions: self.positions,
+                refs,
+                blocked: Notify::new(),
             });
         }
     }
 
-    /// Writes keys that were found again, so that they are this call's too. Gives their modification, `None`
-    /// where they have to be looked at again.
-    async fn share(
+    /// Rewrites existing keys so that they belong to this call, too. Returns their new mod revision, or `None` if they changed in
+    /// the meantime.
+    async fn adopt(
         &self,
-        stays: &[Stay],
+        refs: &[KeyRef],
         create_revision: i64,
-        caller: &mut oneshot::Sender<Result<Place, NoPlace>>,
+        caller: &mut oneshot::Sender<Result<Waiter, WaitError>>,
     ) -> Result<Option<i64>, ProposeError> {
-        // All at once they would foil each other: each finds that another wrote it since.
-        let turn = stays.first().map(Stay::turn).unwrap_or_default();
+        // Concurrent rewrites would keep invalidating each other's conditions.
+        let turn = refs.first().map(KeyRef::turn).unwrap_or_default();
         let _turn = tokio::select! {
             biased;
             () = caller.closed() => return Err(ProposeError::Superseded),
@@ -110,7 +113,7 @@ impl Entrance {
         };
         let unchanged: Option<Vec<Compare>> = {
             let state = self.core.state().read();
-            let keys = self.spots.iter().map(|spot| &spot.key);
+            let keys = self.positions.iter().map(|position| &position.key);
             keys.map(|key| {
                 let is_same = state.create_revision(key) == Some(create_revision);
                 let mod_revision = state.mod_revision(key).filter(|_| is_same)?;
@@ -127,29 +130,27 @@ impl Entrance {
         }
     }
 
-    /// Creates the keys if they are missing, looks at them if not. Tells too whether attempts were lost whose
-    /// outcome will never be known.
+    /// Creates the keys, or reads them if they exist. Also returns whether the outcome of any attempt is unknown.
     ///
-    /// An attempt that is not heard of for long is made again, which changes nothing if the first took
-    /// effect. It may still do so later, when the key was made and removed again by then; that second one
-    /// is removed. So is what comes of attempts whose caller went away. They are waited for outside of the
-    /// stay: of some nothing is ever heard, and the key of a later call must not stay for their sake.
+    /// An attempt that times out is retried, which is idempotent. A late attempt can still recreate a key that has been deleted
+    /// since, so a background task deletes the keys of late attempts, including those whose caller has gone. That task holds no
+    /// [`KeyRef`] while it waits: some attempts never resolve, and must not keep a later call's key alive.
     async fn create(
         &self,
-        caller: &mut oneshot::Sender<Result<Place, NoPlace>>,
-    ) -> Result<(Looked, bool), NoPlace> {
+        caller: &mut oneshot::Sender<Result<Waiter, WaitError>>,
+    ) -> Result<(Outcome, bool), WaitError> {
         let create = self.create_if_missing();
-        let patience = self.core.identity().request_timeout;
+        let retry_after = self.core.identity().request_timeout;
         let superseded = watch::Sender::new(false);
         let mut attempts = FuturesUnordered::new();
-        let mut has_lost = false;
+        let mut has_unknown_attempt = false;
         let known = loop {
             if attempts.len() < ATTEMPTS_MAX {
                 let (core, caller) = (self.core.clone(), self.caller.clone());
-                let (create, mut told) = (create.clone(), superseded.subscribe());
+                let (create, mut receiver) = (create.clone(), superseded.subscribe());
                 attempts.push(async move {
                     let superseded = async {
-                        let _ = told.wait_for(|superseded| *superseded).await;
+                        let _ = receiver.wait_for(|superseded| *superseded).await;
                     };
                     core.propose_until_known(&caller, create, superseded).await
                 });
@@ -158,58 +159,54 @@ impl Entrance {
                 biased;
                 () = caller.closed() => break Err(ProposeError::Superseded),
                 Some(known) = attempts.next() => match known {
-                    Err(error) if error.is_unknown() => has_lost = true,
+                    Err(error) if error.is_unknown() => has_unknown_attempt = true,
                     known => break known,
                 },
-                () = tokio::time::sleep(patience) => {}
+                () = tokio::time::sleep(retry_after) => {}
             }
         };
         superseded.send_replace(true);
         if !attempts.is_empty() {
-            let (stays, spots) = (Arc::clone(&self.stays), self.spots.clone());
+            let (refs, positions) = (Arc::clone(&self.refs), self.positions.clone());
             let is_own = self.is_own;
             tokio::spawn(async move {
                 while let Some(late) = attempts.next().await {
                     if let Ok(late) = late
                         && late.response.succeeded
                     {
-                        for spot in &spots {
-                            let mut stay = stays.join(spot.key.clone());
-                            stay.entered(Claim {
+                        for position in &positions {
+                            let mut key_ref = refs.join(position.key.clone());
+                            key_ref.entered(Claim {
                                 create_revision: late.revision,
                                 mod_revision: late.revision,
                                 held_before: false,
                             });
                             if is_own {
-                                stay.own();
+                                key_ref.own();
                             }
                         }
                     }
                 }
             });
         }
-        Ok((Looked::of(known?, self.spots.len())?, has_lost))
+        Ok((
+            Outcome::of(known?, self.positions.len())?,
+            has_unknown_attempt,
+        ))
     }
 
     fn create_if_missing(&self) -> TxnRequest {
-        let keys = || self.spots.iter().map(|spot| &spot.key);
-        let first = match &self.spots[..] {
-            [only] if only.rule == Rule::Alone => Some(op(Request::RequestRange(RangeRequest {
+        let keys = || self.positions.iter().map(|position| &position.key);
+        let first = match &self.positions[..] {
+            [only] if only.rule == Rule::Exclusive => Some(txn::range(RangeRequest {
                 keys_only: true,
-                ..first_created(&only.directory)
-            }))),
+                ..first_created(&queue_of(only))
+            })),
             _ => None,
         };
-        let put = |key: &Bytes| {
-            op(Request::RequestPut(PutRequest {
-                key: key.clone(),
-                value: self.value.clone().unwrap_or_default(),
-                lease: self.lease,
-                ..PutRequest::default()
-            }))
-        };
-        let puts = keys().map(put).chain(self.with.iter().cloned());
-        let reads = keys().map(|key| op(read(key)));
+        let put = |key| txn::put(key, self.value.clone().unwrap_or_default(), self.lease);
+        let puts = keys().map(put).chain(self.extra_ops.iter().cloned());
+        let reads = keys().map(get_metadata);
         let absent = keys().map(|key| if_created(key, 0));
         TxnRequest {
             compare: absent.chain(self.conditions.iter().cloned()).collect(),
@@ -218,50 +215,46 @@ impl Entrance {
         }
     }
 
-    /// Writes the keys again, if they are `unchanged`: whoever wants to remove them as they were leaves them
-    /// alone then. Gives the new modification, `None` if one had changed.
+    /// Rewrites the keys if they are `unchanged`, which cancels any pending removal of their previous version. Returns the new
+    /// mod revision, or `None` if a key had changed.
     async fn rewrite(&self, unchanged: Vec<Compare>) -> Result<Option<i64>, ProposeError> {
-        let put = |spot: &Spot| {
+        let put = |position: &Position| {
             op(Request::RequestPut(PutRequest {
-                key: spot.key.clone(),
+                key: position.key.clone(),
                 value: self.value.clone().unwrap_or_default(),
                 lease: self.lease,
                 ignore_value: self.value.is_none(),
                 ..PutRequest::default()
             }))
         };
-        let rewrite = TxnRequest {
-            compare: unchanged,
-            success: self.spots.iter().map(put).collect(),
-            failure: Vec::new(),
-        };
+        let rewrite = txn::when(unchanged, self.positions.iter().map(put).collect());
         let committed = self.core.propose(&self.caller, rewrite).await?;
         let is_written = committed.response.succeeded;
         Ok(is_written.then_some(committed.revision))
     }
 }
 
-impl Looked {
-    /// What the transaction found, which was to create so many keys.
-    fn of(committed: Committed<TxnResponse>, keys: usize) -> Result<Self, NoPlace> {
+impl Outcome {
+    /// Parses the response of a transaction that tried to create this many keys.
+    fn of(committed: Committed<TxnResponse>, keys: usize) -> Result<Self, WaitError> {
         let TxnResponse {
             succeeded,
             responses,
             ..
         } = committed.response;
         let mut found = responses.into_iter().filter_map(|op| match op.response? {
-            Answer::ResponseRange(range) => Some(range.kvs.into_iter().next()),
+            Response::ResponseRange(range) => Some(range.kvs.into_iter().next()),
             _ => None,
         });
         let (mut create_revision, mut mod_revision) = (committed.revision, committed.revision);
         if !succeeded {
             let own: Vec<_> = found.by_ref().take(keys).flatten().collect();
             let Some(first) = own.first() else {
-                return Err(NoPlace::NotNow);
+                return Err(WaitError::NotFree);
             };
-            let is_one = |key: &KeyValue| key.create_revision == first.create_revision;
-            if own.len() < keys || !own.iter().all(is_one) {
-                return Err(NoPlace::InLine);
+            let is_same_txn = |key: &KeyValue| key.create_revision == first.create_revision;
+            if own.len() < keys || !own.iter().all(is_same_txn) {
+                return Err(WaitError::AlreadyQueued);
             }
             (create_revision, mod_revision) = (first.create_revision, first.mod_revision);
         }

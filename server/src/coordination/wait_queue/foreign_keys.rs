@@ -1,35 +1,36 @@
-//! Keys that are in the way: they lie in the directory of a name, and are no session's that stands in line for it.
+//! Warns about foreign keys: keys in a lock's directory that are not a session's waiter.
 //!
-//! They are waited for like all others. Other clients do the same, and such a key may be the lock of one that names its
-//! keys in its own way; but most often it is data, and then nobody holds the name again. So the log tells of it.
+//! A foreign key blocks the queue like any other key. Other clients wait for it too, and it may be the lock of a client with its
+//! own key format. Usually it is data, however, and the lock can never be acquired again.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
+use baton_recipes_core::wait_queue::keys;
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
 use crate::base::log_throttle::{TELL_AGAIN, Told};
 use crate::core::Core;
 
-/// Until one that waits looks for the first time. Most waits are over by then.
-const FIRST_LOOK: Duration = Duration::from_secs(2);
+/// Delay before the first check. Most waits end sooner.
+const FIRST_CHECK: Duration = Duration::from_secs(2);
 
-/// Those that the log was told of, whoever waits behind them.
+/// Throttles the warnings per key, across all waiters.
 #[derive(Debug, Default)]
-pub struct Strays {
-    told: Told<Bytes>,
+pub struct ForeignKeys {
+    logged: Told<Bytes>,
 }
 
-impl Strays {
-    /// Warns in the log, for as long as it is polled, if such a key is first in a directory.
-    pub async fn watch_for(&self, core: &Core, directory: &KeyRange) -> Infallible {
-        let mut pause = FIRST_LOOK;
+impl ForeignKeys {
+    /// Periodically logs a warning while a foreign key is first in `directory`.
+    pub async fn warn_while_blocking(&self, core: &Core, directory: &KeyRange) -> Infallible {
+        let mut pause = FIRST_CHECK;
         loop {
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(TELL_AGAIN);
-            let first = first_stray(&core.state().read(), directory);
-            if let Some(key) = first.filter(|key| self.told.is_news(key.clone())) {
+            let first = first_if_foreign(&core.state().read(), directory);
+            if let Some(key) = first.filter(|key| self.logged.is_news(key.clone())) {
                 let name = directory.start().strip_suffix(b"/").unwrap_or_default();
                 tracing::warn!(
                     name = %String::from_utf8_lossy(name),
@@ -42,8 +43,8 @@ impl Strays {
     }
 }
 
-/// The key that was created first in a directory, unless it is named after the lease it is attached to.
-fn first_stray(state: &State, directory: &KeyRange) -> Option<Bytes> {
+/// Returns the oldest key of a directory, unless it is named after its lease.
+fn first_if_foreign(state: &State, directory: &KeyRange) -> Option<Bytes> {
     let first = state.first_created(directory)?;
     let name = directory.start().strip_suffix(b"/")?;
     let lease = std::str::from_utf8(&first[directory.start().len()..]).ok();
@@ -52,7 +53,7 @@ fn first_stray(state: &State, directory: &KeyRange) -> Option<Bytes> {
         let attached = state
             .lease(id)
             .is_some_and(|lease| lease.keys.contains(first));
-        attached && super::key(name, id) == first
+        attached && keys::waiter(name, id) == first
     });
     (!is_sessions).then(|| Bytes::copy_from_slice(first))
 }

@@ -1,55 +1,55 @@
-//! Ends the leases of calls whose hold is over.
+//! Revokes the leases of finished `Hold` calls.
 //!
-//! Another call may hold by the same lease, or be about to: its client has only just heard of it. So a lease ends once it has been
-//! without keys for a while, and by an entry that leaves it alone if it has some by then.
+//! Another call may share the lease, or its client may be about to join it. A lease is therefore revoked only after it has been
+//! without keys for [`IDLE`], by a log entry that has no effect if the lease has gained keys since.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_proto::log::{EndLeases, EndedLease};
-use baton_state_machine::reserved::is_marker;
+use baton_recipes_core::wait_queue::keys::is_marker;
 use tokio::sync::mpsc;
 
 use crate::core::proposal::ITSELF;
 use crate::core::{Core, ProposeError};
 
-/// How long a lease has no keys at least.
+/// Minimum time that a lease must be without keys.
 const IDLE: Duration = Duration::from_secs(1);
-/// Leases ended by one entry: applying it must stay short.
+/// Maximum number of leases per log entry, which keeps applying it short.
 const BATCH_MAX: usize = 500;
 
-/// Ends the leases that come from `over`, for as long as it is polled or until the member stops.
-pub async fn run(core: Core, mut over: mpsc::UnboundedReceiver<i64>) {
-    // With whether they had no keys when they were last looked at.
+/// Revokes the leases from `finished` until the member stops.
+pub async fn run(core: Core, mut finished: mpsc::UnboundedReceiver<i64>) {
+    // Maps each lease to whether it was idle at the last check.
     let mut leases = BTreeMap::new();
     loop {
         if leases.is_empty() {
-            let Some(lease) = over.recv().await else {
+            let Some(lease) = finished.recv().await else {
                 return;
             };
             leases.insert(lease, false);
         }
         tokio::time::sleep(IDLE).await;
-        while let Ok(lease) = over.try_recv() {
+        while let Ok(lease) = finished.try_recv() {
             leases.insert(lease, false);
         }
-        let ended = look(&core, &mut leases);
+        let ended = collect_idle(&core, &mut leases);
         if ended.is_empty() {
             continue;
         }
-        // Those that are still there are tried again.
+        // Leases that survive are retried in the next round.
         match core.propose(ITSELF, EndLeases { leases: ended }).await {
             Ok(_) => {}
             Err(ProposeError::Stopped) => return,
-            // They expire.
+            // Leave the leases to expire.
             Err(ProposeError::MembersTooOld) => leases.clear(),
             Err(error) => tracing::debug!(%error, "cannot end the leases of calls yet"),
         }
     }
 }
 
-/// Those that have had no keys since the last look. Forgets those that are gone.
-fn look(core: &Core, leases: &mut BTreeMap<i64, bool>) -> Vec<EndedLease> {
+/// Returns the leases that were idle at this check and the previous one, and forgets leases that no longer exist.
+fn collect_idle(core: &Core, leases: &mut BTreeMap<i64, bool>) -> Vec<EndedLease> {
     let mut ended = Vec::new();
     let state = core.state().read();
     leases.retain(|id, was_idle| {

@@ -1,4 +1,4 @@
-//! How long ago revisions were made, as this member saw it: to tell people, and nothing depends on it.
+//! Approximate ages of revisions, as this member observed them. Used only for diagnostics.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -10,44 +10,46 @@ use tokio::time::{Instant, sleep};
 use crate::core::Core;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Of the older half, every second one is forgotten when there are more.
-const SEEN_MAX: usize = 4096;
+/// Above this many samples, every second sample of the older half is dropped.
+const SAMPLES_MAX: usize = 4096;
 
-/// Revisions, and when they were seen to be the last.
+/// Samples of the current revision, each with the time when it was first seen.
 #[derive(Debug, Default)]
-pub(super) struct Times {
-    seen: Mutex<VecDeque<(i64, Instant)>>,
+pub(super) struct RevisionAges {
+    samples: Mutex<VecDeque<(i64, Instant)>>,
 }
 
-impl Times {
-    /// Looks once a second, for as long as it is polled.
-    pub(super) async fn follow(&self, core: &Core) -> Infallible {
+impl RevisionAges {
+    /// Takes a sample every [`INTERVAL`].
+    pub(super) async fn sample(&self, core: &Core) -> Infallible {
         loop {
-            self.see(core.hub().published());
+            self.record(core.hub().published());
             sleep(INTERVAL).await;
         }
     }
 
-    fn see(&self, revision: i64) {
-        let mut seen = self.seen.lock();
-        if seen.back().is_some_and(|(last, _)| *last == revision) {
+    fn record(&self, revision: i64) {
+        let mut samples = self.samples.lock();
+        if samples.back().is_some_and(|(last, _)| *last == revision) {
             return;
         }
-        seen.push_back((revision, Instant::now()));
-        if seen.len() > SEEN_MAX {
+        samples.push_back((revision, Instant::now()));
+        if samples.len() > SAMPLES_MAX {
             let mut at = 0;
-            seen.retain(|_| {
+            samples.retain(|_| {
                 at += 1;
-                at > SEEN_MAX / 2 || at % 2 == 1
+                at > SAMPLES_MAX / 2 || at % 2 == 1
             });
         }
     }
 
-    /// How long ago a revision was made, at least.
+    /// Returns a lower bound on the age of a revision.
     pub(super) fn since(&self, revision: i64) -> Duration {
-        let seen = self.seen.lock();
-        let at = seen.partition_point(|(last, _)| *last < revision);
-        seen.get(at).map_or(Duration::ZERO, |(_, at)| at.elapsed())
+        let samples = self.samples.lock();
+        let at = samples.partition_point(|(last, _)| *last < revision);
+        samples
+            .get(at)
+            .map_or(Duration::ZERO, |(_, at)| at.elapsed())
     }
 }
 
@@ -57,15 +59,15 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn however_long_it_has_run_no_revision_seems_older_than_it_is() {
-        let times = Times::default();
+        let ages = RevisionAges::default();
         for revision in 0..10_000 {
-            times.see(revision);
+            ages.record(revision);
             tokio::time::advance(INTERVAL).await;
         }
-        assert!(times.seen.lock().len() <= SEEN_MAX);
-        assert_eq!(times.since(9_999), INTERVAL);
-        assert_eq!(times.since(10_000), Duration::ZERO);
-        let old = times.since(5).as_secs();
+        assert!(ages.samples.lock().len() <= SAMPLES_MAX);
+        assert_eq!(ages.since(9_999), INTERVAL);
+        assert_eq!(ages.since(10_000), Duration::ZERO);
+        let old = ages.since(5).as_secs();
         assert!((9_000..=9_995).contains(&old), "{old}");
     }
 }

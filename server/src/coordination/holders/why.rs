@@ -1,0 +1,94 @@
+//! The `Why` RPC: a queue's holders and waiters, with the wait-for graph around them.
+
+use baton_proto::etcdserverpb::RangeRequest;
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_state_machine::KeyRange;
+
+use super::{Of, QueueSnapshot};
+use crate::coordination::Coordinator;
+use crate::coordination::wait_queue::Wait;
+use crate::core::scan;
+use crate::rpc::error::RpcError;
+
+/// Maximum number of holders and waiters in a response.
+const SHOWN_MAX: usize = 100;
+
+impl Coordinator {
+    /// Returns a queue's holders and waiters, and the waits that involve their sessions elsewhere.
+    pub(crate) async fn why(&self, caller: &Caller, of: Of) -> Result<pb::WhyResponse, RpcError> {
+        let snapshot = QueueSnapshot::read(self, caller, of).await?;
+        let line = &self.line;
+        let since_ms = |revision| line.since(revision).as_millis();
+        let since_ms = |revision| u64::try_from(since_ms(revision)).unwrap_or(u64::MAX);
+        let shown = snapshot.pairs.iter().take(SHOWN_MAX);
+        let places = shown.enumerate().map(|(at, pair)| {
+            let mut since = pair.create_revision;
+            if at == 0 && snapshot.limit.is_none() {
+                let directory = KeyRange::directory(snapshot.name.as_bytes());
+                since = line.first_since(&directory, since);
+            }
+            pb::Place {
+                since_ms: since_ms(since),
+                ..snapshot.place(pair, at < snapshot.holders)
+            }
+        });
+        let mut places: Vec<_> = places.collect();
+        // The name of a lock may also be that of an election.
+        let candidates = match snapshot.limit {
+            None => self.candidates_of(caller, &snapshot).await?,
+            Some(_) => Vec::new(),
+        };
+        let candidates = candidates.into_iter().take(SHOWN_MAX - places.len());
+        places.extend(candidates.map(|place| pb::Place {
+            since_ms: since_ms(place.fencing_token),
+            ..place
+        }));
+        self.with_waits(caller, places, &snapshot.name).await
+    }
+
+    /// Adds the wait-for graph around the queue `name` to its holders and waiters.
+    pub(crate) async fn with_waits(
+        &self,
+        caller: &Caller,
+        places: Vec<pb::Place>,
+        name: &str,
+    ) -> Result<pb::WhyResponse, RpcError> {
+        let sessions: Vec<i64> = places.iter().map(|place| place.session).collect();
+        let mut waits = Vec::new();
+        for wait in self.line.waits_around(&sessions, name).await? {
+            // Omit waits that the caller may not read.
+            waits.extend(self.wait(caller, &wait).await);
+        }
+        let mut deadlock = Vec::new();
+        for wait in self.line.deadlock(&sessions).await?.unwrap_or_default() {
+            let hidden = pb::Wait {
+                session: wait.session,
+                behind: wait.behind,
+                ..pb::Wait::default()
+            };
+            deadlock.push(self.wait(caller, &wait).await.unwrap_or(hidden));
+        }
+        Ok(pb::WhyResponse {
+            places,
+            waits,
+            deadlock,
+        })
+    }
+
+    /// Returns `None` if the caller may not read the waiter's key.
+    async fn wait(&self, caller: &Caller, wait: &Wait) -> Option<pb::Wait> {
+        let own = RangeRequest {
+            key: wait.key.clone(),
+            ..RangeRequest::default()
+        };
+        let (range, _) = scan::range(&self.core, caller, &own).await.ok()?;
+        let value = range.kvs.first().map(|pair| &pair.value[..]);
+        Some(pb::Wait {
+            session: wait.session,
+            value: String::from_utf8_lossy(value.unwrap_or_default()).into_owned(),
+            name: wait.name.clone(),
+            behind: wait.behind,
+        })
+    }
+}

@@ -1,0 +1,96 @@
+//! A call that has joined one or more wait queues, and the ways in which joining or waiting fails.
+
+use baton_recipes_core::wait_queue::{Position, Rule};
+use baton_state_machine::State;
+use bytes::Bytes;
+use tokio::sync::Notify;
+
+use super::key_refs::KeyRef;
+use crate::core::ProposeError;
+use crate::core::scan::ScanError;
+
+/// A waiter or holder. Dropping it deletes its keys, unless they are [kept](Self::keep).
+#[derive(Debug)]
+pub struct Waiter {
+    /// Create revision of all its keys, which is also its fencing token.
+    pub create_revision: i64,
+    /// Revision at which the keys were created or found.
+    pub entered_at: i64,
+    /// Whether it was first in the queue at `entered_at`. Computed only for a single exclusive position.
+    pub is_first: bool,
+    /// Never empty.
+    pub(super) positions: Vec<Position>,
+    pub(super) refs: Vec<KeyRef>,
+    /// Notified when a wait finds that the waiter cannot acquire yet.
+    pub(super) blocked: Notify,
+}
+
+impl Waiter {
+    /// A waiter without keys at the end of each queue, for checking a failed try-lock for deadlock.
+    pub fn hypothetical(positions: Vec<Position>) -> Self {
+        Self {
+            create_revision: i64::MAX - 1,
+            entered_at: 0,
+            is_first: false,
+            positions,
+            refs: Vec::new(),
+            blocked: Notify::new(),
+        }
+    }
+
+    /// Returns its key in each queue.
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.positions.iter().map(|position| &position.key)
+    }
+
+    /// Returns its first key.
+    pub fn key(&self) -> &Bytes {
+        &self.positions[0].key
+    }
+
+    /// Makes the keys outlive the waiter, because the client has been told that it holds them.
+    pub fn keep(&self) {
+        self.refs.iter().for_each(KeyRef::keep);
+    }
+
+    /// Whether this is a candidate with a priority.
+    pub fn is_candidacy(&self) -> bool {
+        self.positions[0].rule == Rule::Candidate
+    }
+
+    /// Resolves when a concurrent wait finds that the waiter cannot acquire yet.
+    pub async fn has_to_wait(&self) {
+        self.blocked.notified().await;
+    }
+
+    pub(super) fn exists(&self, state: &State) -> bool {
+        self.keys()
+            .all(|key| state.create_revision(key) == Some(self.create_revision))
+    }
+}
+
+/// Why a call could not join a queue, or will never acquire.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WaitError {
+    /// The proposal failed.
+    #[error(transparent)]
+    Failed(#[from] ProposeError),
+    /// Some keys of a multi-lock already exist.
+    #[error("it is in one of these lines already")]
+    AlreadyQueued,
+    /// The conditions for joining do not hold.
+    #[error("its conditions do not hold")]
+    NotFree,
+    /// The key is gone: its lease ended, or a client deleted it.
+    #[error("session is expired")]
+    Expired,
+    /// The request exceeds the semaphore's limit.
+    #[error("there are fewer permits than that")]
+    TooManyPermits,
+    /// The semaphore's stored limit is not a number.
+    #[error("the limit of the semaphore is no number")]
+    InvalidLimit,
+    /// A read failed.
+    #[error(transparent)]
+    Read(#[from] ScanError),
+}
