@@ -1,4 +1,4 @@
-//! Certificates for servers and clients, in files.
+//! Test CAs and the server and client certificates that they issue, as PEM files.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};

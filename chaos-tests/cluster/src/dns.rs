@@ -1,4 +1,4 @@
-//! A DNS server on loopback that knows SRV records of its own, and nothing else.
+//! A loopback DNS server that serves only the SRV records of a test.
 
 use std::collections::BTreeMap;
 use std::io;

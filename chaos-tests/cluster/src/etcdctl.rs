@@ -1,4 +1,4 @@
-//! The installed `etcdctl`: clients that nobody wrote with our server in mind.
+//! Runs the installed `etcdctl`, a client that was written independently of Baton.
 
 use std::path::PathBuf;
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! Inputs for parsers, from a seed: samples, and what becomes of them when they are cut, mixed and damaged.
+//! Seeded mutation fuzzing for parsers: truncates, splices and corrupts sample inputs.
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;

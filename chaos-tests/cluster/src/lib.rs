@@ -1,18 +1,16 @@
-//! Clusters of real server processes on loopback, for the tests of every crate.
+//! Test fixture for all crates: clusters of real server processes on loopback.
 //!
-//! A server is known only as a program that takes etcd's flags and speaks etcd's API, so every test can be pointed at a real
-//! etcd first: what fails there is a fault of the test.
+//! A server is any program that takes etcd's flags and serves etcd's API, so a test can be validated against etcd first.
 //!
-//! * [`process`] starts, kills, stops and restarts servers.
-//! * [`client`] is one connection to one member, without retries: a failed call means "unknown", never "not done".
+//! * [`process`] starts, kills, pauses and restarts servers.
+//! * [`client`] is one connection to one member, without retries. The outcome of a failed call is indeterminate.
 //! * [`watcher`] opens watch streams.
-//! * [`certificates`] makes authorities and what they certify.
-//! * [`etcdctl`] runs the command-line client that users have.
-//! * [`dns`] answers for domains of our own.
-//! * [`machine`] says what all of this runs on.
-//! * [`skip()`] is for tests that lack a tool or a privilege.
-//!
-//! [`inputs`] is for tests without a server: what parsers have to cope with.
+//! * [`certificates`] creates CAs and certificates.
+//! * [`etcdctl`] runs etcd's command-line client.
+//! * [`dns`] serves SRV records.
+//! * [`machine`] describes the host.
+//! * [`skip()`] skips a test that lacks a tool or a privilege.
+//! * [`inputs`] generates malformed input for parsers.
 
 pub mod certificates;
 pub mod client;

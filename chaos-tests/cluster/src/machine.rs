@@ -1,4 +1,4 @@
-//! What all of this runs on.
+//! Description of the host, for benchmark results.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! Server processes on loopback.
+//! Starts, signals and stops server processes on loopback.
 
 use std::fs::{File, OpenOptions};
 use std::net::TcpListener;
@@ -114,6 +114,8 @@ pub struct Member {
     /// It is added to a cluster that runs.
     joins: bool,
     child: Option<Child>,
+    /// Length of the log file when the process was last started.
+    log_start: usize,
 }
 
 impl Member {
@@ -254,6 +256,7 @@ impl Member {
             .create(true)
             .append(true)
             .open(self.log_file())?;
+        self.log_start = usize::try_from(log.metadata()?.len())?;
         let child = self
             .command_with(flags)
             .stdout(log.try_clone()?)
@@ -271,13 +274,18 @@ impl Member {
             .is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
-    /// Waits until its log says that it serves clients, for servers that do not let [`Member::client`] in.
+    fn logged_since_start(&self, message: &str) -> bool {
+        let log = std::fs::read(self.log_file()).unwrap_or_default();
+        String::from_utf8_lossy(log.get(self.log_start..).unwrap_or_default()).contains(message)
+    }
+
+    /// Waits until the current process logs that it serves clients. For servers that do not accept [`Member::client`].
     ///
     /// # Errors
     /// If it ends, or does not say so within a minute.
     pub async fn serves(&mut self) -> Result<()> {
         let started = Instant::now();
-        while !self.log_tail().contains("ready to serve client requests") {
+        while !self.logged_since_start("ready to serve client requests") {
             if !self.is_running() || started.elapsed() > Duration::from_secs(60) {
                 bail!(
                     "{} does not serve; its log ends:\n{}",
@@ -395,6 +403,7 @@ impl Cluster {
                 initial_cluster: initial_cluster.clone(),
                 joins: false,
                 child: None,
+                log_start: 0,
             })
             .collect();
         Ok(Self { members, directory })
@@ -415,6 +424,7 @@ impl Cluster {
             peer_port,
             joins: true,
             child: None,
+            log_start: 0,
         };
         self.members.push(member);
         self.members.last_mut().expect("it was just added")

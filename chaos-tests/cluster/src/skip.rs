@@ -1,4 +1,4 @@
-//! The rule for tests that cannot run on this machine.
+//! Policy for tests that lack a tool or a privilege on this machine.
 
 use std::fmt::Display;
 use std::io::Write;

@@ -1,4 +1,4 @@
-//! Watch streams.
+//! A minimal watch stream client for tests.
 
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
