@@ -51,8 +51,6 @@ impl Lane {
     }
 }
 
-pub(crate) use baton_client::simulation::chance as unique; // TEMP-ALIAS
-
 impl Lanes {
     /// Sends a transaction, whose other list of operations only reads, until it is known whether it was done, as long as the session lives.
     ///

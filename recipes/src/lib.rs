@@ -70,7 +70,6 @@ mod latch;
 mod multi_lock;
 mod mutex;
 mod name;
-mod names; // TEMP-ALIAS
 mod presence;
 mod queue;
 mod rate_limiter;
@@ -86,11 +85,6 @@ mod timer;
 mod transactions;
 mod wall_clock;
 mod writes;
-
-use dedup as once; // TEMP-ALIAS
-use response as answers; // TEMP-ALIAS
-use retry as patience; // TEMP-ALIAS
-use task as owned; // TEMP-ALIAS
 
 pub use baton_client::BootInstant;
 

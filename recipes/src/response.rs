@@ -16,26 +16,6 @@ pub(crate) fn pairs(answer: &pb::TxnResponse, index: usize) -> &[KeyValue] {
     }
 }
 
-/// How many pairs there are in the range that the operation at `index` read.
-pub(crate) fn count(answer: &pb::TxnResponse, index: usize) -> u64 {
-    match answer
-        .responses
-        .get(index)
-        .and_then(|op| op.response.as_ref())
-    {
-        Some(Response::ResponseRange(range)) => u64::try_from(range.count).unwrap_or(0),
-        _ => 0,
-    }
-}
-
-/// What the put at `index` wrote over, if it asked for that.
-pub(crate) fn previous(answer: &pb::TxnResponse, index: usize) -> Option<&KeyValue> {
-    match answer.responses.get(index)?.response.as_ref()? {
-        Response::ResponsePut(put) => put.prev_kv.as_ref(),
-        _ => None,
-    }
-}
-
 /// The revision of an answer: for a read, the one of the snapshot it shows.
 pub(crate) fn revision(header: Option<&pb::ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)

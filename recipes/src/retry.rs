@@ -4,8 +4,6 @@ use std::time::Duration;
 
 use baton_client::{Code, Error as ClientError, WatchError};
 
-pub(crate) use is_transient_watch as watch_passes; // TEMP-ALIAS
-
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 /// Longest pause between two attempts.
 pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);

@@ -6,8 +6,6 @@ use tokio::task::AbortHandle;
 use crate::Error;
 use crate::LossReason;
 
-pub(crate) use run_detached as owned_by_a_task; // TEMP-ALIAS
-
 /// Runs to the end whatever becomes of the caller. What it results in is dropped if the caller is gone, so that a guard
 /// undoes what was done for nobody.
 pub(crate) async fn run_detached<T: Send + 'static, E: From<Error> + Send + 'static>(

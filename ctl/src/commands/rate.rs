@@ -10,7 +10,7 @@ use super::hold::{seconds, within};
 use crate::cli::Context;
 use crate::failure::{Failure, NOT_OBTAINED, Result};
 use crate::guard::become_program;
-use crate::output::wait_until_told;
+use crate::output::flush_stderr;
 
 /// Run a command under a cluster-wide rate limit
 #[derive(Args, Debug)]
@@ -71,7 +71,7 @@ impl Rate {
         let Some((program, arguments)) = self.command.split_first() else {
             return Ok(());
         };
-        wait_until_told();
+        flush_stderr();
         Err(Failure::silent(become_program(program, arguments)))
     }
 }
