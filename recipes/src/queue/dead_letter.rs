@@ -1,156 +1,121 @@
-//! Jobs that are not tried any more.
+//! The dead-letter queue.
 
 use std::time::{Duration, SystemTime};
 
-use baton_client::{Compare, Delete, Get, Put, Txn};
+use baton_client::mvccpb::KeyValue;
+use baton_client::pb::TxnRequest;
+use baton_client::{Get, Txn};
+use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive};
 use bytes::Bytes;
 
-use super::ticket::Ticket;
-use super::{JobId, Queue};
+use super::handle::Queue;
+use super::id::JobId;
 use crate::Error;
-use crate::once::Once;
-use crate::owned::owned_by_a_task;
+use crate::dedup::Once;
+use crate::task::run_detached;
 use crate::wall_clock::system_time;
 
-/// A job that isn't tried any more.
+/// A dead-lettered job.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct DeadJob {
     /// The job's id.
     pub id: JobId,
-    /// The job's content, as it was pushed.
+    /// The job's payload.
     pub payload: Bytes,
     /// Why the last attempt failed.
     pub reason: String,
-    /// How often it was tried.
+    /// The number of attempts made.
     pub attempts: u32,
-    /// The job's [group](super::NewJob::group), if it has one.
+    /// The job's [group](crate::NewJob::group), if it has one.
     pub group: Option<String>,
-    /// When it was given up, by the clock of the worker that did.
+    /// When the job was dead-lettered, by the worker's clock.
     pub since: SystemTime,
 }
 
 impl Queue {
-    /// The jobs that aren't tried any more: those that failed too often, and those that were [buried](super::Job::bury). At
-    /// most so many, by priority and name, beginning behind the job `after`.
+    /// Lists up to `most` jobs that ran out of attempts or were [buried](crate::Job::bury), in id order, starting after `after`.
     ///
     /// # Errors
-    /// Those of a read.
+    /// A read failed.
     pub async fn dead_jobs(
         &self,
         after: Option<&JobId>,
         most: usize,
     ) -> Result<Vec<DeadJob>, Error> {
-        let (layout, client) = (&self.inner.layout, self.inner.session.client());
-        let all = layout.dead_jobs();
-        let end = baton_client::prefix_end(&all);
-        let get = match after {
-            None => Get::prefix(&all),
-            Some(after) => Get::range(format!("{}\0", layout.dead(after)), end),
-        };
-        let most = i64::try_from(most.max(1)).unwrap_or(i64::MAX);
-        let tickets = client.get(get.limit(most)).await?.kvs;
-        let mut dead = Vec::with_capacity(tickets.len());
-        for ticket in tickets {
-            let id = layout.id(&ticket.key)?;
-            // One by one: together they may be more than fits into an answer.
-            let body = client.get(Get::key(layout.body(&id))).await?.kvs.pop();
-            // Gone: it was put back, or removed.
-            let Some(body) = body else { continue };
-            let Ticket {
-                failures,
-                error,
-                group,
-                died,
-                ..
-            } = Ticket::decode(&ticket.value);
+        let (keys, client) = (&self.inner.keys, self.inner.session.client());
+        let request = dead_letters(keys, after.map(JobId::as_str), most.max(1));
+        let entries = client.get(Get { request }).await?.kvs;
+        let mut dead = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let id = self.inner.job_id(&entry.key)?;
+            // One read per payload, because together they may exceed the response size limit.
+            let body = Get::key(keys.path(Dir::Body, id.as_str()));
+            // The job may have left the queue since the first read.
+            let Some(body) = client.get(body).await?.kvs.pop() else {
+                continue;
+            };
+            let metadata = JobMetadata::decode(&entry.value);
             dead.push(DeadJob {
                 id,
                 payload: body.value,
-                reason: error.unwrap_or_default(),
-                attempts: failures,
-                group,
-                since: system_time(Duration::from_millis(died.unwrap_or_default())),
+                reason: metadata.error.unwrap_or_default(),
+                attempts: metadata.failures,
+                group: metadata.group,
+                since: system_time(Duration::from_millis(metadata.died.unwrap_or_default())),
             });
         }
         Ok(dead)
     }
 
-    /// Puts dead jobs back, to be tried as if they were new, each behind all others of its priority or group. Returns how many
-    /// of them there were. One whose [key](super::NewJob::key) another job has by now stays dead.
+    /// Requeues dead jobs at the tail of their priority or group, resets their attempt counts, and returns how many were
+    /// requeued. A job stays dead if another job now has its [key](crate::NewJob::key).
     ///
     /// # Errors
-    /// Those of a write. Some of the jobs may be back then.
+    /// A request failed. Some of the jobs may have been requeued.
     pub async fn revive<'a>(
         &self,
         dead: impl IntoIterator<Item = &'a JobId>,
     ) -> Result<u64, Error> {
-        self.settle(dead, true).await
+        let ids = dead.into_iter().cloned().collect();
+        self.for_each_dead(ids, revive).await
     }
 
-    /// Removes dead jobs for good. Returns how many of them there were.
+    /// Permanently deletes dead jobs and returns how many were deleted.
     ///
     /// # Errors
-    /// Those of a write. Some of the jobs may be gone then.
+    /// A request failed. Some of the jobs may have been deleted.
     pub async fn discard<'a>(
         &self,
         dead: impl IntoIterator<Item = &'a JobId>,
     ) -> Result<u64, Error> {
-        self.settle(dead, false).await
+        let ids = dead.into_iter().cloned().collect();
+        self.for_each_dead(ids, discard).await
     }
 
-    async fn settle<'a>(
+    /// Runs one transaction for each job that is dead, and returns how many succeeded.
+    async fn for_each_dead(
         &self,
-        dead: impl IntoIterator<Item = &'a JobId>,
-        is_back: bool,
+        ids: Vec<JobId>,
+        transition: fn(&Keys, &str, &KeyValue) -> TxnRequest,
     ) -> Result<u64, Error> {
-        let ids: Vec<JobId> = dead.into_iter().cloned().collect();
-        let queue = self.clone();
-        owned_by_a_task(async move {
-            let mut settled = 0;
+        let inner = self.inner.clone();
+        run_detached(async move {
+            let (session, mut count) = (inner.session(), 0);
             for id in ids {
-                settled += u64::from(queue.settle_one(&id, is_back).await?);
+                let key = inner.keys.path(Dir::Dead, id.as_str());
+                let get = || inner.session.client().get(Get::key(&key));
+                let found = session
+                    .until_answered("to look for a dead job", get)
+                    .await?;
+                if let Some(entry) = found.kvs.first() {
+                    let request = transition(&inner.keys, id.as_str(), entry);
+                    let once = inner.lanes.run(session, Txn { request }, false).await?;
+                    count += u64::from(matches!(once, Once::Done(_)));
+                }
             }
-            Ok(settled)
+            Ok(count)
         })
         .await
-    }
-
-    async fn settle_one(&self, id: &JobId, is_back: bool) -> Result<bool, Error> {
-        let inner = &self.inner;
-        let key = inner.layout.dead(id);
-        let get = || inner.session.client().get(Get::key(&key));
-        let found = inner
-            .session()
-            .until_answered("to look for a dead job", get)
-            .await?;
-        let Some(found) = found.kvs.first() else {
-            return Ok(false);
-        };
-        let txn = Txn::new()
-            .when(Compare::created_at(&key, found.create_revision))
-            .then(Delete::key(&key));
-        let txn = match is_back {
-            true => {
-                let ticket = Ticket {
-                    failures: 0,
-                    died: None,
-                    ..Ticket::decode(&found.value)
-                };
-                // Another job may have been pushed with its key since.
-                let txn = match &ticket.key {
-                    Some(key) => {
-                        let key = inner.layout.dedup(key);
-                        let is_free = Compare::absent(&key);
-                        txn.when(is_free).then(Put::new(key, id.to_string()))
-                    }
-                    None => txn,
-                };
-                txn.then(inner.enter(id, &ticket))
-            }
-            false => txn.then(Delete::key(inner.layout.body(id))),
-        };
-        let once = inner.lanes.run(inner.session(), txn, false).await?;
-        Ok(matches!(once, Once::Done(_)))
     }
 }

@@ -1,356 +1,311 @@
-//! Finding the jobs that nobody has.
+//! Scanning for available jobs, promoting delayed ones, and watching for either.
 //!
-//! What a look costs grows with the number of jobs that workers have, and not with the length of the queue: it reads the
-//! claims, and so many of the oldest jobs of one priority that some of them have no claim. Which priority that is is known
-//! from the last look. Most often it still is; if not, one more request finds it.
+//! A scan's cost grows with the number of claims, not with the length of the queue. It reads all claims, and enough of the
+//! oldest jobs of one priority to find unclaimed ones. It guesses that priority from the previous scan; a wrong guess costs
+//! extra requests.
 
-use std::sync::atomic::{AtomicU16, AtomicUsize, Ordering};
+use std::sync::atomic::Ordering::Relaxed;
 
 use baton_client::mvccpb::{Event, KeyValue, event::EventType};
-use baton_client::pb::range_request::{SortOrder, SortTarget};
-use baton_client::{Compare, Delete, Get, Put, Txn, Watch, WatchError};
-use bytes::Bytes;
+use baton_client::pb::RangeRequest;
+use baton_client::{Get, Op, Txn, Watch, WatchError};
+use baton_recipes_core::job_queue::policy::BATCH_MAX;
+use baton_recipes_core::job_queue::response::{count, pairs};
+use baton_recipes_core::job_queue::{Candidate, Dir, Keys, id, promote};
 
-use super::layout::{JobId, Layout};
-use super::ticket::now;
-use super::{Inner, MOST, Queue};
+use super::handle::{Inner, now};
+use super::id::JobId;
 use crate::Error;
-use crate::answers::{count, pairs, revision};
+use crate::response::revision;
 
-/// A job that nobody has, or had when somebody looked.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Found {
-    /// Under `job/` or `item/`.
-    pub key: Bytes,
-    pub created: i64,
-    pub is_plain: bool,
-}
-
-/// What a look shows.
+/// The head of a queue at one revision.
 #[derive(Debug)]
-pub(super) struct Look {
-    /// In the order in which they are to be taken.
-    pub free: Vec<Found>,
-    /// Workers in line.
+pub(super) struct Scan {
+    /// Available jobs in delivery order.
+    pub available: Vec<Candidate>,
+    /// The number of idle workers.
     pub waiting: usize,
-    /// When the first of the delayed jobs is due.
+    /// The due time of the first delayed job.
     pub due: Option<u64>,
-    /// What changed later is not in it.
-    pub seen: i64,
+    pub revision: i64,
 }
 
-impl Look {
+impl Scan {
     pub(super) fn is_due(&self) -> bool {
         self.due.is_some_and(|due| due <= now())
     }
 }
 
-/// What the last look taught. Wrong, it costs another request.
-#[derive(Debug)]
-pub(super) struct Memory {
-    /// All of them, and workers in line.
-    claims: AtomicUsize,
-    /// How many of the oldest jobs of each kind have claims, and workers in line.
-    taken: [AtomicUsize; 2],
-    priority: AtomicU16,
+/// A scan of one priority.
+struct PriorityScan {
+    scan: Scan,
+    /// The most urgent priority with any job, claimed or not.
+    first_priority: Option<u16>,
+    /// Whether the scanned priority has more jobs than were read.
+    is_truncated: bool,
 }
 
-impl Default for Memory {
-    fn default() -> Self {
-        Self {
-            claims: AtomicUsize::new(0),
-            taken: Default::default(),
-            priority: AtomicU16::new(Queue::DEFAULT_PRIORITY),
-        }
+/// The ids of all claimed jobs, sorted.
+struct Claims<'a>(Vec<&'a [u8]>);
+
+impl<'a> Claims<'a> {
+    fn new(keys: &Keys, claims: &'a [KeyValue]) -> Self {
+        let ids = claims
+            .iter()
+            .filter_map(|claim| keys.tail(Dir::Claim, &claim.key));
+        Self(ids.collect())
+    }
+
+    /// Returns the entries of `dir` that have no claim, with their ids.
+    fn unclaimed<'e>(
+        &self,
+        keys: &Keys,
+        dir: Dir,
+        entries: &'e [KeyValue],
+    ) -> impl Iterator<Item = (&'e [u8], &'e KeyValue)> {
+        entries.iter().filter_map(move |entry| {
+            let id = keys.tail(dir, &entry.key)?;
+            self.0.binary_search(&id).is_err().then_some((id, entry))
+        })
     }
 }
 
-/// What one request tells of one priority.
-struct View {
-    look: Look,
-    /// The most urgent of all priorities that have jobs.
-    first: Option<u16>,
-    /// There are more jobs of this priority than were read.
-    is_cut: bool,
-}
-
-/// The part of a key behind its kind: `<priority>/<id>`.
-fn tails<'a>(found: &'a [KeyValue], prefix: &str) -> Vec<&'a [u8]> {
-    let tail = |pair: &'a KeyValue| &pair.key[prefix.len().min(pair.key.len())..];
-    found.iter().map(tail).collect()
-}
-
-fn limit(count: usize) -> i64 {
-    i64::try_from(count).unwrap_or(i64::MAX)
+fn keys_only(request: RangeRequest) -> Get {
+    Get { request }.keys_only()
 }
 
 impl Inner {
-    /// The first jobs that nobody has, and that are most urgent: so many, if there are.
-    pub(super) async fn look(&self, most: usize) -> Result<Look, Error> {
-        let mut is_sure = false;
+    /// Finds the first `limit` or more available jobs of the most urgent priority.
+    pub(super) async fn scan(&self, limit: usize) -> Result<Scan, Error> {
+        let mut is_confirmed = false;
         loop {
-            let priority = self.memory.priority.load(Ordering::Relaxed);
-            let view = self.view(priority, most).await?;
-            let View {
-                look,
-                first,
-                is_cut,
-            } = view;
-            if first.is_none() {
-                return Ok(look);
+            let priority = self.hints.priority.load(Relaxed);
+            let PriorityScan {
+                scan,
+                first_priority,
+                is_truncated,
+            } = self.scan_priority(priority, limit).await?;
+            if first_priority.is_none() {
+                return Ok(scan);
             }
-            // It read as many as there were claims before, and there are more now. Who took that for all there is would stand in
-            // line beside jobs that nobody takes.
-            if look.free.len() <= look.waiting && is_cut {
+            // The hints were too low. Accepting this scan would make the worker wait although jobs are available.
+            if scan.available.len() <= scan.waiting && is_truncated {
                 continue;
             }
-            if !look.free.is_empty() && (is_sure || first == Some(priority)) {
-                return Ok(look);
+            if !scan.available.is_empty() && (is_confirmed || first_priority == Some(priority)) {
+                return Ok(scan);
             }
-            match self.most_urgent().await? {
+            match self.most_urgent_priority().await? {
                 None => {
-                    let free = Vec::new();
-                    return Ok(Look { free, ..look });
+                    let available = Vec::new();
+                    return Ok(Scan { available, ..scan });
                 }
-                Some(same) if same == priority && !look.free.is_empty() => return Ok(look),
+                Some(same) if same == priority && !scan.available.is_empty() => return Ok(scan),
                 Some(other) => {
-                    self.memory.priority.store(other, Ordering::Relaxed);
-                    is_sure = true;
+                    self.hints.priority.store(other, Relaxed);
+                    is_confirmed = true;
                 }
             }
         }
     }
 
-    async fn view(&self, priority: u16, most: usize) -> Result<View, Error> {
-        let layout = &self.layout;
-        let kinds = [layout.jobs(), layout.items()];
-        let taken = &self.memory.taken;
-        let limits = taken
+    async fn scan_priority(&self, priority: u16, limit: usize) -> Result<PriorityScan, Error> {
+        let (keys, hints) = (&self.keys, &self.hints);
+        let limits = hints
+            .skip
             .each_ref()
-            .map(|taken| taken.load(Ordering::Relaxed) + most + 1);
-        let first = |prefix: &String| Get::prefix(prefix).limit(1).keys_only();
-        let oldest = |kind: usize| {
-            Get::prefix(format!("{}{priority:05}/", kinds[kind]))
-                .sort(SortTarget::Create, SortOrder::Ascend)
-                .limit(limit(limits[kind]))
-                .keys_only()
+            .map(|skip| skip.load(Relaxed) + limit + 1);
+        let first = |dir| keys_only(keys.first(dir, 1));
+        let oldest = |index: usize| {
+            keys_only(keys.oldest(Candidate::DIRS[index], &id::prefix(priority), limits[index]))
         };
         let txn = Txn::new()
-            .then(Get::prefix(layout.claims()).keys_only())
-            .then(Get::prefix(layout.line().prefix()).count_only())
-            .then(first(&layout.delayed()))
-            .then(first(&kinds[0]))
-            .then(first(&kinds[1]))
+            .then(keys_only(keys.all(Dir::Claim)))
+            .then(Get::prefix(keys.path(Dir::Line, "")).count_only())
+            .then(first(Dir::Later))
+            .then(first(Dir::Job))
+            .then(first(Dir::Item))
             .then(oldest(0))
             .then(oldest(1));
-        let answer = self
+        let response = self
             .session()
             .txn_until_answered("to look for a job", &txn)
             .await?;
-        // In key order, as the server gives them.
-        let claims = tails(pairs(&answer, 0), &layout.claims());
-        let waiting = usize::try_from(count(&answer, 1)).unwrap_or(usize::MAX);
-        self.memory
-            .claims
-            .store(claims.len() + waiting, Ordering::Relaxed);
-        let due = match pairs(&answer, 2).first() {
-            Some(first) => Some(layout.delayed_job(&first.key)?.0),
+        let claims = Claims::new(keys, pairs(&response, 0));
+        let waiting = usize::try_from(count(&response, 1)).unwrap_or(usize::MAX);
+        hints.claims.store(claims.0.len() + waiting, Relaxed);
+        let due = match pairs(&response, 2).first() {
+            Some(first) => Some(self.delayed_job(&first.key)?.0),
             None => None,
         };
-        let mut urgent = None;
-        for found in [pairs(&answer, 3), pairs(&answer, 4)] {
-            if let Some(first) = found.first() {
-                let priority = layout.id(&first.key)?.priority();
-                urgent = Some(urgent.map_or(priority, |other: u16| other.min(priority)));
-            }
-        }
-        let mut free = Vec::new();
-        // Where only the oldest of one kind are known, what is younger than these has to wait.
+        let first_priority =
+            self.min_priority([3, 4].map(|index| pairs(&response, index).first()))?;
+        let mut available = Vec::new();
+        // Past the end of a truncated read, the order between the two directories is unknown.
         let mut horizon = i64::MAX;
-        for (kind, prefix) in kinds.iter().enumerate() {
-            let found = pairs(&answer, 5 + kind);
-            let is_cut = found.len() == limits[kind];
-            if is_cut && let Some(last) = found.last() {
+        for (index, dir) in Candidate::DIRS.into_iter().enumerate() {
+            let entries = pairs(&response, 5 + index);
+            let is_truncated = entries.len() == limits[index];
+            if is_truncated && let Some(last) = entries.last() {
                 horizon = horizon.min(last.create_revision);
             }
-            let free_before = free.len();
-            for (pair, tail) in found.iter().zip(tails(found, prefix)) {
-                if claims.binary_search(&tail).is_err() {
-                    free.push(Found {
-                        key: pair.key.clone(),
-                        created: pair.create_revision,
-                        is_plain: kind == 0,
-                    });
-                }
-            }
-            let has_free = free.len() > free_before;
-            let taken = match is_cut && !has_free {
-                true => claims.len(),
-                false => found.len() - (free.len() - free_before),
+            let before = available.len();
+            available.extend(
+                claims
+                    .unclaimed(keys, dir, entries)
+                    .map(|(id, entry)| Candidate {
+                        id: String::from_utf8_lossy(id).into_owned(),
+                        key: entry.key.clone(),
+                        create_revision: entry.create_revision,
+                        is_plain: dir == Dir::Job,
+                        claimed_at: 0,
+                    }),
+            );
+            let claimed = match available.len() - before {
+                0 if is_truncated => claims.0.len(),
+                unclaimed => entries.len() - unclaimed,
             };
-            self.memory.taken[kind].store(taken + waiting, Ordering::Relaxed);
+            hints.skip[index].store(claimed + waiting, Relaxed);
         }
-        free.retain(|found| found.created <= horizon);
-        // Those that were pushed together are in the order of their names.
-        let tail = |found: &Found| {
-            let kind = usize::from(!found.is_plain);
-            found.key.slice(kinds[kind].len()..)
-        };
-        free.sort_by_cached_key(|found| (found.created, tail(found)));
-        Ok(View {
-            look: Look {
-                free,
+        available.retain(|job| job.create_revision <= horizon);
+        available.sort();
+        Ok(PriorityScan {
+            scan: Scan {
+                available,
                 waiting,
                 due,
-                seen: revision(answer.header.as_ref()),
+                revision: revision(response.header.as_ref()),
             },
-            first: urgent,
-            is_cut: horizon != i64::MAX,
+            first_priority,
+            is_truncated: horizon != i64::MAX,
         })
     }
 
-    /// The priority of the most urgent job that nobody has.
-    async fn most_urgent(&self) -> Result<Option<u16>, Error> {
-        let layout = &self.layout;
-        let kinds = [layout.jobs(), layout.items()];
-        let mut most = self.memory.claims.load(Ordering::Relaxed) + 1;
+    /// Returns the most urgent priority that has an available job.
+    async fn most_urgent_priority(&self) -> Result<Option<u16>, Error> {
+        let keys = &self.keys;
+        let mut limit = self.hints.claims.load(Relaxed) + 1;
         loop {
-            let first = |prefix: &String| Get::prefix(prefix).limit(limit(most)).keys_only();
             let txn = Txn::new()
-                .then(Get::prefix(layout.claims()).keys_only())
-                .then(first(&kinds[0]))
-                .then(first(&kinds[1]));
-            let answer = self
+                .then(keys_only(keys.all(Dir::Claim)))
+                .then(keys_only(keys.first(Dir::Job, limit)))
+                .then(keys_only(keys.first(Dir::Item, limit)));
+            let response = self
                 .session()
                 .txn_until_answered("to look for a job", &txn)
                 .await?;
-            let claims = tails(pairs(&answer, 0), &layout.claims());
-            let mut urgent = None;
-            let mut is_cut = false;
-            for (kind, prefix) in kinds.iter().enumerate() {
-                let found = pairs(&answer, 1 + kind);
-                let free = tails(found, prefix)
-                    .into_iter()
-                    .position(|tail| claims.binary_search(&tail).is_err());
-                match free {
-                    Some(at) => {
-                        let priority = layout.id(&found[at].key)?.priority();
-                        urgent = Some(urgent.map_or(priority, |other: u16| other.min(priority)));
-                    }
-                    None => is_cut |= found.len() == most,
-                }
+            let claims = Claims::new(keys, pairs(&response, 0));
+            let entries = [
+                (Dir::Job, pairs(&response, 1)),
+                (Dir::Item, pairs(&response, 2)),
+            ];
+            let first =
+                entries.map(|(dir, entries)| Some(claims.unclaimed(keys, dir, entries).next()?.1));
+            let priority = self.min_priority(first)?;
+            if priority.is_some() || entries.iter().all(|(_, read)| read.len() != limit) {
+                return Ok(priority);
             }
-            if urgent.is_some() || !is_cut {
-                return Ok(urgent);
-            }
-            most = 2 * claims.len().max(most);
+            limit = 2 * claims.0.len().max(limit);
         }
     }
 
-    /// Makes jobs free whose time has come.
-    pub(super) async fn free_due(&self) -> Result<(), Error> {
-        let layout = &self.layout;
-        let client = self.session.client();
-        let first = || client.get(Get::prefix(layout.delayed()).limit(limit(MOST)));
-        let tickets = self
-            .session()
+    fn min_priority(&self, entries: [Option<&KeyValue>; 2]) -> Result<Option<u16>, Error> {
+        let [a, b] = entries.map(|entry| entry.map(|entry| self.job_id(&entry.key)).transpose());
+        Ok(a?.into_iter().chain(b?).map(|id| id.priority()).min())
+    }
+
+    fn delayed_job(&self, key: &[u8]) -> Result<(u64, JobId), Error> {
+        let parsed = self.keys.parse_later(key);
+        let parsed = parsed.and_then(|(due, id)| Some((due, JobId::parse(&id)?)));
+        parsed.ok_or_else(|| self.foreign_key(key))
+    }
+
+    /// Makes one batch of due jobs available.
+    pub(super) async fn promote_due(&self) -> Result<(), Error> {
+        let session = self.session();
+        let first = || {
+            let request = self.keys.first(Dir::Later, BATCH_MAX);
+            self.session.client().get(Get { request })
+        };
+        let entries = session
             .until_answered("to look for delayed jobs", first)
             .await?;
-        let now = now();
-        let mut txn = Txn::new();
-        for ticket in &tickets.kvs {
-            let (due, id) = layout.delayed_job(&ticket.key)?;
+        let (mut txn, now) = (Txn::new(), now());
+        for entry in &entries.kvs {
+            let (due, id) = self.delayed_job(&entry.key)?;
             if due > now {
                 break;
             }
-            // Others do the same, and a copy of this may come late.
-            let free = Txn::new()
-                .when(Compare::created_at(&ticket.key, ticket.create_revision))
-                .then(Delete::key(&ticket.key))
-                .then(Put::new(layout.item(&id), &ticket.value));
-            txn = txn.then(free);
+            let op = promote(&self.keys, id.as_str(), entry);
+            txn = txn.then(Op { op });
         }
-        if txn.request.success.is_empty() {
-            return Ok(());
+        if !txn.request.success.is_empty() {
+            session
+                .txn_until_answered("to free delayed jobs", &txn)
+                .await?;
         }
-        self.session()
-            .txn_until_answered("to free delayed jobs", &txn)
-            .await?;
         Ok(())
     }
 
-    /// Waits until there may be a job to take, or to wait for, that was not there at this revision.
-    pub(super) async fn news_after(&self, seen: i64) -> Result<(), WatchError> {
-        let (start, end) = self.layout.news();
-        let watch = Watch::range(start, end).from(seen + 1).progress();
+    /// Waits for a change after `revision` that warrants another scan.
+    pub(super) async fn wait_for_change(&self, revision: i64) -> Result<(), WatchError> {
+        let (start, end) = self.keys.wake_range();
+        let watch = Watch::range(start, end).from(revision + 1).progress();
         let mut watcher = self.session.client().watch(watch).await?;
-        loop {
-            if is_news(&self.layout, &watcher.next().await?.events) {
-                return Ok(());
-            }
-        }
+        while !needs_scan(&self.keys, &watcher.next().await?.events) {}
+        Ok(())
     }
 }
 
-/// Whether a job came, or a claim ended and not its job with it.
-fn is_news(layout: &Layout, events: &[Event]) -> bool {
-    let (jobs, items, delayed) = (layout.jobs(), layout.items(), layout.delayed());
-    let is_job = |key: &[u8]| key.starts_with(jobs.as_bytes()) || key.starts_with(items.as_bytes());
-    let keys = |kind: EventType| {
+/// Whether an entry was written, or a claim was deleted without its entry.
+fn needs_scan(keys: &Keys, events: &[Event]) -> bool {
+    let tails = |kind: EventType, dir: Dir| {
         let of_kind = events.iter().filter(move |event| event.r#type() == kind);
-        of_kind.filter_map(|event| event.kv.as_ref().map(|pair| &pair.key))
+        of_kind.filter_map(move |event| keys.tail(dir, &event.kv.as_ref()?.key))
     };
-    let id = |key: &Bytes| layout.id(key).ok();
-    let done: Vec<JobId> = keys(EventType::Delete)
-        .filter(|key| is_job(key))
-        .filter_map(id)
+    let is_written = |dir| tails(EventType::Put, dir).next().is_some();
+    let finished: Vec<&[u8]> = Candidate::DIRS
+        .into_iter()
+        .flat_map(|dir| tails(EventType::Delete, dir))
         .collect();
-    keys(EventType::Put).any(|key| is_job(key) || key.starts_with(delayed.as_bytes()))
-        || keys(EventType::Delete)
-            .filter(|key| key.starts_with(layout.claims().as_bytes()))
-            .filter_map(id)
-            .any(|claimed| !done.contains(&claimed))
+    [Dir::Job, Dir::Item, Dir::Later]
+        .into_iter()
+        .any(is_written)
+        || tails(EventType::Delete, Dir::Claim).any(|id| !finished.contains(&id))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::EventType::{Delete, Put};
+
     use super::*;
 
-    fn event(kind: EventType, key: String) -> Event {
-        Event {
+    fn wakes(changes: &[(EventType, Dir)]) -> bool {
+        let keys = Keys::new("mail").unwrap();
+        let events = changes.iter().map(|&(kind, dir)| Event {
             r#type: kind.into(),
             kv: Some(KeyValue {
-                key: key.into(),
-                ..Default::default()
+                key: keys.key(dir, "00003/a-1"),
+                ..KeyValue::default()
             }),
             prev_kv: None,
-        }
-    }
-
-    fn queue() -> (Layout, JobId) {
-        let layout = Layout::new("mail".to_owned()).unwrap();
-        (layout, JobId::new(3, "a-1".to_owned()))
+        });
+        needs_scan(&keys, &events.collect::<Vec<_>>())
     }
 
     #[test]
-    fn a_push_and_the_end_of_a_claim_are_worth_a_look() {
-        let (layout, id) = queue();
-        for key in [layout.job(&id), layout.item(&id), layout.later(7, &id)] {
-            assert!(is_news(&layout, &[event(EventType::Put, key)]));
+    fn a_push_or_a_release_wakes_the_worker() {
+        for dir in [Dir::Job, Dir::Item, Dir::Later] {
+            assert!(wakes(&[(Put, dir)]));
         }
-        let given_back = event(EventType::Delete, layout.claim(&id));
-        assert!(is_news(&layout, &[given_back]));
+        assert!(wakes(&[(Delete, Dir::Claim)]));
     }
 
     #[test]
-    fn a_claim_and_an_acknowledgement_wake_nobody() {
-        let (layout, id) = queue();
-        let claimed = event(EventType::Put, layout.claim(&id));
-        assert!(!is_news(&layout, &[claimed]));
-        for job in [layout.job(&id), layout.item(&id)] {
-            let done = event(EventType::Delete, job);
-            let given_up = event(EventType::Delete, layout.claim(&id));
-            assert!(!is_news(&layout, &[given_up, done]));
+    fn a_claim_or_an_acknowledgement_does_not_wake_the_worker() {
+        assert!(!wakes(&[(Put, Dir::Claim)]));
+        for dir in Candidate::DIRS {
+            assert!(!wakes(&[(Delete, Dir::Claim), (Delete, dir)]));
         }
     }
 }

@@ -1,38 +1,40 @@
-//! Copies of a call that waits. A client that hears nothing sends its call again, perhaps to another member, and the first copy may
-//! wait on: its connection is gone, but nothing says so. What it gets would be nobody's, so it gives way to the newer one.
+//! Supersession of a blocking call by its retry.
+//!
+//! A client that gets no response retries, perhaps on another member, while the original call may still wait on a dead
+//! connection. Anything granted to that call would never reach the client, so it yields to the retry.
 
 use baton_proto::log::Caller;
-use baton_state_machine::hex;
+use baton_recipes_core::wait_queue::keys::{LeaseHex, taken_over};
 use bytes::Bytes;
 
 use super::Coordinator;
-use super::wait_queue::{self, News};
+use super::wait_queue::ChangeListener;
 use crate::rpc::error::RpcError;
 
-/// A copy of a call that has a name.
-pub(crate) struct Copy<'a> {
+/// One attempt of a call that has a request id.
+pub(crate) struct CallAttempt<'a> {
     coordinator: &'a Coordinator,
-    /// Written by each copy but the first.
+    /// A marker that every retry writes.
     key: Bytes,
-    /// When this one wrote it, 0 for the first.
-    made_at: i64,
+    /// The revision at which this attempt wrote the marker, or 0 for the first attempt.
+    revision: i64,
 }
 
-impl<'a> Copy<'a> {
-    /// `None` for a call without a name. The lease is the call's.
-    pub(crate) async fn of(
+impl<'a> CallAttempt<'a> {
+    /// Supersedes earlier attempts. `lease` is the call's lease. Returns `None` for a call without a request id.
+    pub(crate) async fn register(
         coordinator: &'a Coordinator,
-        named: &Caller,
+        caller: &Caller,
         lease: i64,
         is_first: bool,
     ) -> Result<Option<Self>, RpcError> {
-        if named.call.is_none() {
+        if caller.call.is_none() {
             return Ok(None);
         }
-        let session = format!("calls/{}/", hex(lease));
-        let name = Bytes::from([session.as_bytes(), &named.retry_id].concat());
-        let key = wait_queue::taken_over(&name);
-        let made_at = match is_first {
+        let session = format!("calls/{}/", LeaseHex(lease));
+        let name = Bytes::from([session.as_bytes(), &caller.retry_id].concat());
+        let key = taken_over(&name);
+        let revision = match is_first {
             true => 0,
             false => {
                 coordinator
@@ -44,21 +46,21 @@ impl<'a> Copy<'a> {
         Ok(Some(Self {
             coordinator,
             key,
-            made_at,
+            revision,
         }))
     }
 
-    /// Whether there is a newer one.
-    pub(crate) fn is_old(&self) -> bool {
+    /// Whether a later attempt has registered.
+    pub(crate) fn is_superseded(&self) -> bool {
         let written_at = self.coordinator.core.state().read().mod_revision(&self.key);
-        written_at.is_some_and(|at| at > self.made_at)
+        written_at.is_some_and(|at| at > self.revision)
     }
 
-    /// Returns once there is a newer one.
-    pub(crate) async fn grows_old(&self) {
-        let news = News::of_keys(&self.coordinator.core, [self.key.clone()]);
-        while !self.is_old() {
-            news.next().await;
+    /// Returns once a later attempt has registered.
+    pub(crate) async fn superseded(&self) {
+        let changes = ChangeListener::of_keys(&self.coordinator.core, [self.key.clone()]);
+        while !self.is_superseded() {
+            changes.next().await;
         }
     }
 }

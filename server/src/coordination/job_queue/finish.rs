@@ -1,381 +1,225 @@
-//! What becomes of a job that somebody has: one transaction, done only while they have it.
+//! The AcknowledgeJob(s), FailJob and ReturnJob RPCs.
 
-use std::time::Duration;
-
-use baton_proto::etcdserverpb::compare::{CompareResult, TargetUnion};
-use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use baton_proto::etcdserverpb::request_op::Request;
-use baton_proto::etcdserverpb::{Compare, RangeRequest, RequestOp, TxnRequest};
+use baton_proto::etcdserverpb::{RangeRequest, RequestOp};
 use baton_proto::log::Caller;
-use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
-use baton_proto::v1::job_result;
+use baton_proto::v1::job_result::Content;
+use baton_recipes_core::job_queue::policy::{BATCH_MAX, Backoff};
+use baton_recipes_core::job_queue::{
+    Dir, Disposition, Finish, HeldJob, JobMetadata, Shape, finish, id,
+};
+use baton_recipes_core::txn;
 use bytes::Bytes;
 use prost::Message;
 
-use super::push::put;
-use super::ticket::{self, Ticket, millis};
-use super::{MOST, Queue, all, is_id, pairs, read};
+use super::queue::{Queue, millis, now, random};
 use crate::base::chaos::{Mutant, planted};
-use crate::coordination::Coordinator;
 use crate::coordination::dedup::{noting, part};
-use crate::coordination::wait_queue::{self, if_created, op};
+use crate::coordination::{Coordinator, read};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
-
-/// A job that somebody has.
-#[derive(Debug)]
-pub(super) struct Held {
-    pub id: String,
-    pub fencing_token: i64,
-    /// That of a plain job, if it is needed.
-    pub content: Option<Bytes>,
-    /// There is a key that says that it was begun.
-    pub is_noted: bool,
-    pub ticket: Ticket,
-}
-
-/// What becomes of it.
-#[derive(Debug)]
-pub(super) enum Fate {
-    Done,
-    /// It is free again at this time.
-    Later(u64, Ticket),
-    Dead(Ticket),
-}
-
-/// The end of a claim.
-#[derive(Debug)]
-pub(super) struct End {
-    pub held: Held,
-    pub fate: Fate,
-    pub results: Vec<RequestOp>,
-}
-
-/// What follows in a group when its first job leaves.
-struct Successor {
-    next: Option<KeyValue>,
-    is_still: Compare,
-}
-
 impl Queue {
-    /// Acknowledges jobs, and writes what they result in. Returns the ids of those that nobody has with these fencing tokens.
+    /// Acknowledges jobs and writes their results. Returns the ids of the jobs whose fencing token is stale.
     pub(crate) async fn acknowledge(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         jobs: Vec<pb::DoneJob>,
     ) -> Result<Vec<String>, RpcError> {
-        self.check(coordinator, caller)?;
+        self.authorize(coordinator, caller)?;
         let mut lost = Vec::new();
-        for (number, jobs) in jobs.chunks(MOST).enumerate() {
+        for (number, jobs) in jobs.chunks(BATCH_MAX).enumerate() {
             let caller = part(caller, number);
-            let some = self.acknowledge_some(coordinator, &caller, jobs);
-            lost.extend(coordinator.once(&caller, some).await?.lost);
+            let batch = self.acknowledge_batch(coordinator, &caller, jobs);
+            lost.extend(coordinator.once(&caller, batch).await?.lost);
         }
         Ok(lost)
     }
 
-    async fn acknowledge_some(
+    async fn acknowledge_batch(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         jobs: &[pb::DoneJob],
     ) -> Result<pb::AcknowledgeJobsResponse, RpcError> {
-        let mut ends = Vec::new();
-        let mut lost = Vec::new();
+        let (mut acks, mut lost) = (Vec::new(), Vec::new());
         for job in jobs {
-            let held = self.held(coordinator, caller, &job.id, job.fencing_token);
-            match held.await {
-                Ok((held, _)) => ends.push(End {
-                    held,
-                    fate: Fate::Done,
-                    results: job.results.iter().cloned().map(written).collect(),
-                }),
+            match self
+                .held(coordinator, caller, &job.id, job.fencing_token)
+                .await
+            {
+                Ok(held) => {
+                    let results = job.results.iter().cloned().map(put_result).collect();
+                    acks.push(Finish::new(held, Disposition::Ack, results));
+                }
                 Err(RpcError::JobNotHeld) if planted(Mutant::LostUnsaid) => {}
                 Err(RpcError::JobNotHeld) => lost.push(job.id.clone()),
                 Err(error) => return Err(error),
             }
         }
-        let answer = |ended: &[String]| pb::AcknowledgeJobsResponse {
-            lost: lost.iter().chain(ended).cloned().collect(),
+        let response = |lost_later: &[String]| pb::AcknowledgeJobsResponse {
+            lost: lost.iter().chain(lost_later).cloned().collect(),
         };
-        let ended = self.end(coordinator, caller, ends, answer).await?;
-        Ok(answer(&ended))
+        let lost_later = self.finish(coordinator, caller, acks, response).await?;
+        Ok(response(&lost_later))
     }
 
-    /// Says that a job failed.
+    /// Schedules a retry of a failed job, or dead-letters it after its last attempt.
     pub(crate) async fn fail(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         request: &pb::FailJobRequest,
     ) -> Result<pb::FailJobResponse, RpcError> {
-        self.check(coordinator, caller)?;
+        self.authorize(coordinator, caller)?;
         let (id, token) = (&request.id, request.fencing_token);
-        let (mut held, attempt) = self.held(coordinator, caller, id, token).await?;
-        if held.content.is_some() {
-            let job = read(coordinator, caller, &self.key("job", id)).await?;
-            held.content = Some(job.ok_or(RpcError::JobNotHeld)?.value);
+        let mut job = self.held(coordinator, caller, id, token).await?;
+        if let Some(payload) = &mut job.plain_payload {
+            let entry = read(coordinator, caller, &self.keys.key(Dir::Job, id)).await?;
+            *payload = entry.ok_or(RpcError::JobNotHeld)?.value;
         }
-        let ticket = held.ticket.failed(attempt, &request.reason);
-        let is_dead = request.attempts > 0 && attempt >= request.attempts;
-        let (fate, answer) = if is_dead {
-            let answer = pb::FailJobResponse {
-                dead: true,
-                retry_ms: 0,
-            };
-            (Fate::Dead(ticket.died()), answer)
+        let dead = job.is_last_attempt(Some(request.attempts).filter(|max| *max > 0));
+        let (disposition, retry_ms) = if dead {
+            (job.dead_letter(&request.reason, now()), 0)
         } else {
-            let retry_ms = request.retry_ms.unwrap_or_else(|| {
-                let doubled = FIRST_PAUSE.saturating_mul(1 << (attempt - 1).min(30));
-                // From three quarters of it to five, so that jobs that failed together do not come back together.
-                let part = coordinator.rpc.lease_ids.draw().unsigned_abs() % 512;
-                millis(doubled.min(LONGEST_PAUSE)) * (768 + part) / 1024
-            });
-            let time = ticket::now().saturating_add(retry_ms);
-            let answer = pb::FailJobResponse {
-                dead: false,
-                retry_ms,
-            };
-            (Fate::Later(time, ticket), answer)
+            let backoff = || millis(Backoff::default().delay(job.attempt, random(coordinator)));
+            let delay = request.retry_ms.unwrap_or_else(backoff);
+            (
+                job.retry(&request.reason, now().saturating_add(delay)),
+                delay,
+            )
         };
-        let end = End {
-            held,
-            fate,
-            results: Vec::new(),
-        };
-        let ended = self.end(coordinator, caller, vec![end], |_| answer);
-        match ended.await?.is_empty() {
-            true => Ok(answer),
-            false => Err(RpcError::JobNotHeld),
-        }
+        let response = pb::FailJobResponse { dead, retry_ms };
+        let failed = vec![Finish::new(job, disposition, Vec::new())];
+        let lost = self
+            .finish(coordinator, caller, failed, |_| response)
+            .await?;
+        lost.is_empty()
+            .then_some(response)
+            .ok_or(RpcError::JobNotHeld)
     }
 
-    /// Gives a job back to its old place.
-    pub(crate) async fn give_back(
+    /// Puts a job back at its old position.
+    pub(crate) async fn release(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         id: &str,
         fencing_token: i64,
     ) -> Result<(), RpcError> {
-        self.check(coordinator, caller)?;
-        let (held, _) = self.held(coordinator, caller, id, fencing_token).await?;
-        let claim = self.key("claim", id);
-        let mut txn = wait_queue::delete_if_created(&claim, fencing_token);
-        if held.is_noted {
-            txn.success
-                .push(wait_queue::delete(&self.key("attempt", id)));
-        }
+        self.authorize(coordinator, caller)?;
+        let job = self.held(coordinator, caller, id, fencing_token).await?;
+        let mut txn = job.release(&self.keys);
+        txn.failure.push(txn::range(RangeRequest {
+            key: self.keys.key(Dir::Claim, id),
+            keys_only: true,
+            ..RangeRequest::default()
+        }));
         match coordinator.rpc.write(caller, txn).await?.succeeded {
             true => Ok(()),
             false => Err(RpcError::JobNotHeld),
         }
     }
 
-    /// The job that somebody has with this fencing token, and which attempt at it that is.
+    pub(crate) async fn give_back(
+        &self,
+        c: &Coordinator,
+        caller: &Caller,
+        id: &str,
+        token: i64,
+    ) -> Result<(), RpcError> {
+        self.release(c, caller, id, token).await
+    } // TEMP-ALIAS
+
+    /// Looks up the job that is claimed with this fencing token. The payload of a plain job is left empty.
     async fn held(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         id: &str,
-        fencing_token: i64,
-    ) -> Result<(Held, u32), RpcError> {
-        // A revision of 0 would be that of a missing key.
-        if !is_id(id) || fencing_token <= 0 {
+        token: i64,
+    ) -> Result<HeldJob, RpcError> {
+        // Token 0 would match a missing claim.
+        if !id::is_valid(id) || token <= 0 {
             return Err(RpcError::JobNotHeld);
         }
         let core = &coordinator.core;
-        let (claim, attempt) = (self.key("claim", id), self.key("attempt", id));
-        let is_held = || core.state().read().create_revision(&claim) == Some(fencing_token);
+        let [claim, attempt, plain] =
+            [Dir::Claim, Dir::Attempt, Dir::Job].map(|dir| self.keys.key(dir, id));
+        let is_held = || core.state().read().create_revision(&claim) == Some(token);
         if !is_held() {
-            // Another member may know more.
+            // This member may lag.
             core.read_barrier().await?;
             if !is_held() {
                 return Err(RpcError::JobNotHeld);
             }
         }
-        let (is_plain, is_noted) = {
+        let [is_plain, has_attempt] = {
             let state = core.state().read();
-            let is_there = |key: &Bytes| state.create_revision(key).is_some();
-            (is_there(&self.key("job", id)), is_there(&attempt))
+            [&plain, &attempt].map(|key| state.create_revision(key).is_some())
         };
-        let ticket = match is_plain {
-            true => Ticket::default(),
+        let metadata = match is_plain {
+            true => JobMetadata::default(),
             false => {
-                let item = read(coordinator, caller, &self.key("item", id)).await?;
-                Ticket::decode(&item.ok_or(RpcError::JobNotHeld)?.value)
+                let entry = read(coordinator, caller, &self.keys.key(Dir::Item, id)).await?;
+                JobMetadata::decode(&entry.ok_or(RpcError::JobNotHeld)?.value)
             }
         };
-        let begun = match is_noted {
+        let attempt = match has_attempt {
             true => read(coordinator, caller, &attempt).await?,
             false => None,
         };
-        // Whoever has it may have written that down, or only those before it did.
-        let begun = begun.map_or(1, |note| {
-            note.version + i64::from(note.mod_revision != fencing_token)
-        });
-        let attempt = ticket.failures + u32::try_from(begun).unwrap_or(u32::MAX);
-        let held = Held {
-            id: id.to_owned(),
-            fencing_token,
-            content: is_plain.then(Bytes::new),
-            is_noted,
-            ticket,
-        };
-        Ok((held, attempt))
+        let payload = is_plain.then(Bytes::new);
+        Ok(HeldJob::new(
+            id.to_owned(),
+            token,
+            payload,
+            metadata,
+            attempt.as_ref(),
+        ))
     }
 
-    /// Ends claims, all in one transaction. Returns the ids of those that were lost, of which nothing was done. `answer` is
-    /// what the call says then.
-    pub(super) async fn end<A: Message>(
+    /// Finishes, in one transaction, the jobs that are still claimed, and returns the ids of the others. `note` turns those ids
+    /// into the response that a retry of the call gets.
+    pub(super) async fn finish<N: Message>(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        mut ends: Vec<End>,
-        answer: impl Fn(&[String]) -> A,
+        mut jobs: Vec<Finish>,
+        note: impl Fn(&[String]) -> N,
     ) -> Result<Vec<String>, RpcError> {
         let mut lost = Vec::new();
-        while !ends.is_empty() {
-            let mut txn = TxnRequest::default();
-            for End { held, .. } in &ends {
-                let claim = self.key("claim", &held.id);
-                txn.compare.push(if_created(&claim, held.fencing_token));
-                txn.failure.push(op(Request::RequestRange(RangeRequest {
-                    key: claim,
-                    keys_only: true,
-                    ..RangeRequest::default()
-                })));
+        while !jobs.is_empty() {
+            for job in &mut jobs {
+                if let Some(request) = job.successor_request(&self.keys) {
+                    let (group, revision) =
+                        scan::range(&coordinator.core, caller, &request).await?;
+                    job.set_successor(&self.keys, &group.kvs, revision);
+                }
             }
-            for end in &ends {
-                let successor = self.successor(coordinator, caller, end).await?;
-                txn.compare
-                    .extend(successor.iter().map(|successor| successor.is_still.clone()));
-                txn.success.push(op(Request::RequestTxn(TxnRequest {
-                    success: self.leave(end, successor),
-                    ..TxnRequest::default()
-                })));
-            }
-            let caller = noting(caller, &answer(&lost));
-            let answer = coordinator.rpc.write(&caller, txn).await?;
-            if answer.succeeded {
+            let txn = finish(&self.keys, &jobs, Shape::Server);
+            let caller = noting(caller, &note(&lost));
+            let response = coordinator.rpc.write(&caller, txn).await?;
+            if response.succeeded {
                 break;
             }
-            let mut at = 0..;
-            ends.retain(|End { held, .. }| {
-                let claim = at.next().and_then(|at| pairs(&answer, at).first());
-                let is_held =
-                    claim.is_some_and(|claim| claim.create_revision == held.fencing_token);
-                if !is_held {
-                    lost.push(held.id.clone());
+            for (index, job) in std::mem::take(&mut jobs).into_iter().enumerate() {
+                match job.is_lost(&response, index) {
+                    true => lost.push(job.job.id),
+                    false => jobs.push(job),
                 }
-                is_held
-            });
-            // If none was lost, another job came into one of the groups.
+            }
         }
         Ok(lost)
     }
-
-    async fn successor(
-        &self,
-        coordinator: &Coordinator,
-        caller: &Caller,
-        end: &End,
-    ) -> Result<Option<Successor>, RpcError> {
-        let Some(group) = &end.held.ticket.group else {
-            return Ok(None);
-        };
-        if matches!(end.fate, Fate::Later(..)) {
-            return Ok(None);
-        }
-        let directory = self.range(&format!("group/{group}"));
-        // The job that ends, and the next.
-        let first = RangeRequest {
-            limit: 2,
-            sort_order: SortOrder::Ascend.into(),
-            sort_target: SortTarget::Create.into(),
-            ..all(&directory)
-        };
-        let (range, seen) = scan::range(&coordinator.core, caller, &first).await?;
-        let own = self.member(group, &end.held.id);
-        let next = range.kvs.into_iter().find(|member| member.key != own);
-        let is_still = match &next {
-            Some(next) => if_created(&next.key, next.create_revision),
-            None => {
-                let (start, range_end) = directory.bounds_on_wire();
-                Compare {
-                    result: CompareResult::Less.into(),
-                    target_union: Some(TargetUnion::CreateRevision(seen + 1)),
-                    range_end,
-                    ..if_created(&start, 0)
-                }
-            }
-        };
-        Ok(Some(Successor { next, is_still }))
-    }
-
-    fn leave(&self, end: &End, successor: Option<Successor>) -> Vec<RequestOp> {
-        let End {
-            held,
-            fate,
-            results,
-        } = end;
-        let Held { id, ticket, .. } = held;
-        let delete = |what: &str| wait_queue::delete(&self.key(what, id));
-        let mut ops = vec![delete("claim")];
-        if held.is_noted {
-            ops.push(delete("attempt"));
-        }
-        let is_done = matches!(fate, Fate::Done);
-        if let Some(content) = &held.content {
-            ops.push(delete("job"));
-            if !is_done {
-                ops.push(put(self.key("body", id), content.clone()));
-            }
-        } else {
-            ops.push(delete("item"));
-            if is_done {
-                ops.push(delete("body"));
-            }
-        }
-        ops.extend_from_slice(results);
-        match fate {
-            Fate::Later(time, ticket) => {
-                let tail = id.replacen('/', "-", 1);
-                let later = self.key("later", &format!("{time:014}-{tail}"));
-                ops.push(put(later, ticket.encode().into()));
-                return ops;
-            }
-            Fate::Dead(ticket) => ops.push(put(self.key("dead", id), ticket.encode().into())),
-            Fate::Done => {}
-        }
-        if let Some(key) = &ticket.key {
-            ops.push(wait_queue::delete(&self.key("dedup", key)));
-        }
-        if let (Some(group), Some(successor)) = (&ticket.group, successor) {
-            ops.push(wait_queue::delete(&self.member(group, id)));
-            let directory = format!("{}/", self.directory(&format!("group/{group}")));
-            if let Some(next) = successor.next
-                && let Some(tail) = next.key.strip_prefix(directory.as_bytes())
-            {
-                let id = String::from_utf8_lossy(tail).replacen('-', "/", 1);
-                ops.push(put(self.key("item", &id), next.value));
-            }
-        }
-        ops
-    }
 }
 
-/// What a job results in.
-fn written(result: pb::JobResult) -> RequestOp {
+fn put_result(result: pb::JobResult) -> RequestOp {
     let value = match result.content {
-        Some(job_result::Content::Text(text)) => text.into(),
-        Some(job_result::Content::Data(data)) => data,
+        Some(Content::Text(text)) => text.into(),
+        Some(Content::Data(data)) => data,
         None => Bytes::new(),
     };
-    put(result.key.into(), value)
+    txn::put(&result.key.into(), value, 0)
 }

@@ -1,4 +1,5 @@
-//! Jobs for workers that ask now and then. What they take is theirs for as long as a lease lives that nobody renews but they.
+//! The TakeJobs and ExtendJobs RPCs, for workers that long-poll. The claims' lease acts as the visibility timeout: once the call
+//! has returned, only the worker renews it.
 
 use std::future::pending;
 use std::time::Duration;
@@ -6,6 +7,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_state_machine::Remembered;
 use bytes::Bytes;
 use prost::Message;
@@ -13,102 +15,109 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tonic::Response;
 
-use super::{MOST, Queue, Taken, Worker};
-use crate::base::core_thread::patient;
+use super::claim::{ClaimedJob, Worker};
+use super::queue::Queue;
+use crate::base::core_thread::pausable;
 use crate::coordination::Coordinator;
 use crate::coordination::acquire::{Kind, Waiting};
 use crate::coordination::dedup::noting;
-use crate::coordination::duplicate_calls::Copy;
+use crate::coordination::duplicate_calls::CallAttempt;
 use crate::coordination::session::Session;
-use crate::coordination::wait_queue::Spot;
+use crate::coordination::wait_queue::Position;
 use crate::rpc::error::RpcError;
 use crate::rpc::receipt::Receipt;
 
-/// By default.
-const TIME_LIMIT_MILLIS: u32 = 30_000;
+/// Default visibility timeout.
+const DEFAULT_TIME_LIMIT_MS: u32 = 30_000;
 
-/// A call that takes jobs, from the moment at which it had a lease for them.
-struct Begun {
+/// The start of a TakeJobs call. A retry resumes the claims that `lease` has made after `revision`.
+struct Start {
     lease: i64,
     revision: i64,
+    /// `None` in a retry.
     session: Option<Session>,
 }
 
-/// The lease is known before any job is taken. If the call is sent again, what was claimed by it since then is its answer.
-async fn begin(
-    named: &Caller,
+/// Records the lease as the call's dedup note, before any job is claimed.
+async fn record_start(
+    identified: &Caller,
     coordinator: &Coordinator,
     session: Session,
-) -> Result<Begun, RpcError> {
+) -> Result<Start, RpcError> {
     let lease = session.lease;
     let mut revision = 0;
-    if named.call.is_some() {
-        let caller = noting(named, &lease);
-        let begun = coordinator
+    if identified.call.is_some() {
+        let caller = noting(identified, &lease);
+        let start = coordinator
             .rpc
             .write(&caller, TxnRequest::default())
             .await?;
-        revision = begun.header.map_or(0, |header| header.revision);
+        revision = start.header.map_or(0, |header| header.revision);
     }
-    Ok(Begun {
+    Ok(Start {
         lease,
         revision,
         session: Some(session),
     })
 }
 
-/// One that was sent before.
-fn begun_before(first: Remembered) -> Option<Option<Begun>> {
+/// Recovers the start of a call from its dedup note.
+fn replay_start(first: Remembered) -> Option<Option<Start>> {
     let lease = i64::decode(first.note).ok()?;
-    Some(Some(Begun {
+    Some(Some(Start {
         lease,
         revision: first.revision,
         session: None,
     }))
 }
 
-/// Takes jobs. They are given back if the answer does not go out.
+/// Claims jobs, and releases them again if the response cannot be sent.
 pub(crate) async fn take(
     coordinator: &Coordinator,
-    named: Caller,
+    identified: Caller,
     request: pb::TakeJobsRequest,
 ) -> Result<Response<pb::TakeJobsResponse>, RpcError> {
     let caller = Caller {
         retry_id: Bytes::new(),
         call: None,
-        ..named.clone()
+        ..identified.clone()
     };
     let queue = Queue::new(request.queue)?;
-    queue.check(coordinator, &caller)?;
-    let most = usize::try_from(request.most).unwrap_or(MOST).clamp(1, MOST);
-    let mut answer = pb::TakeJobsResponse {
+    queue.authorize(coordinator, &caller)?;
+    let max_jobs = usize::try_from(request.most)
+        .unwrap_or(BATCH_MAX)
+        .clamp(1, BATCH_MAX);
+    let mut reply = pb::TakeJobsResponse {
         session: request.session,
         ..pb::TakeJobsResponse::default()
     };
     let limit = match request.time_limit_ms {
-        0 => TIME_LIMIT_MILLIS,
+        0 => DEFAULT_TIME_LIMIT_MS,
         millis => millis,
     };
-    let beginning = async {
-        // Another member may know of jobs that this one has not heard of yet. If none is there either, it takes no lease to say
-        // so.
-        if !queue.has_free(coordinator, &caller).await? {
+    let starting = async {
+        // This member may lag. If the queue is still empty after a read barrier, respond without granting a lease.
+        if !queue.has_work(coordinator, &caller).await? {
             coordinator.core.read_barrier().await?;
-            if request.wait_ms == 0 && !queue.has_free(coordinator, &caller).await? {
+            if request.wait_ms == 0 && !queue.has_work(coordinator, &caller).await? {
                 return Ok(None);
             }
         }
         let session = open(coordinator, &caller, request.session, limit).await?;
-        begin(&named, coordinator, session).await.map(Some)
+        record_start(&identified, coordinator, session)
+            .await
+            .map(Some)
     };
-    let begun = coordinator.once_or(&named, begun_before, beginning).await?;
-    let Some(begun) = begun else {
-        return Ok(Response::new(answer));
+    let start = coordinator
+        .once_or(&identified, replay_start, starting)
+        .await?;
+    let Some(start) = start else {
+        return Ok(Response::new(reply));
     };
-    let is_first = begun.session.is_some();
-    let mut session = match begun.session {
+    let is_first = start.session.is_some();
+    let mut session = match start.session {
         Some(session) => session,
-        None => open(coordinator, &caller, begun.lease, limit).await?,
+        None => open(coordinator, &caller, start.lease, limit).await?,
     };
     let mut worker = Worker {
         lease: session.lease,
@@ -116,64 +125,68 @@ pub(crate) async fn take(
         attempts: (request.attempts > 0).then_some(request.attempts),
         caller,
     };
-    let copy = Copy::of(coordinator, &named, session.lease, is_first).await?;
-    let grows_old = async {
-        match &copy {
-            Some(copy) => copy.grows_old().await,
+    let attempt = CallAttempt::register(coordinator, &identified, session.lease, is_first).await?;
+    let superseded = async {
+        match &attempt {
+            Some(attempt) => attempt.superseded().await,
             None => pending().await,
         }
     };
-    let mut taken = match named.call {
-        Some(_) => queue.resume(coordinator, &worker, begun.revision).await?,
+    let mut claimed = match identified.call {
+        Some(_) => {
+            queue
+                .resume_since(coordinator, &worker, start.revision)
+                .await?
+        }
         None => Vec::new(),
     };
-    if taken.is_empty() {
-        taken = take_now(coordinator, &queue, &worker, most).await?;
+    if claimed.is_empty() {
+        claimed = claim_detached(coordinator, &queue, &worker, max_jobs).await?;
     }
-    if taken.is_empty() && request.wait_ms > 0 {
-        let patience = Duration::from_millis(request.wait_ms.into());
+    if claimed.is_empty() && request.wait_ms > 0 {
+        let timeout = Duration::from_millis(request.wait_ms.into());
         let waiting = Waiting::new(Kind::Queue);
         worker.caller = coordinator.established(&worker.caller)?;
-        let denied = coordinator.until_denied(|state| queue.may_change(state, &worker.caller));
-        // A task of its own, because this call is paused while a long entry is applied. Dropping the set aborts it.
+        let denied = coordinator.until_denied(|state| queue.may_write(state, &worker.caller));
+        // A separate task, because this call is paused while a long entry is applied. Dropping the set aborts it.
         let (mut renewing, for_renewals) = (JoinSet::new(), coordinator.clone());
         renewing.spawn(async move { session.keep(&for_renewals, || {}).await });
-        taken = tokio::select! {
+        claimed = tokio::select! {
             biased;
-            taken = wait(coordinator, &queue, &worker, most) => taken?,
+            claimed = wait(coordinator, &queue, &worker, max_jobs) => claimed?,
             error = denied => return Err(error),
-            () = grows_old => return Err(RpcError::SentAgain),
-            () = sleep(patience) => Vec::new(),
-            // The next call gets another one.
+            () = superseded => return Err(RpcError::SentAgain),
+            () = sleep(timeout) => Vec::new(),
+            // The lease has ended. The next call gets a new one.
             _ = renewing.join_next() => {
-                answer.session = 0;
-                return Ok(Response::new(answer));
+                reply.session = 0;
+                return Ok(Response::new(reply));
             }
         };
         waiting.granted();
-        // The time limit begins now.
+        // The visibility timeout starts now.
         session = Session::open(coordinator, &worker.caller, worker.lease, limit).await?;
     }
-    if copy.as_ref().is_some_and(Copy::is_old) {
+    if attempt.as_ref().is_some_and(CallAttempt::is_superseded) {
         return Err(RpcError::SentAgain);
     }
-    answer.session = session.lease;
-    answer.safe_ms = millis(session.safe_for());
-    let (stays, jobs): (Vec<_>, _) = taken
+    reply.session = session.lease;
+    reply.safe_ms = millis(session.safe_for());
+    let (claims, jobs): (Vec<_>, _) = claimed
         .into_iter()
-        .map(|taken| (taken.stay, taken.job))
+        .map(|claimed| (claimed.stay, claimed.job))
         .unzip();
-    answer.jobs = jobs;
-    let mut response = Response::new(answer);
+    reply.jobs = jobs;
+    let mut response = Response::new(reply);
     response.extensions_mut().insert(Receipt::new(move || {
-        for stay in &stays {
-            stay.keep();
+        for claim in &claims {
+            claim.keep();
         }
     }));
     Ok(response)
 }
 
-/// Renews the lease of all jobs that were taken with this session. Tells for how many milliseconds they are safe.
+/// Renews the lease of all jobs claimed with this session. Returns for how many milliseconds the claims are guaranteed.
 pub(crate) async fn extend(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -186,7 +199,7 @@ pub(crate) async fn extend(
     Ok(millis(session.safe_for()))
 }
 
-/// That of an earlier call, or a new one if there is none or it has ended.
+/// Renews the session of an earlier call, or opens a new one if there is none or it has expired.
 async fn open(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -205,52 +218,52 @@ async fn open(
     })
 }
 
-/// A task does it. If nobody waits for the jobs any more once they are taken, they are given back.
-async fn take_now(
+/// Claims jobs in a task, which releases them if the call has been cancelled in the meantime.
+async fn claim_detached(
     coordinator: &Coordinator,
     queue: &Queue,
     worker: &Worker,
-    most: usize,
-) -> Result<Vec<Taken>, RpcError> {
+    max_jobs: usize,
+) -> Result<Vec<ClaimedJob>, RpcError> {
     let (coordinator, queue, worker) = (coordinator.clone(), queue.clone(), worker.clone());
-    let taking = tokio::spawn(patient(async move {
-        queue.take(&coordinator, &worker, most).await
+    let task = tokio::spawn(pausable(async move {
+        queue.claim(&coordinator, &worker, max_jobs).await
     }));
-    taking.await.unwrap_or(Err(RpcError::Stopped))
+    task.await.unwrap_or(Err(RpcError::Stopped))
 }
 
-/// Stands in line for jobs.
+/// Joins the wait queue and waits for jobs.
 async fn wait(
     coordinator: &Coordinator,
     queue: &Queue,
     worker: &Worker,
-    most: usize,
-) -> Result<Vec<Taken>, RpcError> {
-    let spot = Spot::alone(queue.line().as_bytes(), worker.lease);
+    max_jobs: usize,
+) -> Result<Vec<ClaimedJob>, RpcError> {
+    let position = Position::exclusive(queue.line().as_bytes(), worker.lease);
     let value = Some(worker.value.clone());
-    coordinator.make_room(&spot.key, value.as_ref()).await?;
-    // The session may stand there from a call whose member stopped. That place is this call's now, and goes with it, even if
-    // nobody waits any more by then.
-    let (line, worker_of_it) = (coordinator.line.clone(), worker.clone());
-    let entering = tokio::spawn(patient(async move {
-        let Worker { caller, lease, .. } = worker_of_it;
-        line.take_over([spot.key.clone()].into_iter(), lease)
+    coordinator.make_room(&position.key, value.as_ref()).await?;
+    // The lease may still have a waiter key from a call whose member stopped. This call takes the key over, in a task so that
+    // the key is removed even if the call is cancelled.
+    let (line, for_task) = (coordinator.line.clone(), worker.clone());
+    let entering = tokio::spawn(pausable(async move {
+        let Worker { caller, lease, .. } = for_task;
+        line.take_over([position.key.clone()].into_iter(), lease)
             .await?;
-        let place = line.enter_for_call(&caller, vec![spot], lease, value);
-        Ok::<_, RpcError>(place.await?)
+        let waiter = line.enter_for_call(&caller, vec![position], lease, value);
+        Ok::<_, RpcError>(waiter.await?)
     }));
-    let place = entering.await.map_err(|_| RpcError::Stopped)??;
-    let left = queue.turn(coordinator, worker, &place, most).await?;
-    if !left.is_empty() {
-        return Ok(left);
+    let waiter = entering.await.map_err(|_| RpcError::Stopped)??;
+    let on_standby = queue.turn(coordinator, worker, &waiter, max_jobs).await?;
+    if !on_standby.is_empty() {
+        return Ok(on_standby);
     }
-    let news = queue.news(coordinator, &worker.caller);
+    let listener = queue.listen(coordinator, &worker.caller);
     loop {
-        let taken = take_now(coordinator, queue, worker, most).await?;
-        if !taken.is_empty() {
-            return Ok(taken);
+        let claimed = claim_detached(coordinator, queue, worker, max_jobs).await?;
+        if !claimed.is_empty() {
+            return Ok(claimed);
         }
-        news.next().await?;
+        listener.next().await?;
     }
 }
 

@@ -1,37 +1,28 @@
-//! Whose turn it is to take jobs.
-//!
-//! Only the first in line looks for them. But the place of a worker that is gone stays for as long as its lease, which may be
-//! hours. So the others stand by, and take what the first leaves.
+//! Waiting for a worker's turn, while standing by for jobs that an unresponsive head of the wait queue leaves unclaimed.
 
-use std::time::Duration;
-
+use baton_recipes_core::job_queue::policy::standby_interval;
 use tokio::time::sleep;
 
-use super::Queue;
-use super::claim::{Taken, Worker};
+use super::claim::{ClaimedJob, Worker};
+use super::queue::Queue;
 use crate::coordination::Coordinator;
 use crate::coordination::acquire::Kind;
-use crate::coordination::wait_queue::Place;
+use crate::coordination::wait_queue::Waiter;
 use crate::rpc::error::RpcError;
 
-/// How long a job is free at least before others than the first in line take it. As long as in the recipes.
-const STAND_BY: Duration = Duration::from_secs(1);
-/// That grows with the number of those before one, so that many do not look more often together.
-const STAND_BY_EACH: Duration = Duration::from_millis(25);
-
 impl Queue {
-    /// Returns when it is the turn of `place` to look for jobs, or with at most so many that those before it left.
+    /// Returns no jobs once `waiter` heads the wait queue, or earlier with up to `limit` jobs claimed on standby.
     pub(crate) async fn turn(
         &self,
         coordinator: &Coordinator,
         worker: &Worker,
-        place: &Place,
-        most: usize,
-    ) -> Result<Vec<Taken>, RpcError> {
+        waiter: &Waiter,
+        limit: usize,
+    ) -> Result<Vec<ClaimedJob>, RpcError> {
         tokio::select! {
             biased;
-            turn = coordinator.turn(&worker.caller, Kind::Queue, place) => turn.map(|_| Vec::new()),
-            taken = self.stand_by(coordinator, worker, place, most) => taken,
+            turn = coordinator.turn(&worker.caller, Kind::Queue, waiter) => turn.map(|_| Vec::new()),
+            jobs = self.stand_by(coordinator, worker, waiter, limit) => jobs,
         }
     }
 
@@ -39,21 +30,21 @@ impl Queue {
         &self,
         coordinator: &Coordinator,
         worker: &Worker,
-        place: &Place,
-        most: usize,
-    ) -> Result<Vec<Taken>, RpcError> {
-        let mut before = (None, None);
+        waiter: &Waiter,
+        limit: usize,
+    ) -> Result<Vec<ClaimedJob>, RpcError> {
+        let mut previous = (None, None);
         loop {
-            let ahead = u32::try_from(coordinator.line.ahead(place)).unwrap_or(u32::MAX);
-            sleep(STAND_BY + STAND_BY_EACH.saturating_mul(ahead)).await;
-            let next = self.next(coordinator, &worker.caller).await?;
-            if next != (None, None) && next == before {
-                let taken = self.take(coordinator, worker, most).await?;
-                if !taken.is_empty() {
-                    return Ok(taken);
+            let ahead = coordinator.line.ahead(waiter);
+            sleep(standby_interval(ahead)).await;
+            let head = self.peek(coordinator, &worker.caller).await?;
+            if head != (None, None) && head == previous {
+                let jobs = self.claim(coordinator, worker, limit).await?;
+                if !jobs.is_empty() {
+                    return Ok(jobs);
                 }
             }
-            before = next;
+            previous = head;
         }
     }
 }

@@ -1,57 +1,57 @@
-//! Who works on which job and since when, and who waits for one.
+//! Inspecting a job queue: the QueueStats RPC, and the workers that the Why RPC shows.
 
-use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use baton_proto::etcdserverpb::request_op::Request;
-use baton_proto::etcdserverpb::{RangeRequest, TxnRequest};
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::response::pairs;
+use baton_recipes_core::job_queue::{Dir, stats};
+use baton_recipes_core::txn;
 
-use super::{Queue, all, pairs};
+use super::queue::{Queue, millis};
 use crate::coordination::Coordinator;
-use crate::coordination::wait_queue::op;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
-/// Workers of each kind that are shown.
-const SHOWN_MAX: i64 = 100;
+/// Maximum number of busy workers listed, and of idle ones.
+const LISTED_MAX: usize = 100;
 
 impl Queue {
-    /// Those who have jobs and those who wait for one, each first come first, and what they wait for elsewhere.
+    /// Counts the jobs in each state.
+    pub(crate) async fn stats(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+    ) -> Result<pb::QueueStatsResponse, RpcError> {
+        let txn = stats::request(&self.keys, true);
+        coordinator.core.read_barrier().await?;
+        let (response, _) = scan::txn(&coordinator.core, caller, &txn).await?;
+        Ok(stats::parse(&response))
+    }
+
+    /// Lists busy workers and then idle ones, each oldest first, with what they wait for elsewhere.
     pub(crate) async fn workers(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
     ) -> Result<pb::WhyResponse, RpcError> {
-        let oldest = |what| {
-            op(Request::RequestRange(RangeRequest {
-                sort_order: SortOrder::Ascend.into(),
-                sort_target: SortTarget::Create.into(),
-                limit: SHOWN_MAX,
-                ..all(&self.range(what))
-            }))
-        };
-        let txn = TxnRequest {
-            success: vec![oldest("claim"), oldest("line")],
-            ..TxnRequest::default()
-        };
+        let oldest = |dir| txn::range(self.keys.oldest(dir, "", LISTED_MAX));
+        let txn = txn::when(Vec::new(), vec![oldest(Dir::Claim), oldest(Dir::Line)]);
         coordinator.core.read_barrier().await?;
-        let (answer, _) = scan::txn(&coordinator.core, caller, &txn).await?;
+        let (response, _) = scan::txn(&coordinator.core, caller, &txn).await?;
         let place = |pair: &KeyValue| {
-            let job = self.id("claim", &pair.key);
-            let since = coordinator.line.since(pair.create_revision);
+            let job = self.keys.id(Dir::Claim, &pair.key);
             pb::Place {
                 fencing_token: pair.create_revision,
                 session: pair.lease,
                 value: String::from_utf8_lossy(&pair.value).replace('\u{fffd}', "?"),
                 holds: job.is_some(),
                 job: job.unwrap_or_default().to_owned(),
-                since_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
+                since_ms: millis(coordinator.line.since(pair.create_revision)),
                 ..pb::Place::default()
             }
         };
-        let found = pairs(&answer, 0).iter().chain(pairs(&answer, 1));
-        let places = found.map(place).collect();
+        let workers = pairs(&response, 0).iter().chain(pairs(&response, 1));
+        let places = workers.map(place).collect();
         coordinator.with_waits(caller, places, &self.line()).await
     }
 }

@@ -1,0 +1,192 @@
+//! Claiming jobs: delivery order, the claim transaction, and promotion of delayed jobs.
+
+use std::cmp::Ordering;
+
+use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::etcdserverpb::response_op::Response;
+use baton_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, TxnResponse};
+use baton_proto::mvccpb::KeyValue;
+use baton_proto::v1 as pb;
+use bytes::Bytes;
+
+use super::finish::HeldJob;
+use super::keys::{Dir, Keys};
+use super::metadata::JobMetadata;
+use super::response::pairs;
+use crate::txn::{delete, get, if_created, nested, op, put, when};
+
+/// A job with an entry in one of [`Candidate::DIRS`], as last seen. Candidates compare in delivery order: by priority, then
+/// create revision, then id.
+#[derive(Clone, Debug)]
+pub struct Candidate {
+    /// The job's id.
+    pub id: String,
+    /// The entry's key.
+    pub key: Bytes,
+    /// The entry's create revision.
+    pub create_revision: i64,
+    /// Whether the entry is in [`Dir::Job`].
+    pub is_plain: bool,
+    /// Fencing token of the current claim, or 0 if there is none.
+    pub claimed_at: i64,
+}
+
+/// The worker that makes a claim.
+#[derive(Clone, Copy, Debug)]
+pub struct Claimant<'a> {
+    /// The lease that the claim is attached to.
+    pub lease: i64,
+    /// The worker's label.
+    pub label: &'a Bytes,
+    /// Whether the worker limits attempts, and therefore records this one in [`Dir::Attempt`].
+    pub counts_attempts: bool,
+}
+
+impl Candidate {
+    /// The directories whose jobs can be claimed.
+    pub const DIRS: [Dir; 2] = [Dir::Job, Dir::Item];
+
+    /// Whether the job is unclaimed.
+    pub fn is_available(&self) -> bool {
+        self.claimed_at == 0
+    }
+
+    /// Returns the transaction that claims the job, or resumes its current claim, provided that neither has changed since.
+    pub fn claim(&self, keys: &Keys, worker: Claimant<'_>) -> TxnRequest {
+        assert_ne!(worker.lease, 0, "a claim without a lease never expires");
+        let claim = keys.key(Dir::Claim, &self.id);
+        let attempt = keys.key(Dir::Attempt, &self.id);
+        let attempt = match worker.counts_attempts && self.is_available() {
+            true => op(Request::RequestPut(PutRequest {
+                key: attempt,
+                value: worker.label.clone(),
+                prev_kv: true,
+                ..PutRequest::default()
+            })),
+            false => get(&attempt),
+        };
+        let acquire = put(&claim, worker.label.clone(), worker.lease);
+        let mut ops = vec![acquire, attempt, get(&self.key)];
+        if !self.is_plain {
+            ops.push(get(&keys.key(Dir::Body, &self.id)));
+        }
+        let entry_unchanged = if_created(&self.key, self.create_revision);
+        let claim_unchanged = if_created(&claim, self.claimed_at);
+        when(vec![entry_unchanged, claim_unchanged], ops)
+    }
+
+    /// Parses the response to a [`claim`](Self::claim) that committed at `revision`. Returns `None` if it lost the race.
+    pub fn claimed(&self, response: &TxnResponse, revision: i64) -> Option<Claimed> {
+        if !response.succeeded {
+            return None;
+        }
+        let (is_recorded, attempt) = match response.responses.get(1)?.response.as_ref()? {
+            Response::ResponsePut(put) => (true, put.prev_kv.as_ref()),
+            _ => (false, pairs(response, 1).first()),
+        };
+        let (entry, body) = (pairs(response, 2).first()?, pairs(response, 3).first());
+        let mut claimed = self.claimed_from_keys(revision, entry, body, attempt);
+        claimed.job.has_attempt_key |= is_recorded;
+        claimed.last_worker = attempt.map(|key| key.value.clone()).unwrap_or_default();
+        Some(claimed)
+    }
+
+    /// Reconstructs the result of a claim that succeeded at `revision` from the job's keys, for when the response was lost.
+    pub fn claimed_from_keys(
+        &self,
+        revision: i64,
+        entry: &KeyValue,
+        body: Option<&KeyValue>,
+        attempt: Option<&KeyValue>,
+    ) -> Claimed {
+        let token = match self.claimed_at {
+            0 => revision,
+            resumed => resumed,
+        };
+        let (payload, metadata) = match self.is_plain {
+            true => (Some(entry), JobMetadata::default()),
+            false => (body, JobMetadata::decode(&entry.value)),
+        };
+        let payload = payload.map(|key| key.value.clone()).unwrap_or_default();
+        let plain_payload = self.is_plain.then(|| payload.clone());
+        Claimed {
+            job: HeldJob::new(self.id.clone(), token, plain_payload, metadata, attempt),
+            payload,
+            last_worker: Bytes::new(),
+        }
+    }
+
+    fn order(&self) -> (&str, i64, &str) {
+        let priority = self.id.split('/').next().unwrap_or_default();
+        (priority, self.create_revision, &self.id)
+    }
+}
+
+impl Ord for Candidate {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.order().cmp(&other.order())
+    }
+}
+
+impl PartialOrd for Candidate {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Candidate {
+    fn eq(&self, other: &Self) -> bool {
+        self.order() == other.order()
+    }
+}
+
+impl Eq for Candidate {}
+
+/// The result of a successful claim.
+#[derive(Debug)]
+pub struct Claimed {
+    /// The job's state.
+    pub job: HeldJob,
+    /// The job's payload.
+    pub payload: Bytes,
+    /// Label of the last worker that abandoned the job; empty if unknown.
+    last_worker: Bytes,
+}
+
+impl Claimed {
+    /// Returns the metadata to dead-letter the job with, if it had used up `max_attempts` before this claim.
+    /// That happens when the last worker died without reporting a failure.
+    pub fn exhausted(&self, max_attempts: Option<u32>, now: u64) -> Option<JobMetadata> {
+        let (metadata, previous) = (&self.job.metadata, self.job.attempt - 1);
+        if previous < max_attempts? {
+            return None;
+        }
+        let who = match &*String::from_utf8_lossy(&self.last_worker) {
+            "" => String::new(),
+            last => format!(", the last of them {last}"),
+        };
+        let reason = match (previous.saturating_sub(metadata.failures), &metadata.error) {
+            (0, Some(error)) => error.clone(),
+            (count, _) => {
+                format!("{count} workers in a row died with it or lost their session{who}")
+            }
+        };
+        Some(metadata.failed(previous, &reason).died_at(now))
+    }
+
+    /// Returns the job's `baton.v1` form.
+    pub fn into_proto(self) -> pb::Job {
+        pb::Job {
+            fencing_token: self.job.token,
+            attempt: self.job.attempt,
+            ..self.job.metadata.into_proto(self.job.id, self.payload)
+        }
+    }
+}
+
+/// Returns the operation that makes a due job available. It is idempotent, because several workers may race to run it.
+pub fn promote(keys: &Keys, id: &str, entry: &KeyValue) -> RequestOp {
+    let item = put(&keys.key(Dir::Item, id), entry.value.clone(), 0);
+    let unchanged = if_created(&entry.key, entry.create_revision);
+    nested(when(vec![unchanged], vec![delete(&entry.key), item]))
+}

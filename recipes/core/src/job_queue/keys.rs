@@ -1,0 +1,167 @@
+//! The key layout of a job queue. All its keys are under `baton.recipes/queue/<name>/`.
+
+use baton_proto::etcdserverpb::RangeRequest;
+use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use bytes::Bytes;
+
+use super::id;
+use crate::name::{NameError, check_segment};
+use crate::txn;
+
+/// Prefix of the keys of all queues.
+pub const PREFIX: &str = "baton.recipes/queue/";
+
+/// A directory of a queue.
+///
+/// A *plain* job has no delay, group or deduplication key and has never failed. It is a single key in `job/`, the only form that
+/// early releases understand. Any other job has its payload in `body/` and an entry, holding its metadata, that moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dir {
+    /// `job/<id>`: the entry of a plain job. The value is the payload.
+    Job,
+    /// `body/<id>`: the payload of any other job.
+    Body,
+    /// `item/<id>`: the entry of an available or claimed job that is not plain.
+    Item,
+    /// `later/<due>-<priority>-<name>`: the entry of a delayed job. `<due>` is Unix time in milliseconds.
+    Later,
+    /// `dead/<id>`: the entry of a dead-lettered job.
+    Dead,
+    /// `group/<group>/<priority>-<name>`: the metadata of each job of a group. Only the oldest of them also has an entry.
+    Group,
+    /// `dedup/<key>`: the id of the live job with this deduplication key.
+    Dedup,
+    /// `claim/<id>`: a worker's claim, attached to its lease. The value is the worker's label.
+    Claim,
+    /// `attempt/<id>`: written with a claim if attempts are limited, and deleted when the worker reports an outcome. Its version
+    /// therefore counts consecutive attempts without an outcome.
+    Attempt,
+    /// `line/<lease>`: the wait queue of idle workers.
+    Line,
+}
+
+impl Dir {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Job => "job",
+            Self::Body => "body",
+            Self::Item => "item",
+            Self::Later => "later",
+            Self::Dead => "dead",
+            Self::Group => "group",
+            Self::Dedup => "dedup",
+            Self::Claim => "claim",
+            Self::Attempt => "attempt",
+            Self::Line => "line",
+        }
+    }
+}
+
+/// Builds and parses the keys of one queue.
+#[derive(Clone, Debug)]
+pub struct Keys {
+    root: String,
+}
+
+impl Keys {
+    /// Returns the keys of the queue `name`.
+    ///
+    /// # Errors
+    /// The name is empty or contains `/`, which would put its keys among those of another queue.
+    pub fn new(name: &str) -> Result<Self, NameError> {
+        check_segment(name)?;
+        let root = [PREFIX, name, "/"].concat();
+        Ok(Self { root })
+    }
+
+    /// The queue's name.
+    pub fn name(&self) -> &str {
+        &self.root[PREFIX.len()..self.root.len() - 1]
+    }
+
+    /// Prefix of all the queue's keys.
+    pub fn root(&self) -> &str {
+        &self.root
+    }
+
+    /// Name of the wait queue of idle workers.
+    pub fn line(&self) -> String {
+        [self.root(), Dir::Line.name()].concat()
+    }
+
+    /// Returns the key `<dir>/<tail>` as text.
+    pub fn path(&self, dir: Dir, tail: &str) -> String {
+        [self.root(), dir.name(), "/", tail].concat()
+    }
+
+    /// Returns the key `<dir>/<tail>`.
+    pub fn key(&self, dir: Dir, tail: &str) -> Bytes {
+        self.path(dir, tail).into()
+    }
+
+    /// Returns the part of `key` after `<dir>/`, or `None` if the key is elsewhere.
+    pub fn tail<'a>(&self, dir: Dir, key: &'a [u8]) -> Option<&'a [u8]> {
+        let key = key.strip_prefix(self.root.as_bytes())?;
+        key.strip_prefix(dir.name().as_bytes())?.strip_prefix(b"/")
+    }
+
+    /// Parses the key `<dir>/<id>`.
+    pub fn id<'a>(&self, dir: Dir, key: &'a [u8]) -> Option<&'a str> {
+        let tail = str::from_utf8(self.tail(dir, key)?).ok()?;
+        id::is_valid(tail).then_some(tail)
+    }
+
+    /// Returns the entry key of a job that is delayed until `due`.
+    pub fn later(&self, due: u64, id: &str) -> Bytes {
+        self.key(Dir::Later, &format!("{due:014}-{}", id::to_segment(id)))
+    }
+
+    /// Reverses [`later`](Self::later).
+    pub fn parse_later(&self, key: &[u8]) -> Option<(u64, String)> {
+        let tail = str::from_utf8(self.tail(Dir::Later, key)?).ok()?;
+        let (due, segment) = tail.split_once('-')?;
+        let id = Some(id::from_segment(segment)).filter(|id| id::is_valid(id))?;
+        Some((due.parse().ok()?, id))
+    }
+
+    pub(super) fn member(&self, group: &str, id: &str) -> Bytes {
+        self.key(Dir::Group, &format!("{group}/{}", id::to_segment(id)))
+    }
+
+    /// Reads the jobs of a group in push order.
+    pub(super) fn members(&self, group: &str, limit: usize) -> RangeRequest {
+        self.oldest(Dir::Group, &format!("{group}/"), limit)
+    }
+
+    /// Reads a whole directory in key order.
+    pub fn all(&self, dir: Dir) -> RangeRequest {
+        self.first(dir, 0)
+    }
+
+    /// Reads the first `limit` keys of a directory in key order.
+    pub fn first(&self, dir: Dir, limit: usize) -> RangeRequest {
+        read_prefix(self.path(dir, ""), limit)
+    }
+
+    /// Reads `<dir>/<subdirectory>` in creation order. `subdirectory` is empty or ends with `/`; a `limit` of 0 means no limit.
+    pub fn oldest(&self, dir: Dir, subdirectory: &str, limit: usize) -> RangeRequest {
+        RangeRequest {
+            sort_order: SortOrder::Ascend.into(),
+            sort_target: SortTarget::Create.into(),
+            ..read_prefix(self.path(dir, subdirectory), limit)
+        }
+    }
+
+    /// The range that idle workers watch. `claim/` to `later/` covers every change that can make a job available, and excludes
+    /// payloads and the wait queue.
+    pub fn wake_range(&self) -> (Bytes, Bytes) {
+        (self.key(Dir::Claim, ""), self.all(Dir::Later).range_end)
+    }
+}
+
+fn read_prefix(prefix: String, limit: usize) -> RangeRequest {
+    RangeRequest {
+        limit: i64::try_from(limit).unwrap_or(i64::MAX),
+        ..txn::prefix(&prefix.into())
+    }
+}

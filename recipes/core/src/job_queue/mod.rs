@@ -1,0 +1,37 @@
+//! The job queue: its keys, limits, state machine and transactions.
+//!
+//! A job's state is the directory that holds its *entry* ([`Dir`]). A worker claims an available job by creating a second key,
+//! attached to its lease. The entry stays in place, so when the claim is released or expires the job is available again at its
+//! old position. The claim's create revision is the worker's fencing token. Delivery is at least once.
+//!
+//! | From | To | Transaction |
+//! | --- | --- | --- |
+//! | | available, delayed, or blocked behind its group | [`NewJob::push`] |
+//! | delayed | available | [`promote`] |
+//! | blocked | available | [`finish`] of its predecessor |
+//! | available | claimed | [`Candidate::claim`] |
+//! | claimed | available | [`HeldJob::release`], or the lease ends |
+//! | claimed | deleted, delayed or dead | [`finish`], by [`Disposition`] |
+//! | dead | available or blocked | [`revive`] |
+//! | dead | deleted | [`discard`] |
+
+mod claim;
+mod dead_letter;
+mod finish;
+pub mod id;
+mod keys;
+mod metadata;
+pub mod policy;
+mod push;
+pub mod response;
+pub mod stats;
+
+pub use claim::{Candidate, Claimant, Claimed, promote};
+pub use dead_letter::{dead_letters, discard, revive};
+pub use finish::{Disposition, Finish, HeldJob, Shape, finish};
+pub use keys::{Dir, Keys, PREFIX};
+pub use metadata::JobMetadata;
+pub use push::{Batch, InvalidJob, NewJob, duplicate_of};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,82 @@
+//! Limits and timing of the job queue: batch size, retry backoff, standby polling and contention avoidance.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+/// Maximum jobs per transaction. A server allows 128 operations by default, and a job counts as up to two.
+pub const BATCH_MAX: usize = 60;
+
+/// Priority of a job that specifies none. It leaves room in both directions.
+pub const DEFAULT_PRIORITY: u16 = 1000;
+
+/// Exponential retry backoff with jitter.
+#[derive(Clone, Copy, Debug)]
+pub struct Backoff {
+    /// Delay after the first failure.
+    pub first: Duration,
+    /// Maximum delay, before jitter.
+    pub max: Duration,
+}
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self {
+            first: Duration::from_secs(1),
+            max: Duration::from_secs(600),
+        }
+    }
+}
+
+impl Backoff {
+    /// Returns the delay after attempt number `attempt`. Jitter of ±25% keeps jobs that failed together from retrying together.
+    pub fn delay(self, attempt: u32, random: u64) -> Duration {
+        assert!(attempt > 0, "attempts are numbered from 1");
+        let doubled = self.first.saturating_mul(1 << (attempt - 1).min(30));
+        let jitter = 768 + (random % 512) as u32;
+        doubled.min(self.max).saturating_mul(jitter) / 1024
+    }
+}
+
+/// Returns how often a standby worker polls.
+///
+/// Only the head of the wait queue watches for jobs, but the head may be dead or suspended while its lease lives on. The other
+/// waiters therefore poll, and claim a job that they see twice in a row. The interval grows with the number of `waiters` to
+/// bound their total polling rate.
+pub fn standby_interval(waiters: usize) -> Duration {
+    let waiters = u32::try_from(waiters).unwrap_or(u32::MAX);
+    Duration::from_secs(1) + Duration::from_millis(25).saturating_mul(waiters)
+}
+
+/// Returns how long to sleep for a job that is due at `due`. The cap covers adjustments of the wall clock.
+pub fn sleep_until_due(due: u64, now: u64) -> Duration {
+    Duration::from_millis(due.saturating_sub(now)).min(Duration::from_secs(60))
+}
+
+/// The number of batches at the head of the queue from which a worker picks one at random.
+///
+/// Concurrent workers would otherwise all try the first job, and all but one would fail. The spread doubles after a lost race
+/// and decays after each successful claim, so an uncontended worker claims in strict order.
+#[derive(Debug, Default)]
+pub struct Spread {
+    extra: AtomicUsize,
+}
+
+impl Spread {
+    /// Maximum spread.
+    pub const MAX: usize = 64;
+
+    /// The current spread, at least 1.
+    pub fn get(&self) -> usize {
+        1 + self.extra.load(Ordering::Relaxed)
+    }
+
+    /// Adapts to a claim transaction that won `claimed` jobs.
+    pub fn record(&self, claimed: usize) {
+        let extra = self.extra.load(Ordering::Relaxed);
+        let next = match claimed {
+            0 => (2 * extra + 1).min(Self::MAX - 1),
+            _ => extra - extra.div_ceil(8),
+        };
+        self.extra.store(next, Ordering::Relaxed);
+    }
+}

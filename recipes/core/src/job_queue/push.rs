@@ -1,0 +1,175 @@
+//! Pushing jobs: validation, batching and the push transaction.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use baton_proto::etcdserverpb::{RequestOp, TxnRequest, TxnResponse};
+use baton_proto::v1 as pb;
+use baton_proto::v1::new_job::Content;
+use bytes::Bytes;
+
+use super::keys::{Dir, Keys};
+use super::metadata::JobMetadata;
+use super::policy::{BATCH_MAX, DEFAULT_PRIORITY};
+use super::response;
+use crate::name::check_segment;
+use crate::txn::{get, if_created, nested, over, put, when};
+
+/// The latest due time that fits the 14 digits of a key, in the year 5138.
+const DUE_MAX: u64 = 99_999_999_999_999;
+
+/// A job to push.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewJob {
+    /// The payload.
+    pub payload: Bytes,
+    /// 0 is the most urgent.
+    pub priority: u16,
+    /// When a delayed job becomes available, as Unix time in milliseconds.
+    pub due: Option<u64>,
+    /// The initial metadata.
+    pub metadata: JobMetadata,
+}
+
+/// The rule that a new job breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InvalidJob {
+    /// The priority exceeds `u16::MAX`.
+    Priority,
+    /// The group name is empty or contains `/`.
+    Group,
+    /// The job has both a group and a delay.
+    DelayInGroup,
+}
+
+impl NewJob {
+    /// Returns a plain job with the default priority.
+    pub fn new(payload: Bytes) -> Self {
+        Self {
+            payload,
+            priority: DEFAULT_PRIORITY,
+            due: None,
+            metadata: JobMetadata::default(),
+        }
+    }
+
+    /// Converts a `baton.v1` job, in which empty and zero fields mean "none".
+    ///
+    /// # Errors
+    /// The job is invalid.
+    pub fn from_proto(job: pb::NewJob, now: u64) -> Result<Self, InvalidJob> {
+        let priority = job.priority.map_or(Ok(DEFAULT_PRIORITY), u16::try_from);
+        let job = Self {
+            payload: match job.content {
+                Some(Content::Text(text)) => text.into(),
+                Some(Content::Data(data)) => data,
+                None => Bytes::new(),
+            },
+            priority: priority.map_err(|_| InvalidJob::Priority)?,
+            due: (job.delay_ms > 0).then(|| now.saturating_add(job.delay_ms)),
+            metadata: JobMetadata {
+                group: Some(job.group).filter(|group| !group.is_empty()),
+                key: Some(job.key).filter(|key| !key.is_empty()),
+                ..JobMetadata::default()
+            },
+        };
+        job.validate().map(|()| job)
+    }
+
+    /// Checks the rules for groups.
+    ///
+    /// # Errors
+    /// The job is invalid.
+    pub fn validate(&self) -> Result<(), InvalidJob> {
+        match &self.metadata.group {
+            Some(group) if check_segment(group).is_err() => Err(InvalidJob::Group),
+            Some(_) if self.due.is_some() => Err(InvalidJob::DelayInGroup),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the operation that pushes the job unless its deduplication key is in use. `is_blocked` comes from [`Batch::add`].
+    pub fn push(&self, keys: &Keys, id: &str, is_blocked: bool) -> RequestOp {
+        assert_eq!(self.validate(), Ok(()), "pushing an invalid job");
+        let (payload, metadata) = (self.payload.clone(), &self.metadata);
+        if self.due.is_none() && *metadata == JobMetadata::default() {
+            return put(&keys.key(Dir::Job, id), payload, 0);
+        }
+        let entry = match (self.due, &metadata.group) {
+            (Some(due), _) => put(&keys.later(due.min(DUE_MAX), id), metadata.encode(), 0),
+            (None, Some(group)) if is_blocked => put(&keys.member(group, id), metadata.encode(), 0),
+            (None, _) => enqueue(keys, id, metadata),
+        };
+        let body = put(&keys.key(Dir::Body, id), payload, 0);
+        let mut txn = when(Vec::new(), vec![body, entry]);
+        if let Some(key) = reserve_dedup_key(&mut txn, keys, id, metadata) {
+            txn.failure.push(get(&key));
+        }
+        nested(txn)
+    }
+}
+
+/// Returns the id of the existing job if the push at `index` of a transaction was deduplicated.
+pub fn duplicate_of(pushed: &TxnResponse, index: usize) -> Option<&Bytes> {
+    let rejected = response::nested(pushed, index).filter(|push| !push.succeeded)?;
+    Some(&response::pairs(rejected, 0).first()?.value)
+}
+
+/// Makes `txn` conditional on acquiring the job's deduplication key, if it has one, and returns that key.
+pub(super) fn reserve_dedup_key(
+    txn: &mut TxnRequest,
+    keys: &Keys,
+    id: &str,
+    metadata: &JobMetadata,
+) -> Option<Bytes> {
+    let key = keys.key(Dir::Dedup, metadata.key.as_ref()?);
+    txn.compare.push(if_created(&key, 0));
+    txn.success.push(put(&key, id.to_owned().into(), 0));
+    Some(key)
+}
+
+/// Returns the operation that makes a job available, or blocked if its group is not empty.
+pub(super) fn enqueue(keys: &Keys, id: &str, metadata: &JobMetadata) -> RequestOp {
+    let value = metadata.encode();
+    let entry = put(&keys.key(Dir::Item, id), value.clone(), 0);
+    let Some(group) = &metadata.group else {
+        return entry;
+    };
+    let member = put(&keys.member(group, id), value, 0);
+    let members = keys.members(group, 0);
+    nested(TxnRequest {
+        compare: vec![over(if_created(&members.key, 0), members.range_end)],
+        success: vec![member.clone(), entry],
+        failure: vec![member],
+    })
+}
+
+/// Decides which jobs can share a push transaction.
+///
+/// A transaction cannot write a key twice, and its conditions see only the state before it.
+#[derive(Debug, Default)]
+pub struct Batch<'a> {
+    len: usize,
+    /// The first job of each group.
+    groups: BTreeMap<&'a str, &'a NewJob>,
+    dedup_keys: BTreeSet<&'a str>,
+}
+
+impl<'a> Batch<'a> {
+    /// Adds a job and returns whether an earlier job of the batch blocks it. `None` ends the batch before this job.
+    pub fn add(&mut self, job: &'a NewJob) -> Option<bool> {
+        let JobMetadata { group, key, .. } = &job.metadata;
+        self.len += 1;
+        if self.len > BATCH_MAX || key.as_ref().is_some_and(|key| !self.dedup_keys.insert(key)) {
+            return None;
+        }
+        let Some(group) = group else {
+            return Some(false);
+        };
+        let Some(first) = self.groups.get(group.as_str()) else {
+            self.groups.insert(group, job);
+            return Some(false);
+        };
+        // The first job must be certain to exist, and keys of one revision sort by priority before batch position.
+        (first.metadata.key.is_none() && first.priority == job.priority).then_some(true)
+    }
+}

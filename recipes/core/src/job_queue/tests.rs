@@ -1,0 +1,131 @@
+//! Tests that pin the job queue's stored format and batching rules.
+
+use baton_proto::etcdserverpb::RequestOp;
+use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::mvccpb::KeyValue;
+use baton_proto::v1 as pb;
+
+use super::policy::BATCH_MAX;
+use super::*;
+
+const ID: &str = "00007/x-1";
+
+fn keys() -> Keys {
+    Keys::new("mail").unwrap()
+}
+
+fn job(priority: u32, delay_ms: u64, group: &str, key: &str) -> NewJob {
+    let job = pb::NewJob {
+        content: Some(pb::new_job::Content::Text("hi".to_owned())),
+        priority: Some(priority),
+        delay_ms,
+        group: group.to_owned(),
+        key: key.to_owned(),
+    };
+    NewJob::from_proto(job, 1000).unwrap()
+}
+
+/// Lists the writes of the success branches as `key=value` and `-key`, relative to the queue's root.
+fn writes(ops: &[RequestOp]) -> Vec<String> {
+    let text =
+        |bytes: &[u8]| String::from_utf8_lossy(bytes).replace("baton.recipes/queue/mail/", "");
+    let each = ops.iter().map(|op| match op.request.as_ref().unwrap() {
+        Request::RequestPut(put) => vec![format!("{}={}", text(&put.key), text(&put.value))],
+        Request::RequestDeleteRange(delete) => vec![format!("-{}", text(&delete.key))],
+        Request::RequestTxn(txn) => writes(&txn.success),
+        _ => Vec::new(),
+    });
+    each.flatten().collect()
+}
+
+#[test]
+fn push_writes_the_released_format() {
+    let push = |job: NewJob| writes(&[job.push(&keys(), ID, false)]).join(" ");
+    assert_eq!(id::new(7, 255, Some(3)), "00007/00000000000000ff-03");
+    assert_eq!(push(job(7, 0, "", "")), "job/00007/x-1=hi");
+    assert_eq!(
+        push(job(7, 5, "", "k")),
+        r#"body/00007/x-1=hi later/00000000001005-00007-x-1={"key":"k"} dedup/k=00007/x-1"#
+    );
+    assert_eq!(
+        push(job(7, 0, "g", "")),
+        r#"body/00007/x-1=hi group/g/00007-x-1={"group":"g"} item/00007/x-1={"group":"g"}"#
+    );
+}
+
+#[test]
+fn dead_lettering_frees_the_dedup_key_and_unblocks_the_group() {
+    let keys = keys();
+    let attempt = KeyValue {
+        version: 2,
+        mod_revision: 9,
+        ..KeyValue::default()
+    };
+    let metadata = job(7, 0, "g", "k").metadata;
+    let held = HeldJob::new(ID.to_owned(), 9, None, metadata, Some(&attempt));
+    let mut dead = Finish::new(held.clone(), held.dead_letter("no", 5), Vec::new());
+    let members = [ID, "00007/y"].map(|id| KeyValue {
+        key: keys.member("g", id),
+        value: "{}".into(),
+        ..KeyValue::default()
+    });
+    dead.set_successor(&keys, &members, 9);
+    let expected = [
+        "-claim/00007/x-1",
+        "-attempt/00007/x-1",
+        "-item/00007/x-1",
+        r#"dead/00007/x-1={"failures":2,"error":"no","group":"g","key":"k","died":5}"#,
+        "-dedup/k",
+        "-group/g/00007-x-1",
+        "item/00007/y={}",
+    ];
+    let txn = finish(&keys, &[dead], Shape::Server);
+    assert_eq!(writes(&txn.success), expected);
+}
+
+#[test]
+fn unknown_metadata_fields_are_ignored() {
+    let metadata = JobMetadata::decode(br#"{"failures":3,"colour":"red"}"#);
+    assert_eq!(metadata.failures, 3);
+}
+
+#[test]
+fn only_well_formed_keys_of_this_queue_parse() {
+    let keys = keys();
+    assert_eq!(keys.id(Dir::Job, &keys.key(Dir::Job, ID)), Some(ID));
+    assert_eq!(keys.parse_later(&keys.later(5, ID)), Some((5, ID.into())));
+    for id in ["hello", "7/x", "+0007/x", "00007/", "00007/x/y"] {
+        assert_eq!(keys.id(Dir::Job, &keys.key(Dir::Job, id)), None, "{id}");
+    }
+    let other = Keys::new("mails").unwrap();
+    assert_eq!(keys.id(Dir::Job, &other.key(Dir::Job, ID)), None);
+}
+
+#[test]
+fn the_wake_range_covers_entries_and_claims_but_not_the_wait_queue() {
+    let (start, end) = keys().wake_range();
+    let covers = |dir| (&start..&end).contains(&&keys().key(dir, ID));
+    assert!(
+        [Dir::Job, Dir::Item, Dir::Later, Dir::Claim]
+            .into_iter()
+            .all(covers)
+    );
+    assert!(![Dir::Line, Dir::Attempt, Dir::Body].into_iter().any(covers));
+}
+
+#[test]
+fn a_batch_ends_where_deduplication_or_group_order_would_break() {
+    let last = |jobs: &[NewJob]| {
+        let mut batch = Batch::default();
+        jobs.iter().fold(None, |_, job| batch.add(job))
+    };
+    assert_eq!(last(&[job(7, 0, "a", ""), job(7, 0, "a", "k")]), Some(true));
+    assert_eq!(
+        last(&[job(7, 0, "a", ""), job(7, 0, "b", "a")]),
+        Some(false)
+    );
+    assert_eq!(last(&[job(7, 0, "a", "k"), job(7, 0, "a", "")]), None);
+    assert_eq!(last(&[job(7, 0, "a", ""), job(6, 0, "a", "")]), None);
+    assert_eq!(last(&[job(7, 0, "", "k"), job(7, 0, "", "k")]), None);
+    assert_eq!(last(&vec![job(7, 0, "", ""); BATCH_MAX + 1]), None);
+}

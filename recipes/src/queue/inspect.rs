@@ -1,0 +1,159 @@
+//! Read-only views of a queue: its length, counts, next job and workers.
+
+use baton_client::{Get, Txn};
+use baton_recipes_core::job_queue::response::pairs;
+use baton_recipes_core::job_queue::{Dir, stats};
+use baton_recipes_core::txn::range;
+use bytes::Bytes;
+
+use super::handle::Queue;
+use super::id::JobId;
+use crate::response::revision;
+use crate::{Error, SessionId, Token};
+
+/// The state of a queue at one revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueInfo {
+    /// The number of unacknowledged jobs, claimed ones included.
+    pub jobs: u64,
+    /// The claimed jobs, in id order.
+    pub claims: Vec<ClaimInfo>,
+    /// The sessions of idle workers, in wait order. Workers that share a session count once.
+    pub idle: Vec<SessionId>,
+    /// The revision.
+    pub revision: i64,
+}
+
+/// A worker's claim on a job.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClaimInfo {
+    /// The job.
+    pub job: JobId,
+    /// The worker's session.
+    pub session: SessionId,
+    /// The claim's fencing token.
+    pub token: Token,
+    /// The session's label; empty if it has none.
+    pub label: String,
+}
+
+/// An available job, as returned by [`Queue::peek`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(alias = "AvailableJob")]
+pub struct Waiting {
+    /// The job's id.
+    pub id: JobId,
+    /// The job's payload.
+    pub payload: Bytes,
+}
+
+/// The number of jobs in each state.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct QueueCounts {
+    /// Available to workers.
+    #[doc(alias = "available")]
+    pub free: u64,
+    /// Claimed by workers.
+    #[doc(alias = "claimed")]
+    pub taken: u64,
+    /// Pushed with a delay, or in retry backoff.
+    pub delayed: u64,
+    /// Blocked by an earlier job of their group.
+    #[doc(alias = "blocked")]
+    pub behind: u64,
+    /// Dead-lettered. These do not count towards the queue's length.
+    pub dead: u64,
+}
+
+impl Queue {
+    /// Returns the number of unacknowledged jobs, claimed ones included.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn len(&self) -> Result<u64, Error> {
+        let request = stats::len_request(&self.inner.keys);
+        let response = self.inner.session.client().txn(Txn { request }).await?;
+        Ok(stats::len(&response))
+    }
+
+    /// Returns whether [`len`](Self::len) is 0.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn is_empty(&self) -> Result<bool, Error> {
+        Ok(self.len().await? == 0)
+    }
+
+    /// Returns the number of jobs in each state.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn counts(&self) -> Result<QueueCounts, Error> {
+        let request = stats::request(&self.inner.keys, false);
+        let counts = stats::parse(&self.inner.session.client().txn(Txn { request }).await?);
+        Ok(QueueCounts {
+            free: counts.free,
+            taken: counts.taken,
+            delayed: counts.delayed,
+            behind: counts.behind,
+            dead: counts.dead,
+        })
+    }
+
+    /// Returns the next available job without claiming it.
+    ///
+    /// # Errors
+    /// The same as [`pop`](Self::pop).
+    pub async fn peek(&self) -> Result<Option<Waiting>, Error> {
+        let inner = &self.inner;
+        loop {
+            let Some(first) = inner.scan(1).await?.available.into_iter().next() else {
+                return Ok(None);
+            };
+            let id = inner.job_id(&first.key)?;
+            let key = match first.is_plain {
+                true => first.key,
+                false => inner.keys.key(Dir::Body, &first.id),
+            };
+            // The job may have been acknowledged since the scan.
+            if let Some(found) = inner.session.client().get(Get::key(key)).await?.kvs.pop() {
+                let payload = found.value;
+                return Ok(Some(Waiting { id, payload }));
+            }
+        }
+    }
+
+    /// Returns the current claims and idle workers.
+    ///
+    /// # Errors
+    /// The read failed.
+    pub async fn inspect(&self) -> Result<QueueInfo, Error> {
+        let keys = &self.inner.keys;
+        let mut request = stats::len_request(keys);
+        request
+            .success
+            .extend([keys.all(Dir::Claim), keys.oldest(Dir::Line, "", 0)].map(range));
+        let response = self.inner.session.client().txn(Txn { request }).await?;
+        let mut claims = Vec::new();
+        for claim in pairs(&response, stats::LEN_OPS) {
+            if let Some(token) = Token::from_revision(claim.create_revision) {
+                claims.push(ClaimInfo {
+                    job: self.inner.job_id(&claim.key)?,
+                    session: SessionId::from_lease(claim.lease),
+                    token,
+                    label: String::from_utf8_lossy(&claim.value).into_owned(),
+                });
+            }
+        }
+        let idle = pairs(&response, stats::LEN_OPS + 1).iter();
+        Ok(QueueInfo {
+            jobs: stats::len(&response),
+            claims,
+            idle: idle
+                .map(|waiter| SessionId::from_lease(waiter.lease))
+                .collect(),
+            revision: revision(response.header.as_ref()),
+        })
+    }
+}
