@@ -1,4 +1,8 @@
-//! JSON Web Tokens: they say whose they are, and every member that has the key can tell whether that is true.
+//! JSON Web Tokens: stateless auth tokens that any member with the key can verify.
+//!
+//! Implemented on `ring`, which TLS already links, rather than a JWT crate. The format is a few lines, a second crypto backend
+//! would add build time and attack surface, and etcd compatibility needs control over key formats and claims (fractional
+//! `revision`, optional `exp`).
 
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;

@@ -1,4 +1,5 @@
-//! What a member knows of users beyond the replicated state: their tokens, and whether anything about them has changed.
+//! Member-local authentication state: tokens, password hashing and the auth revision. Users and roles are replicated and live
+//! in the state machine.
 
 mod jwt;
 mod passwords;
@@ -17,8 +18,8 @@ use tokio::sync::watch;
 pub use jwt::fuzz;
 pub use jwt::{Jwt, JwtOptions};
 pub use passwords::{PasswordError, Passwords};
-pub use rpc_permissions::{Need, needed_by};
-pub use simple_tokens::{Draft, SimpleTokens, Unknown};
+pub use rpc_permissions::{Requirement, requirement_of};
+pub use simple_tokens::{Draft, SimpleTokens, UnknownToken};
 
 use crate::base::chaos::{Mutant, planted};
 
@@ -50,9 +51,9 @@ pub enum Tokens {
     Jwt(Arc<Jwt>),
 }
 
-/// The revisions of users and roles at which earlier passwords and tokens ceased to count.
+/// Auth revisions at which earlier credentials were revoked.
 #[derive(Debug, Default)]
-struct Ended {
+struct Revocations {
     of_all: u64,
     of_users: BTreeMap<String, u64>,
 }
@@ -61,7 +62,7 @@ struct Ended {
 #[derive(Debug)]
 pub struct Auth {
     revision: watch::Sender<u64>,
-    ended: Mutex<Ended>,
+    revocations: Mutex<Revocations>,
     /// By which users are known.
     pub tokens: Tokens,
     /// By which they get one.
@@ -77,7 +78,7 @@ impl Auth {
         };
         Self {
             revision: watch::Sender::new(revision(state)),
-            ended: Mutex::default(),
+            revocations: Mutex::default(),
             tokens,
             passwords: Passwords::new(options.password_cost),
         }
@@ -99,9 +100,9 @@ impl Auth {
         if found_at == 0 || found_at == *self.revision.borrow() {
             return true;
         }
-        let ended = self.ended.lock();
-        let of_user = ended.of_users.get(&caller.user).copied();
-        of_user.unwrap_or(0).max(ended.of_all) <= found_at
+        let revocations = self.revocations.lock();
+        let of_user = revocations.of_users.get(&caller.user).copied();
+        of_user.unwrap_or(0).max(revocations.of_all) <= found_at
     }
 
     /// Takes in what entries changed.
@@ -121,13 +122,13 @@ impl Auth {
                 }
                 Effect::TokensEnded { .. } if planted(Mutant::TokenOutlivesPassword) => {}
                 Effect::TokensEnded { user } => {
-                    self.ended.lock().of_users.insert(user.clone(), now);
+                    self.revocations.lock().of_users.insert(user.clone(), now);
                     if let Tokens::Simple(tokens) = &self.tokens {
                         tokens.end_of(user);
                     }
                 }
                 Effect::AllTokensEnded => {
-                    *self.ended.lock() = Ended {
+                    *self.revocations.lock() = Revocations {
                         of_all: now,
                         of_users: BTreeMap::new(),
                     };

@@ -1,4 +1,4 @@
-//! Passwords, which are slow to hash on purpose.
+//! Password hashing and verification with bcrypt, with bounded concurrency.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

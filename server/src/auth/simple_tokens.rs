@@ -1,4 +1,4 @@
-//! Simple tokens: letters by which users are known after they gave their password once.
+//! Simple tokens: random bearer tokens issued at login and tracked by every member.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -107,14 +107,14 @@ impl SimpleTokens {
     }
 
     /// Whose token it is, which is used by that.
-    pub fn user(&self, token: &str) -> Result<String, Unknown> {
-        let never = Unknown {
+    pub fn user(&self, token: &str) -> Result<String, UnknownToken> {
+        let never = UnknownToken {
             may_come_with: None,
         };
         let (letters, index) = token.split_once('.').ok_or(never)?;
         let index = index.parse().map_err(|_| never)?;
         let user = self.known.lock().use_token(&hash(letters), self.ttl);
-        user.ok_or(Unknown {
+        user.ok_or(UnknownToken {
             may_come_with: Some(index),
         })
     }
@@ -122,7 +122,7 @@ impl SimpleTokens {
 
 /// A token that nobody has, as far as this member knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Unknown {
+pub struct UnknownToken {
     /// Another member may have given it out a moment ago, in this entry of the log or one before.
     pub may_come_with: Option<u64>,
 }

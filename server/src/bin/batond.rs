@@ -1,4 +1,4 @@
-//! The program. All code is in the library, so that none of it is compiled twice.
+//! The `batond` binary. All logic is in the library, so that it is compiled only once.
 
 #[path = "../built.rs"]
 mod built;

@@ -1,4 +1,4 @@
-//! Where this member listens, and where others are told to reach it.
+//! Listen and advertise URLs.
 
 use super::settings::Settings;
 use super::url::Url;

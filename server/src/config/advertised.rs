@@ -1,5 +1,5 @@
-//! Whether a member advertises the peer URLs that `--initial-cluster` lists for it. A short name, a full name and an address
-//! may all mean the same host.
+//! Checks that the advertised peer URLs match this member's entry in `--initial-cluster`. Host names are resolved, because a
+//! short name, an FQDN and an IP address may denote the same host.
 
 use std::collections::BTreeMap;
 use std::io;

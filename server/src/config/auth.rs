@@ -1,4 +1,4 @@
-//! How users are known.
+//! Authentication settings: token type, token TTL and bcrypt cost.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The first membership of a cluster, from `--initial-cluster`, with etcd's ids.
+//! The initial membership from `--initial-cluster`, with member and cluster IDs derived as in etcd.
 
 use std::collections::BTreeMap;
 

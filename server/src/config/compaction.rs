@@ -1,4 +1,4 @@
-//! How much history is kept, and at what pace the rest goes.
+//! Compaction settings: history retention and the pace of removal.
 
 use std::time::Duration;
 

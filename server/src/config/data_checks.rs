@@ -1,4 +1,4 @@
-//! When members compare their data.
+//! Settings of the corruption checks between members.
 
 use std::time::Duration;
 

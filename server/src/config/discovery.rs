@@ -1,4 +1,4 @@
-//! How the members of a new cluster find each other without a list: by the DNS of a domain, or by keys in another cluster.
+//! Discovery settings: bootstrapping from DNS SRV records or from a registry in another cluster.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The config file: YAML with flag names as keys.
+//! The YAML config file, whose keys are flag names.
 
 use std::collections::BTreeMap;
 

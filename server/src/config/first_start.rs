@@ -1,10 +1,10 @@
-//! What only counts for a member that has no data yet: the cluster it starts, or joins.
+//! Bootstrap settings, which apply only to a member with an empty data directory.
 
 use std::collections::BTreeMap;
 
 use super::discovery::Discovery;
 use super::settings::Settings;
-use super::{Refusal, Url, bootstrap, not_valid};
+use super::{ConfigError, Url, bootstrap, not_valid};
 
 /// What only counts for a member that has no data yet.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub struct FirstStart {
     /// Part of the ids of a new cluster.
     pub token: String,
     /// What is wrong with these flags.
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<ConfigError>,
 }
 
 /// Whether a member without data starts a cluster or joins one.

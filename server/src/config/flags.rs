@@ -11,7 +11,7 @@ mod security;
 use clustering::CLUSTERING;
 use corruption::CORRUPTION;
 use discovery::DISCOVERY;
-pub(super) use legacy::{OLD, OLD_NAMES_OF_GATES};
+pub(super) use legacy::{LEGACY, LEGACY_GATE_FLAGS};
 use member::MEMBER;
 use monitoring::MONITORING;
 use security::SECURITY;
@@ -22,9 +22,9 @@ use super::value::Kind;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Effect {
     /// It is obeyed.
-    Obeyed,
+    Honored,
     /// It is accepted, with a warning that says why nothing comes of it.
-    Inert(&'static str),
+    Ignored(&'static str),
     /// Any value but the default stops the start: ignoring it would break what it asks for.
     Refused(&'static str),
     /// The same, but only at the first start: a member with data has its cluster.
@@ -51,7 +51,7 @@ impl Flag {
     }
 }
 
-use Effect::{Inert, Obeyed, OldNameOf, Refused, RefusedWithoutData};
+use Effect::{Honored, Ignored, OldNameOf, Refused, RefusedWithoutData};
 use Kind::{Bool, Text, Uint};
 
 const fn flag(
@@ -76,14 +76,14 @@ pub(super) const COMMANDS: &[Flag] = &[
         "version",
         "false",
         Bool,
-        Obeyed,
+        Honored,
         "Print the version and exit.",
     ),
     flag(
         "config-file",
         "",
         Text,
-        Obeyed,
+        Honored,
         "Read settings from a YAML file whose keys are flag names. All other flags and environment variables are ignored.",
     ),
 ];
@@ -94,28 +94,28 @@ pub(super) const OWN: &[Flag] = &[
         "rpc-threads",
         "0",
         Uint,
-        Obeyed,
+        Honored,
         "Maximum number of threads that serve client requests. 0 means one per CPU core.",
     ),
     flag(
         "value-cache-bytes",
         "33554432",
         Kind::Bytes,
-        Obeyed,
+        Honored,
         "Size of the cache for values larger than 64 bytes. A miss reads from disk. 0 keeps no values in memory, not even small ones.",
     ),
     flag(
         "keep-holds-on-disconnect",
         "false",
         Bool,
-        Obeyed,
+        Honored,
         "Keep a hold until its promised time when its client disconnects, instead of releasing it.",
     ),
     flag(
         "discovery-srv-nameserver",
         "",
         Text,
-        Obeyed,
+        Honored,
         "DNS server (IP:PORT) to query for SRV records instead of the servers in /etc/resolv.conf.",
     ),
     // etcd has it in its config file alone.
@@ -123,7 +123,7 @@ pub(super) const OWN: &[Flag] = &[
         "client-cert-allowed-cn",
         "",
         Text,
-        Obeyed,
+        Honored,
         "Comma-separated common names (CN). A client certificate must have one of them.",
     ),
 ];
@@ -133,35 +133,35 @@ pub(super) const UNSAFE: &[Flag] = &[
         "force-new-cluster",
         "false",
         Bool,
-        Obeyed,
+        Honored,
         "Form a single-member cluster from this member's data after a permanent loss of quorum. Use it for one start only.",
     ),
     flag(
         "force-new-cluster-bump-amount",
         "0",
         Uint,
-        Obeyed,
+        Honored,
         "With --force-new-cluster, skip this many revisions so that fencing tokens do not repeat.",
     ),
     flag(
         "force-new-cluster-bump-counters",
         "0",
         Uint,
-        Obeyed,
+        Honored,
         "With --force-new-cluster, add this amount to every counter so that ID ranges do not repeat.",
     ),
     flag(
         "force-new-cluster-revoke-holds",
         "false",
         Bool,
-        Obeyed,
+        Honored,
         "With --force-new-cluster, revoke all holds, because some may have ended in the lost part of the log.",
     ),
     flag(
         "unsafe-no-fsync",
         "false",
         Bool,
-        Inert("the Raft log is always fsynced"),
+        Ignored("the Raft log is always fsynced"),
         "",
     ),
 ];
@@ -184,7 +184,7 @@ pub(super) fn all() -> impl Iterator<Item = &'static Flag> {
     SECTIONS
         .iter()
         .flat_map(|(_, flags)| flags.iter())
-        .chain(OLD)
+        .chain(LEGACY)
 }
 
 /// The flag of that name.
@@ -245,7 +245,7 @@ pub(super) fn help() -> String {
         text.push_str(&format!("\n{title}:\n"));
         for flag in *flags {
             match flag.effect {
-                Obeyed => text.push_str(&format!(
+                Honored => text.push_str(&format!(
                     "  --{} '{}'\n    {}\n",
                     flag.name, flag.default, flag.help
                 )),
@@ -253,7 +253,7 @@ pub(super) fn help() -> String {
                     "  --{} '{}'\n    {} ({why})\n",
                     flag.name, flag.default, flag.help
                 )),
-                Inert(_) | OldNameOf(_) => accepted.push(flag.name),
+                Ignored(_) | OldNameOf(_) => accepted.push(flag.name),
             }
         }
     }

@@ -1,4 +1,5 @@
-//! What holds whatever a member is told at its start. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
+//! Fuzz invariants of flag, config file and value parsing, checked by unit tests on a few inputs and by the targets in
+//! `tools/fuzz/` on many.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use tokio::time::Instant;
 
 use super::bootstrap::parse_initial_cluster;
 use super::value::{parse_duration, parse_int};
-use super::{Action, Refusal, Url, load_with};
+use super::{Action, ConfigError, Url, load_with};
 
 /// Arguments, one a line.
 pub fn arguments(text: &str) {
@@ -21,7 +22,7 @@ pub fn file(text: &str) {
 }
 
 /// A refusal says why, and what is accepted can be used.
-fn check(loaded: Result<Action, Refusal>) {
+fn check(loaded: Result<Action, ConfigError>) {
     match loaded {
         Err(refusal) => assert!(!refusal.message.is_empty()),
         Ok(Action::Print(_) | Action::Version(_)) => {}

@@ -1,4 +1,4 @@
-//! etcd's feature gates. Two of them are another way to ask for checks of the data; the others change nothing here.
+//! etcd's feature gates. Two of them enable corruption checks; the others are accepted and have no effect.
 
 use super::{list, value};
 

@@ -1,4 +1,4 @@
-//! What is logged.
+//! Logging settings: level, format and outputs.
 
 use std::path::PathBuf;
 

@@ -1,8 +1,7 @@
-//! What a member is told at its start: flags, environment or a config file, all three in etcd's
-//! spelling and meaning.
+//! Server configuration from flags, environment variables or a config file, all compatible with etcd's.
 //!
-//! [`flags`] is the table of everything that can be given; [`settings`] collects what was;
-//! this module and those of its parts turn it into a [`Config`] in which every value is valid.
+//! [`flags`] defines the settings, [`settings`] collects their raw values, and the other modules validate these into a
+//! [`Config`].
 
 mod addresses;
 mod advertised;
@@ -163,14 +162,14 @@ pub struct MemberRules {
 /// Why there is no [`Config`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
-pub struct Refusal {
+pub struct ConfigError {
     /// What is wrong and, where it is not plain, what to do.
     pub message: String,
     /// The command line could not even be read: the usage is shown and the exit code is 2, not 1.
     pub is_usage: bool,
 }
 
-impl Refusal {
+impl ConfigError {
     fn fatal(message: impl Into<String>) -> Self {
         Self {
             message: message.into(),
@@ -207,7 +206,7 @@ pub fn usage() -> &'static str {
 ///
 /// # Errors
 /// What was given is not a valid configuration.
-pub fn load(args: &[String], env: &[(String, String)]) -> Result<Action, Refusal> {
+pub fn load(args: &[String], env: &[(String, String)]) -> Result<Action, ConfigError> {
     load_with(args, env, &|path| std::fs::read_to_string(path))
 }
 
@@ -215,7 +214,7 @@ fn load_with(
     args: &[String],
     env: &[(String, String)],
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
-) -> Result<Action, Refusal> {
+) -> Result<Action, ConfigError> {
     match settings::read(args, env, read_file)? {
         Request::Help => Ok(Action::Print(flags::help())),
         Request::Version => Ok(Action::Version(version())),
@@ -225,8 +224,8 @@ fn load_with(
     }
 }
 
-fn not_valid(message: String) -> Refusal {
-    Refusal::fatal(format!(
+fn not_valid(message: String) -> ConfigError {
+    ConfigError::fatal(format!(
         "error verifying flags, {message}. See 'batond --help'."
     ))
 }
@@ -246,13 +245,13 @@ impl Config {
     /// # Errors
     /// `--initial-cluster` is not valid, does not name this member, or names an address twice; or the members are to be
     /// found in another way.
-    pub fn bootstrap(&self) -> Result<Bootstrap, Refusal> {
+    pub fn bootstrap(&self) -> Result<Bootstrap, ConfigError> {
         let first_start = &self.first_start;
         if let Some(refusal) = &first_start.refusal {
             return Err(refusal.clone());
         }
         bootstrap::bootstrap(&self.name, &first_start.cluster, &first_start.token)
-            .map_err(Refusal::fatal)
+            .map_err(ConfigError::fatal)
     }
 
     /// Checks that `--initial-advertise-peer-urls` has the addresses that `--initial-cluster` lists for this member. Hosts
@@ -260,13 +259,13 @@ impl Config {
     ///
     /// # Errors
     /// The addresses differ, or a host could not be found within half a minute.
-    pub async fn check_advertised(&self) -> Result<(), Refusal> {
+    pub async fn check_advertised(&self) -> Result<(), ConfigError> {
         let listed = self.first_start.cluster.get(&self.name);
         let listed = listed.map_or(&[][..], Vec::as_slice);
         let advertised = &self.addresses.advertise_peers;
         advertised::check(&self.name, listed, advertised, advertised::look_up)
             .await
-            .map_err(Refusal::fatal)
+            .map_err(ConfigError::fatal)
     }
 
     /// Where the other members are told to reach this one.

@@ -1,4 +1,4 @@
-//! Collects what was given: command line and environment, or a file instead of both.
+//! Collects raw settings from the command line and environment, or from a config file that replaces both.
 
 mod security;
 #[cfg(test)]
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::flags::{self, Effect, Flag};
 use super::value::{self, Kind};
-use super::{Refusal, file};
+use super::{ConfigError, file};
 
 /// Values given, by flag name; every one fits its flag's kind.
 #[derive(Debug, Default)]
@@ -18,7 +18,7 @@ pub(super) struct Settings {
     /// Sentences for the log, once there is one.
     pub(super) warnings: Vec<String>,
     /// Why a member without data must not start.
-    pub(super) first_start_refusal: Option<Refusal>,
+    pub(super) first_start_refusal: Option<ConfigError>,
 }
 
 /// What the command line asks for.
@@ -86,9 +86,9 @@ impl Settings {
     }
 
     /// Moves values given under old names to the current ones. Setting both is an error, in etcd's words.
-    fn rename(&mut self) -> Result<(), Refusal> {
+    fn rename(&mut self) -> Result<(), ConfigError> {
         self.check_gates()?;
-        for flag in flags::OLD {
+        for flag in flags::LEGACY {
             let Effect::OldNameOf(new) = flag.effect else {
                 continue;
             };
@@ -97,7 +97,7 @@ impl Settings {
                 continue;
             };
             if self.given.insert(new, text).is_some() {
-                return Err(Refusal::fatal(format!(
+                return Err(ConfigError::fatal(format!(
                     "cannot set --{old} and --{new} at the same time, please use --{new} only"
                 )));
             }
@@ -107,15 +107,15 @@ impl Settings {
         Ok(())
     }
 
-    fn check_gates(&self) -> Result<(), Refusal> {
+    fn check_gates(&self) -> Result<(), ConfigError> {
         let gates = self.get("feature-gates").split(',').map(str::trim);
         for (gate, on) in gates.filter_map(|pair| pair.split_once('=')) {
-            for (old, _) in flags::OLD_NAMES_OF_GATES
+            for (old, _) in flags::LEGACY_GATE_FLAGS
                 .iter()
                 .filter(|(_, name)| *name == gate)
             {
                 if let Some(text) = self.given.get(old) {
-                    return Err(Refusal::fatal(format!(
+                    return Err(ConfigError::fatal(format!(
                         "cannot specify both flags: --{old}={text} and --feature-gates={gate}={on} at the same time, please \
                          just use --feature-gates={gate}={on}"
                     )));
@@ -126,15 +126,16 @@ impl Settings {
     }
 
     /// Warns of values that do nothing, and refuses those that must not be ignored.
-    fn weigh(&mut self) -> Result<(), Refusal> {
-        let refusal =
-            |name, text, why| Refusal::fatal(format!("--{name}={text} is not supported: {why}"));
+    fn weigh(&mut self) -> Result<(), ConfigError> {
+        let refusal = |name, text, why| {
+            ConfigError::fatal(format!("--{name}={text} is not supported: {why}"))
+        };
         for (name, text) in &self.given {
             let Some(flag) = flags::find(name) else {
                 continue;
             };
             match flag.effect {
-                Effect::Inert(why) if !same_value(flag, text, flag.default) => {
+                Effect::Ignored(why) if !same_value(flag, text, flag.default) => {
                     self.warnings.push(format!("--{name} has no effect: {why}"))
                 }
                 Effect::Refused(why) if !same_value(flag, text, flag.default) => {
@@ -144,10 +145,10 @@ impl Settings {
                     self.first_start_refusal
                         .get_or_insert_with(|| refusal(name, text, why));
                 }
-                Effect::Inert(_)
+                Effect::Ignored(_)
                 | Effect::Refused(_)
                 | Effect::RefusedWithoutData(_)
-                | Effect::Obeyed
+                | Effect::Honored
                 | Effect::OldNameOf(_) => {}
             }
         }
@@ -168,7 +169,7 @@ pub(super) fn read(
     args: &[String],
     env: &[(String, String)],
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
-) -> Result<Request, Refusal> {
+) -> Result<Request, ConfigError> {
     let mut from_args = match read_args(args)? {
         Parsed::Help => return Ok(Request::Help),
         Parsed::Settings(settings) => settings,
@@ -197,20 +198,20 @@ fn from_file(
     path: &str,
     ignores_flags: bool,
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
-) -> Result<Settings, Refusal> {
+) -> Result<Settings, ConfigError> {
     let text = read_file(path)
         .map_err(|error| match error.kind() {
             std::io::ErrorKind::InvalidData => "it is not in UTF-8: save it as UTF-8".to_owned(),
             _ => error.to_string(),
         })
-        .map_err(|why| Refusal::fatal(format!("cannot read the config file {path}: {why}")))?;
+        .map_err(|why| ConfigError::fatal(format!("cannot read the config file {path}: {why}")))?;
     let mut settings = Settings::default();
     if ignores_flags {
         settings.warnings.push(format!(
             "the config file {path} is used: all other flags are ignored"
         ));
     }
-    let invalid = |why| Refusal::fatal(format!("the config file {path} is not valid: {why}"));
+    let invalid = |why| ConfigError::fatal(format!("the config file {path} is not valid: {why}"));
     let entries = file::parse(&text).map_err(invalid)?;
     for entry in &entries {
         let (key, text) = (entry.path(), &entry.text);
@@ -235,7 +236,7 @@ enum Parsed {
 }
 
 /// Go's syntax: `-f v`, `--f v`, `--f=v`; for a bool `--f` or `--f=true`. The last one wins.
-fn read_args(args: &[String]) -> Result<Parsed, Refusal> {
+fn read_args(args: &[String]) -> Result<Parsed, ConfigError> {
     let mut settings = Settings::default();
     let mut args = args.iter();
     while let Some(arg) = args.next() {
@@ -256,7 +257,7 @@ fn read_args(args: &[String]) -> Result<Parsed, Refusal> {
             None => (body, None),
         };
         if name.is_empty() || name.starts_with('-') {
-            return Err(Refusal::usage(format!("bad flag syntax: {arg}")));
+            return Err(ConfigError::usage(format!("bad flag syntax: {arg}")));
         }
         if name == "h" || name == "help" {
             return Ok(Parsed::Help);
@@ -266,17 +267,17 @@ fn read_args(args: &[String]) -> Result<Parsed, Refusal> {
                 Some(known) => format!("; did you mean --{known}?"),
                 None => String::new(),
             };
-            Refusal::usage(format!("flag provided but not defined: -{name}{hint}"))
+            ConfigError::usage(format!("flag provided but not defined: -{name}{hint}"))
         })?;
         let text = match (inline, flag.kind) {
             (Some(text), _) => text,
             (None, Kind::Bool) => "true",
             (None, _) => args
                 .next()
-                .ok_or_else(|| Refusal::usage(format!("flag needs an argument: -{name}")))?,
+                .ok_or_else(|| ConfigError::usage(format!("flag needs an argument: -{name}")))?,
         };
         value::check(flag.kind, text).map_err(|error| {
-            Refusal::usage(match flag.kind {
+            ConfigError::usage(match flag.kind {
                 Kind::Bool => format!("invalid boolean value {text:?} for -{name}: {error}"),
                 _ => format!("invalid value {text:?} for flag -{name}: {error}"),
             })
@@ -286,8 +287,8 @@ fn read_args(args: &[String]) -> Result<Parsed, Refusal> {
     Ok(Parsed::Settings(settings))
 }
 
-fn not_a_flag(arg: &str) -> Refusal {
-    Refusal::fatal(format!(
+fn not_a_flag(arg: &str) -> ConfigError {
+    ConfigError::fatal(format!(
         "error verifying flags, '{arg}' is not a valid flag. See 'batond --help'."
     ))
 }
@@ -308,7 +309,7 @@ fn config_file_of(env: &[(String, String)]) -> Option<&str> {
 }
 
 /// Fills in from the environment what the command line did not give.
-fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), Refusal> {
+fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), ConfigError> {
     let mut known = vec![
         "ETCD_CONFIG_FILE".to_owned(),
         "BATON_CONFIG_FILE".to_owned(),
@@ -333,18 +334,18 @@ fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), Ref
                 continue;
             };
             if let Some(other) = set_by {
-                return Err(Refusal::fatal(format!(
+                return Err(ConfigError::fatal(format!(
                     "both {other} and {variable} are set: unset one of them"
                 )));
             }
             if on_command_line.contains(&flag.name) {
-                return Err(Refusal::fatal(format!(
+                return Err(ConfigError::fatal(format!(
                     "conflicting environment variable {variable:?} is shadowed by corresponding \
                      command-line flag (either unset environment variable or disable flag)"
                 )));
             }
             value::check(flag.kind, text).map_err(|error| {
-                Refusal::fatal(format!("invalid value {text:?} for {variable}: {error}"))
+                ConfigError::fatal(format!("invalid value {text:?} for {variable}: {error}"))
             })?;
             settings.given.insert(flag.name, text.to_owned());
             set_by = Some(variable);

@@ -1,3 +1,5 @@
+//! Tests of configuration loading and validation.
+
 use baton_state_machine::ValuesKept;
 
 use super::*;
@@ -6,7 +8,7 @@ fn strings(args: &[&str]) -> Vec<String> {
     args.iter().map(|arg| (*arg).to_owned()).collect()
 }
 
-fn load_all(args: &[&str], env: &[(&str, &str)], file: &str) -> Result<Action, Refusal> {
+fn load_all(args: &[&str], env: &[(&str, &str)], file: &str) -> Result<Action, ConfigError> {
     let env: Vec<_> = env
         .iter()
         .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
@@ -25,7 +27,7 @@ fn flags(args: &[&str]) -> Config {
     config(args, &[], "")
 }
 
-fn refusal(args: &[&str]) -> Refusal {
+fn refusal(args: &[&str]) -> ConfigError {
     load_all(args, &[], "").unwrap_err()
 }
 

@@ -1,4 +1,4 @@
-//! The certificates that listeners show, and those that they ask for.
+//! TLS settings for client and peer connections: certificates, CAs and client authentication.
 
 use std::path::{Path, PathBuf};
 

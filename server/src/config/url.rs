@@ -1,4 +1,4 @@
-//! Addresses in the form flags give them.
+//! Parsing of listen and advertise URLs.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -1,4 +1,4 @@
-//! Who leads, as consensus knows it, and what this member does while it leads: it ends leases.
+//! Tracks Raft leadership, and expires leases while this member leads.
 
 use std::sync::Arc;
 

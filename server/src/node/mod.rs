@@ -1,8 +1,7 @@
-//! Puts a member together, starts its parts in order and stops them in reverse.
+//! Assembles a member, starts its components in order and stops them in reverse.
 //!
-//! Everything here runs on the runtime it is started in, the core's: consensus, applying, peer traffic,
-//! the lessor's clock. Only the log's writer and the state flusher are driven elsewhere, and many entries
-//! are applied there; in simulation not even that.
+//! Raft, the apply loop, peer traffic and the lessor's timer run on the core runtime, where the node is started. Only the WAL
+//! writer, the state flusher and the application of heavy entries use other threads, and not even those in simulation.
 
 pub mod boot;
 mod leadership;

@@ -1,4 +1,4 @@
-//! Answers the streams other members open.
+//! Handles inbound peer streams.
 
 use std::collections::BTreeMap;
 use std::io;

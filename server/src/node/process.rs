@@ -1,4 +1,4 @@
-//! The server's process: reads its configuration, starts the parts, waits to be told to stop.
+//! The `batond` process: loads the configuration, starts the member and its servers, and handles signals and shutdown.
 
 use std::convert::Infallible;
 use std::error::Error;
@@ -17,22 +17,23 @@ use tower::service_fn;
 use tower::util::BoxCloneSyncService;
 
 use super::boot;
-use crate::api::gateway::{self, Gateway};
+use crate::api::gateway::Gateway;
 use crate::api::grpc::Services;
-use crate::api::http::{Http, Paths, Probe};
+use crate::api::http::{Http, Paths, Probe, RPC_MOUNTS};
 use crate::api::transport::{
-    ConnectionLimits, Handlers, Listener, Protocols, Server, Slots, Threads, answer_grpc, bind,
+    ConnectionLimiter, ConnectionLimits, Handlers, Listener, Protocols, Server, Threads,
+    answer_grpc, bind,
 };
 use crate::api::ui;
 use crate::api::v2::{self, V2};
 use crate::base::core_thread::patient;
-use crate::config::{self, Action, BATON_VERSION, Config, ETCD_VERSION, Refusal, Url};
+use crate::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
 use crate::core::Core;
 use crate::maintenance::corruption_check::kv_hash;
 use crate::node::REMOVED_MEMBER_HELP;
 use crate::rpc::Limits;
 use crate::telemetry::logging::{self, Logging};
-use crate::telemetry::metrics::{Calls, Metrics, UPKEEP_INTERVAL, tell_features};
+use crate::telemetry::metrics::{Calls, Metrics, UPKEEP_INTERVAL, record_features};
 use crate::tls::Tls;
 
 /// How often memory that was freed is given back.
@@ -61,7 +62,7 @@ pub fn main(built: &str) -> ExitCode {
         Ok(Action::Print(text)) => print(&text),
         Ok(Action::Version(text)) => print(&(text + built)),
         Ok(Action::Serve(config)) => serve(&config),
-        Err(Refusal {
+        Err(ConfigError {
             message,
             is_usage: true,
         }) => refuse_usage(&message),
@@ -222,8 +223,8 @@ fn log_config(config: &Config) {
 
 async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>> {
     let metrics = Metrics::install()?;
-    tell_features(&config.features);
-    let slots = Slots::prepare(config.rpc_threads)?;
+    record_features(&config.features);
+    let limiter = ConnectionLimiter::prepare(config.rpc_threads)?;
     let threads = Threads::start(config.rpc_threads)?;
     let mut stop_asked = listen_to_signals(&threads, logging);
     let tls = config.client_tls.as_ref().map(Tls::load).transpose()?;
@@ -246,7 +247,11 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     let routes = services.routes();
     let slow_call = config.warning_unary_request_duration;
     let mut http = Http::new(
-        Probe::of(core.clone(), services.guard(), config.quota_backend_bytes),
+        Probe::of(
+            core.clone(),
+            services.authenticator(),
+            config.quota_backend_bytes,
+        ),
         metrics.clone(),
         config.cors.clone(),
         config.host_whitelist.clone(),
@@ -263,7 +268,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
         let calls = BoxCloneSyncService::new(calls);
         let calls_max = config.max_concurrent_streams;
         let pages = Gateway::new(calls, limits.message_bytes_max(), calls_max).into_pages();
-        for prefix in gateway::PREFIXES {
+        for prefix in RPC_MOUNTS {
             http.add(prefix, Arc::clone(&pages));
         }
         if config.enable_ui {
@@ -276,7 +281,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     if config.enable_v2 {
         let v2 = V2::new(
             core.clone(),
-            services.guard(),
+            services.authenticator(),
             Arc::clone(node.auth()),
             Arc::clone(&v2_watchers),
             config.quota_backend_bytes,
@@ -284,7 +289,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
         http.add(v2::PREFIX, v2.into_pages());
     }
     let http = http.into_handler();
-    let peers = member.serve_peers(http.clone(), calls.clone(), slots.clone())?;
+    let peers = member.serve_peers(http.clone(), calls.clone(), limiter.clone())?;
     let background = threads.runtimes().next();
     if let Some(tls) = &tls {
         tls.make_certificate()?;
@@ -302,7 +307,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
         calls,
         http,
         slow_call,
-        slots,
+        limiter,
         tls,
     };
     let limits = ConnectionLimits::of_clients(config);
@@ -340,11 +345,11 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     let exit = end(&mut stop_asked, &mut removed, &mut differs).await;
     match exit {
         Exit::Stop => notify_supervisor("STOPPING=1"),
-        Exit::Restart => clients.turn_away(),
+        Exit::Restart => clients.begin_shutdown(),
     }
     // Clients are served until another member leads and can take their requests. What they have begun is finished.
     member.node.hand_over().await;
-    clients.turn_away();
+    clients.begin_shutdown();
     member.stop().await;
     clients.stop().await;
     monitors.stop().await;

@@ -1,5 +1,4 @@
-//! What a member has at its start: the applied state, read back from its store, rebuilt from the log or fetched from
-//! another member.
+//! Recovers the applied state at startup: loads it from the store, rebuilds it from the log or fetches it from a peer.
 
 use std::io;
 use std::sync::Arc;

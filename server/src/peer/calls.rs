@@ -1,4 +1,4 @@
-//! Questions to other members, paired with their replies over one stream per peer and purpose.
+//! Request-response calls to peers, multiplexed over one stream per peer and purpose.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::routes::Ways;
-use super::traffic::{Answers, Link};
+use super::routes::Router;
+use super::traffic::{HeartbeatStats, Link};
 use super::{Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 
 /// Why a question has no answer.
@@ -30,11 +30,11 @@ pub enum CallError {
     Refused(Refused),
 }
 
-type Answer = oneshot::Sender<Result<reply::Answer, CallError>>;
+type ReplySender = oneshot::Sender<Result<reply::Answer, CallError>>;
 
-struct Question {
+struct PendingCall {
     question: call::Question,
-    answer: Answer,
+    answer: ReplySender,
 }
 
 /// The other members, and the streams to them.
@@ -50,9 +50,9 @@ struct Shared {
     member_id: u64,
     /// Runs the streams: all peer traffic stays on the runtime of the core.
     runtime: tokio::runtime::Handle,
-    ways: Ways,
-    callers: Mutex<BTreeMap<(u64, i32), mpsc::Sender<Question>>>,
-    answers: Mutex<BTreeMap<u64, Answers>>,
+    router: Router,
+    callers: Mutex<BTreeMap<(u64, i32), mpsc::Sender<PendingCall>>>,
+    answers: Mutex<BTreeMap<u64, HeartbeatStats>>,
     appends_sent: AtomicU64,
     appends_received: AtomicU64,
 }
@@ -71,7 +71,7 @@ impl Peers {
             shared: Arc::new(Shared {
                 member_id,
                 runtime: tokio::runtime::Handle::current(),
-                ways: Ways::new(net, cluster_id, member_id, start, election_timeout),
+                router: Router::new(net, cluster_id, member_id, start, election_timeout),
                 callers: Mutex::default(),
                 answers: Mutex::default(),
                 appends_sent: AtomicU64::new(0),
@@ -82,19 +82,19 @@ impl Peers {
 
     /// Where a member is reached from now on.
     pub fn set_urls(&self, member_id: u64, urls: Vec<String>) {
-        self.shared.ways.set_urls(member_id, urls);
+        self.shared.router.set_urls(member_id, urls);
     }
 
     /// A member left the cluster for good.
     pub fn forget(&self, member_id: u64) {
-        self.shared.ways.forget(member_id);
+        self.shared.router.forget(member_id);
         let mut callers = self.shared.callers.lock();
         callers.retain(|(id, _), _| *id != member_id);
         self.shared.answers.lock().remove(&member_id);
     }
 
     /// How the others answer heartbeats, as far as they were sent any.
-    pub fn answers(&self) -> BTreeMap<u64, Answers> {
+    pub fn answers(&self) -> BTreeMap<u64, HeartbeatStats> {
         self.shared.answers.lock().clone()
     }
 
@@ -123,50 +123,50 @@ impl Peers {
 
     /// Where the members are reached, and every change of it.
     pub fn members(&self) -> watch::Receiver<BTreeMap<u64, Vec<String>>> {
-        self.shared.ways.members()
+        self.shared.router.members()
     }
 
     /// Becomes true once this member is known to have left the cluster.
     pub fn removed(&self) -> watch::Receiver<bool> {
-        self.shared.ways.removed()
+        self.shared.router.removed()
     }
 
     /// Each member whose process is seen to have ended, perhaps more than once.
     pub fn ended(&self) -> broadcast::Receiver<u64> {
-        self.shared.ways.ended()
+        self.shared.router.ended()
     }
 
     /// How long another member has been connected.
     pub fn connected_for(&self, member_id: u64) -> Option<Duration> {
-        self.shared.ways.connected_for(member_id)
+        self.shared.router.connected_for(member_id)
     }
 
     /// Keeps a way open by which each other member reaches this one, though it may be unable to connect. `accept` takes the
     /// streams that come by it. Never returns.
     pub async fn be_reached(self, accept: Accept) {
-        self.shared.ways.offer_to_all(&accept).await;
+        self.shared.router.offer_to_all(&accept).await;
     }
 
     /// Opens a stream for one purpose.
     pub async fn open(&self, to: u64, purpose: Purpose) -> Result<PeerStream, CallError> {
-        let opened = self.shared.ways.open(to, purpose).await;
+        let opened = self.shared.router.open(to, purpose).await;
         opened.map_err(|e| CallError::Unreachable(to, e.to_string()))
     }
 
     /// Keeps a stream that another member opened for this one to use.
     pub(crate) fn offered(&self, hello: &Hello, stream: PeerStream) {
-        self.shared.ways.offered(hello.from, hello.start, stream);
+        self.shared.router.offered(hello.from, hello.start, stream);
     }
 
     /// Takes note that another member had to go through a third to reach this one.
     pub(crate) fn cannot_connect(&self, from: u64) {
-        self.shared.ways.cannot_connect(from);
+        self.shared.router.cannot_connect(from);
     }
 
     /// Passes a stream on to the member it is for, until one of its ends goes away.
     pub(crate) async fn pass_on(self, hello: Hello, near: PeerStream) {
         // That it breaks tells the caller enough.
-        let Ok(far) = self.shared.ways.open_for_another(hello).await else {
+        let Ok(far) = self.shared.router.open_for_another(hello).await else {
             return;
         };
         let kind = Some(frame::Kind::Hello(hello));
@@ -189,14 +189,14 @@ impl Peers {
     ) -> Result<reply::Answer, CallError> {
         let (answer, reply) = oneshot::channel();
         let caller = self.caller(to, purpose);
-        let question = Question { question, answer };
+        let question = PendingCall { question, answer };
         if caller.send(question).await.is_err() {
             return Err(CallError::Unreachable(to, "stopping".into()));
         }
         reply.await.unwrap_or(Err(CallError::Lost(to)))
     }
 
-    fn caller(&self, to: u64, purpose: Purpose) -> mpsc::Sender<Question> {
+    fn caller(&self, to: u64, purpose: Purpose) -> mpsc::Sender<PendingCall> {
         let mut callers = self.shared.callers.lock();
         let caller = callers.entry((to, purpose.into())).or_insert_with(|| {
             let (tx, rx) = mpsc::channel(FRAMES_BUFFERED);
@@ -218,7 +218,12 @@ async fn carry(mut from: BoxStream<'static, Frame>, to: &mpsc::Sender<Frame>) {
 }
 
 /// Sends questions as they come and hands replies to whoever asked, over one stream at a time.
-async fn ask_all(peers: Peers, to: u64, purpose: Purpose, mut questions: mpsc::Receiver<Question>) {
+async fn ask_all(
+    peers: Peers,
+    to: u64,
+    purpose: Purpose,
+    mut questions: mpsc::Receiver<PendingCall>,
+) {
     let mut next_id = 0_u64;
     let link = Link::between(peers.shared.member_id, to);
     // Questions of other kinds wait for a disk or a majority, and their streams open when needed.
@@ -252,7 +257,7 @@ async fn ask_all(peers: Peers, to: u64, purpose: Purpose, mut questions: mpsc::R
                 tracing::info!(member = format!("{to:x}"), "a member can be reached again");
             }
         }
-        let mut waiting = BTreeMap::<u64, (Answer, Instant)>::new();
+        let mut waiting = BTreeMap::<u64, (ReplySender, Instant)>::new();
         let mut next = Some(first);
         loop {
             // Who no longer waits need not be asked for.
@@ -278,7 +283,7 @@ async fn ask_all(peers: Peers, to: u64, purpose: Purpose, mut questions: mpsc::R
                 },
                 room = stream.tx.reserve(), if next.is_some() => {
                     let Ok(room) = room else { break };
-                    let Some(Question { question, answer }) = next.take() else { continue };
+                    let Some(PendingCall { question, answer }) = next.take() else { continue };
                     next_id += 1;
                     let call = Call {
                         id: next_id,

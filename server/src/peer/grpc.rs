@@ -1,4 +1,4 @@
-//! Frames over gRPC: HTTP/2 carries many streams on one connection per peer.
+//! The gRPC peer transport, which multiplexes frame streams over HTTP/2.
 
 use std::collections::BTreeMap;
 use std::error::Error;

@@ -1,7 +1,7 @@
-//! How members reach each other: streams of frames, one per peer and purpose.
+//! Peer communication: frame streams between members, one per peer and purpose.
 //!
-//! [`PeerNet`] is the seam: the real one carries frames over gRPC, the simulated one over seeded
-//! channels. Everything above it, calls with their replies included, is the same in both.
+//! [`PeerNet`] abstracts the network: gRPC in production, seeded channels in simulation. Everything above it, including
+//! request-response calls, is the same in both.
 
 mod calls;
 mod grpc;
@@ -12,7 +12,7 @@ mod traffic;
 pub use calls::{CallError, Peers};
 pub use grpc::{Accept, GrpcNet, NOT_FOR_CLIENTS, serve};
 pub use routes::called_within;
-pub use traffic::{Answers, Direction, Transfer};
+pub use traffic::{Direction, HeartbeatStats, Transfer};
 
 use std::io;
 use std::time::Duration;

@@ -1,8 +1,9 @@
-//! The ways to another member: a connection that this member makes, one that the other made, or one through a third.
+//! Routing of peer streams around partial network failures: direct, over the peer's own connection, or relayed by a third
+//! member.
 //!
-//! Each member keeps a stream open to every other that it has no use for itself: an *offer*. It shows whether the other can be
-//! reached, and the other may use it as if it had opened it. So whoever hears a leader can ask it, though nobody can connect
-//! to it.
+//! Each member keeps one unused stream open to every peer: an *offer*. The offer shows whether the peer is reachable, and the
+//! peer may use it as if it had opened it. So a follower that receives heartbeats can reach its leader, even if the leader
+//! accepts no connections.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -20,29 +21,30 @@ use tokio::time::Instant;
 use super::{Accept, PROTOCOL_VERSIONS, PeerNet, PeerStream, REMOVED, round_trip_max};
 use crate::config::Url;
 
-/// How long this member waits before it tries again to reach another.
+/// Interval between attempts to dial a peer.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The same if the other runs on this machine, which refuses a connection in no time. A member that starts there without data
-/// [waits for calls](called_within) before it serves, and that has to be short.
+/// Retry interval for a peer on this machine, where a refused connection is cheap. A member that starts there without data
+/// [waits to be dialed](called_within), so this bounds its startup time.
 const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(40);
 
-/// The least time between two connections that worked. That the next is refused tells of a process that has ended.
+/// Minimum interval between successful connections. Short, because a refused reconnect reveals that the peer's process has
+/// exited.
 const REOPEN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How long one way is tried before the next is, too.
+/// Delay before the next route is tried concurrently.
 const HEAD_START: Duration = Duration::from_millis(500);
 
-/// How long to wait for an offer: the last was just used, or the other member has just started.
-const NEXT_OFFER: Duration = Duration::from_millis(100);
+/// Maximum wait for an offer, when the last one was just used or the peer has just started.
+const OFFER_WAIT: Duration = Duration::from_millis(100);
 
-/// How long a stream through a third member is kept at least.
-const DETOUR_MIN: Duration = Duration::from_secs(2);
+/// Minimum lifetime of a relayed stream.
+const RELAY_TIME_MIN: Duration = Duration::from_secs(2);
 
-/// Ended processes that consensus has not looked at yet. There are never that many.
+/// Capacity of the channel that reports peer exits to Raft; never reached in practice.
 const ENDED_BUFFERED: usize = 64;
 
-/// How long it takes at most until each other member of a running cluster has called one that starts at `urls`.
+/// Returns the time within which every peer in a running cluster dials a member that starts at `urls`.
 pub fn called_within(urls: &[String], election_timeout: Duration) -> Duration {
     match are_local(urls) {
         true => 3 * LOCAL_RETRY_INTERVAL,
@@ -55,57 +57,57 @@ fn are_local(urls: &[String]) -> bool {
         .all(|url| Url::parse(url).is_ok_and(|url| url.is_loopback()))
 }
 
-/// How a stream gets to another member.
+/// A route to a peer.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
-    /// Over a connection that this member makes.
+enum Route {
+    /// Over an outbound connection.
     Direct,
-    /// Over one that the other made.
+    /// Over the peer's inbound connection.
     Offer,
     /// Through a third member.
-    Third,
+    Relay,
 }
 
-/// Where other members are reached, and how.
-pub(super) struct Ways {
+/// Tracks peers' URLs and reachability, and opens streams to them.
+pub(super) struct Router {
     net: Arc<dyn PeerNet>,
     cluster_id: u64,
     member_id: u64,
-    /// Tells the starts of this process apart.
+    /// Distinguishes this run of the process from earlier ones.
     start: u64,
-    /// Time to open a stream, connecting included.
+    /// Timeout for opening a stream, including the connection.
     opening_time: Duration,
-    /// Streams that were opened.
+    /// Number of streams opened, used as their serial number.
     opened: AtomicU64,
-    others: Mutex<BTreeMap<u64, Other>>,
-    /// Where the members are reached, this one included.
+    peers: Mutex<BTreeMap<u64, PeerState>>,
+    /// Peer URLs of all members, including this one.
     members: watch::Sender<BTreeMap<u64, Vec<String>>>,
-    /// This member is one no more.
+    /// Whether this member was removed from the cluster.
     removed: watch::Sender<bool>,
-    /// Told of each member whose process has ended: its host refuses connections, or it comes with a new one.
+    /// Reports peers whose process has exited, as shown by a refused connection or a new start ID.
     ended: broadcast::Sender<u64>,
 }
 
-struct Other {
-    /// Whether connecting to it works. True until it was tried.
+struct PeerState {
+    /// Whether dialing the peer works. True until the first attempt.
     is_reached: watch::Sender<bool>,
-    /// Since when there has been a connection, whoever made it.
+    /// Since when a connection has existed in either direction.
     connected: Option<Instant>,
-    /// The stream that it has opened for this member to use.
+    /// The peer's current offer.
     offer: Option<PeerStream>,
     was_offer_used: bool,
     offered: Arc<Notify>,
-    /// Which start of its process that came from.
+    /// Start ID of the process that made the offer.
     start: Option<u64>,
-    /// A stream for appends that is open already: whoever is elected needs one to each, over a connection of its own.
+    /// A pre-opened append stream: a newly elected leader needs one to each peer, on a separate connection.
     spare: Option<PeerStream>,
-    /// Changes when a connection that it made is known to have ended.
+    /// Incremented when an inbound connection from the peer is known to have closed.
     connections: watch::Sender<u64>,
-    /// It knows of offers, and passes streams on.
-    passes_on: bool,
+    /// The peer supports offers and relaying.
+    can_relay: bool,
 }
 
-impl Other {
+impl PeerState {
     fn new() -> Self {
         Self {
             is_reached: watch::Sender::new(true),
@@ -116,13 +118,13 @@ impl Other {
             start: None,
             spare: None,
             connections: watch::Sender::default(),
-            passes_on: false,
+            can_relay: false,
         }
     }
 
-    /// Notes whether this member has a connection to the other.
+    /// Records whether this member has an outbound connection to the peer.
     fn note_reached(&mut self, is_reached: bool) {
-        // The next offer may be under way where the last was used.
+        // If the last offer was used, the next one may be in flight.
         let was_used = std::mem::take(&mut self.was_offer_used);
         let offer = self.offer.as_ref();
         let stands = is_reached || offer.map_or(was_used, |offer| !offer.tx.is_closed());
@@ -132,7 +134,7 @@ impl Other {
     }
 }
 
-impl Ways {
+impl Router {
     pub(super) fn new(
         net: Arc<dyn PeerNet>,
         cluster_id: u64,
@@ -147,18 +149,18 @@ impl Ways {
             start,
             opening_time: 2 * round_trip_max(election_timeout),
             opened: AtomicU64::new(0),
-            others: Mutex::default(),
+            peers: Mutex::default(),
             members: watch::Sender::default(),
             removed: watch::Sender::default(),
             ended: broadcast::Sender::new(ENDED_BUFFERED),
         }
     }
 
-    fn with<T>(&self, id: u64, change: impl FnOnce(&mut Other) -> T) -> T {
-        change(self.others.lock().entry(id).or_insert_with(Other::new))
+    fn with<T>(&self, id: u64, change: impl FnOnce(&mut PeerState) -> T) -> T {
+        change(self.peers.lock().entry(id).or_insert_with(PeerState::new))
     }
 
-    /// Where a member is reached from now on.
+    /// Sets a member's peer URLs.
     pub(super) fn set_urls(&self, id: u64, urls: Vec<String>) {
         self.members.send_if_modified(|members| {
             let is_new = members.get(&id) != Some(&urls);
@@ -167,17 +169,17 @@ impl Ways {
         });
     }
 
-    /// A member left the cluster for good.
+    /// Forgets a member that was removed from the cluster.
     pub(super) fn forget(&self, id: u64) {
         if id == self.member_id {
             self.removed.send_replace(true);
         }
-        self.others.lock().remove(&id);
+        self.peers.lock().remove(&id);
         self.members
             .send_if_modified(|members| members.remove(&id).is_some());
     }
 
-    /// Where the members are reached, and every change of it.
+    /// Subscribes to the members' peer URLs.
     pub(super) fn members(&self) -> watch::Receiver<BTreeMap<u64, Vec<String>>> {
         self.members.subscribe()
     }
@@ -187,31 +189,31 @@ impl Ways {
         self.removed.subscribe()
     }
 
-    /// Each member whose process is seen to have ended, perhaps more than once.
+    /// Subscribes to peer exits. An exit may be reported more than once.
     pub(super) fn ended(&self) -> broadcast::Receiver<u64> {
         self.ended.subscribe()
     }
 
-    /// How long another member has been connected.
+    /// Returns how long a peer has been connected.
     pub(super) fn connected_for(&self, id: u64) -> Option<Duration> {
-        let since = self.others.lock().get(&id)?.connected?;
+        let since = self.peers.lock().get(&id)?.connected?;
         Some(since.elapsed())
     }
 
-    /// Keeps a stream that another member has no use for itself.
+    /// Stores a peer's offer.
     pub(super) fn offered(&self, from: u64, start: u64, stream: PeerStream) {
-        let has_restarted = self.with(from, |other| {
-            other.passes_on = true;
-            let has_restarted = other.start.replace(start).is_some_and(|last| last != start);
+        let has_restarted = self.with(from, |peer| {
+            peer.can_relay = true;
+            let has_restarted = peer.start.replace(start).is_some_and(|last| last != start);
             if has_restarted {
-                other.connected = None;
+                peer.connected = None;
             }
-            other.connected.get_or_insert_with(Instant::now);
-            // It makes a new offer when the last was used, or has gone with its connection.
-            if other.offer.replace(stream).is_some() {
-                other.connections.send_modify(|ended| *ended += 1);
+            peer.connected.get_or_insert_with(Instant::now);
+            // A new offer replaces an unused one only if the old connection has closed.
+            if peer.offer.replace(stream).is_some() {
+                peer.connections.send_modify(|ended| *ended += 1);
             }
-            other.offered.notify_waiters();
+            peer.offered.notify_waiters();
             has_restarted
         });
         if has_restarted {
@@ -219,30 +221,30 @@ impl Ways {
         }
     }
 
-    /// The offer of another member, and what changes when the connection that it came over has ended.
+    /// Takes a peer's offer, with a receiver that changes when the offer's connection closes.
     async fn take_offer(&self, from: u64) -> Option<(PeerStream, watch::Receiver<u64>)> {
-        let take = |other: &mut Other| {
-            let offer = other.offer.take()?;
-            other.was_offer_used = true;
-            Some((offer, other.connections.subscribe()))
+        let take = |peer: &mut PeerState| {
+            let offer = peer.offer.take()?;
+            peer.was_offer_used = true;
+            Some((offer, peer.connections.subscribe()))
         };
-        let offered = self.with(from, |other| Arc::clone(&other.offered));
+        let offered = self.with(from, |peer| Arc::clone(&peer.offered));
         let mut next = std::pin::pin!(offered.notified());
         next.as_mut().enable();
         let taken = self.with(from, take);
         if taken.is_none() {
-            tokio::time::timeout(NEXT_OFFER, next).await.ok()?;
+            tokio::time::timeout(OFFER_WAIT, next).await.ok()?;
             return self.with(from, take);
         }
         taken
     }
 
-    /// Another member had to reach this one through a third, or over a connection that this one made: those that it had made
-    /// itself are dead, which may not have been noticed here.
+    /// Records that a peer reached this member through a relay or an offer. Its own connections are therefore dead, even if
+    /// that has not been detected here yet.
     pub(super) fn cannot_connect(&self, from: u64) {
-        self.with(from, |other| {
-            other.offer = None;
-            other.connections.send_modify(|ended| *ended += 1);
+        self.with(from, |peer| {
+            peer.offer = None;
+            peer.connections.send_modify(|ended| *ended += 1);
         });
     }
 
@@ -260,21 +262,21 @@ impl Ways {
         }
     }
 
-    /// Opens a stream by whichever way there is. The best is tried first, and the next as well once that takes long.
+    /// Opens a stream over the best route, racing the next one whenever an attempt is slow.
     ///
     /// # Errors
-    /// Why the direct one failed, if all did.
+    /// The direct route's error, if all routes fail.
     pub(super) async fn open(&self, to: u64, purpose: Purpose) -> io::Result<PeerStream> {
         let hello = self.hello(to, purpose);
-        let is_reached = self.with(to, |other| other.is_reached.subscribe());
+        let is_reached = self.with(to, |peer| peer.is_reached.subscribe());
         let was_reached = *is_reached.borrow();
-        let mut ways = match purpose {
-            // A snapshot is worth another try at the direct way, and there is only one of it under way.
-            Purpose::Snapshot => [Way::Direct, Way::Offer, Way::Third],
-            _ if !was_reached => [Way::Offer, Way::Third, Way::Direct],
-            // Its offer came over a connection by which it is heard.
-            _ if is_for_leader(purpose) => [Way::Offer, Way::Direct, Way::Third],
-            _ => [Way::Direct, Way::Offer, Way::Third],
+        let mut routes = match purpose {
+            // A snapshot justifies retrying the direct route, and its routes are not raced.
+            Purpose::Snapshot => [Route::Direct, Route::Offer, Route::Relay],
+            _ if !was_reached => [Route::Offer, Route::Relay, Route::Direct],
+            // The leader's offer arrived over a connection that is known to work.
+            _ if is_for_leader(purpose) => [Route::Offer, Route::Direct, Route::Relay],
+            _ => [Route::Direct, Route::Offer, Route::Relay],
         }
         .into_iter();
         let head_start = match purpose {
@@ -284,67 +286,67 @@ impl Ways {
         let mut failed = io::Error::from(io::ErrorKind::HostUnreachable);
         let mut opening = FuturesUnordered::new();
         loop {
-            match ways.next() {
-                Some(way) => opening.push(self.open_by(way, hello, &is_reached)),
+            match routes.next() {
+                Some(route) => opening.push(self.open_by(route, hello, &is_reached)),
                 None if opening.is_empty() => return Err(failed),
                 None => {}
             }
             tokio::select! {
                 biased;
-                Some((way, opened)) = opening.next() => match opened {
-                    // A leader is not to be heard over connections that others made to it: they are the first to end.
-                    Ok(stream) if way == Way::Offer && !was_reached && !is_for_leader(purpose) => {
+                Some((route, opened)) = opening.next() => match opened {
+                    // A leader leaves inbound connections as soon as it can dial again, because they are the first to close.
+                    Ok(stream) if route == Route::Offer && !was_reached && !is_for_leader(purpose) => {
                         return Ok(until(stream, found(is_reached.clone())));
                     }
                     Ok(stream) => return Ok(stream),
-                    Err(error) if way == Way::Direct => failed = error,
+                    Err(error) if route == Route::Direct => failed = error,
                     Err(_) => {}
                 },
-                () = tokio::time::sleep(head_start), if ways.len() > 0 => {}
+                () = tokio::time::sleep(head_start), if routes.len() > 0 => {}
             }
         }
     }
 
     async fn open_by(
         &self,
-        way: Way,
+        route: Route,
         hello: Hello,
         is_reached: &watch::Receiver<bool>,
-    ) -> (Way, io::Result<PeerStream>) {
-        let opened = match way {
-            Way::Direct => match self.spare(&hello) {
+    ) -> (Route, io::Result<PeerStream>) {
+        let opened = match route {
+            Route::Direct => match self.spare(&hello) {
                 Some(stream) => Ok(stream),
                 None => self.connect(hello.to, hello).await,
             },
-            Way::Offer => self.use_offer(hello).await,
-            Way::Third => self.open_through_another(hello).await,
+            Route::Offer => self.use_offer(hello).await,
+            Route::Relay => self.open_relayed(hello).await,
         };
-        // A snapshot is not begun anew for a better way.
-        let opened = opened.map(|stream| match way {
+        // A snapshot is not restarted for a better route.
+        let opened = opened.map(|stream| match route {
             _ if hello.purpose() == Purpose::Snapshot => stream,
-            Way::Offer => stream,
-            // One whose other end does not answer any more would take long to say so.
-            Way::Direct => until(stream, lost(is_reached.clone())),
-            Way::Third => until(stream, regained(is_reached.clone())),
+            Route::Offer => stream,
+            // A stream to an unresponsive peer would take long to fail by itself.
+            Route::Direct => until(stream, lost(is_reached.clone())),
+            Route::Relay => until(stream, regained(is_reached.clone())),
         });
-        (way, opened)
+        (route, opened)
     }
 
     fn spare(&self, hello: &Hello) -> Option<PeerStream> {
         let is_append = hello.purpose() == Purpose::Append;
-        let spare = self.with(hello.to, |other| other.spare.take_if(|_| is_append));
+        let spare = self.with(hello.to, |peer| peer.spare.take_if(|_| is_append));
         spare.filter(|stream| !stream.tx.is_closed())
     }
 
     async fn open_spare(&self, to: u64) {
-        if self.with(to, |other| other.spare.is_none())
+        if self.with(to, |peer| peer.spare.is_none())
             && let Ok(stream) = self.connect(to, self.hello(to, Purpose::Append)).await
         {
-            self.with(to, |other| other.spare = Some(stream));
+            self.with(to, |peer| peer.spare = Some(stream));
         }
     }
 
-    /// Opens the other end of a stream that this member passes on.
+    /// Opens the second leg of a stream that this member relays.
     pub(super) async fn open_for_another(&self, hello: Hello) -> io::Result<PeerStream> {
         let hello = Hello {
             passed_on: true,
@@ -356,7 +358,7 @@ impl Ways {
         }
     }
 
-    /// Opens a stream to `via`, which is whom `hello` is for or who passes it on.
+    /// Dials `via`, which is the destination of `hello` or a relay.
     async fn connect(&self, via: u64, hello: Hello) -> io::Result<PeerStream> {
         let urls = self.members.borrow().get(&via).cloned();
         let urls = urls.ok_or_else(|| io::Error::other("no address known"))?;
@@ -364,7 +366,7 @@ impl Ways {
         let opened = opened.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut)));
         if let Err(error) = &opened
             && error.kind() == REMOVED
-            // Not one whose stream this member passes on.
+            // On a relayed stream the error refers to the originator.
             && hello.from == self.member_id
         {
             self.removed.send_replace(true);
@@ -378,7 +380,7 @@ impl Ways {
         let (stream, mut connections) = offer.ok_or_else(none)?;
         let kind = Some(frame::Kind::Hello(hello));
         stream.tx.send(Frame { kind }).await.map_err(|_| none())?;
-        let stream = answered(stream, self.opening_time).await?;
+        let stream = await_hello(stream, self.opening_time).await?;
         let gone = async move {
             if connections.changed().await.is_err() {
                 std::future::pending().await
@@ -387,19 +389,19 @@ impl Ways {
         Ok(until(stream, gone))
     }
 
-    async fn open_through_another(&self, hello: Hello) -> io::Result<PeerStream> {
-        let passing_on: Vec<u64> = {
-            let others = self.others.lock();
-            let can = |(id, other): (&u64, &Other)| {
-                (*id != hello.to && other.passes_on && *other.is_reached.borrow()).then_some(*id)
+    async fn open_relayed(&self, hello: Hello) -> io::Result<PeerStream> {
+        let relays: Vec<u64> = {
+            let peers = self.peers.lock();
+            let can = |(id, peer): (&u64, &PeerState)| {
+                (*id != hello.to && peer.can_relay && *peer.is_reached.borrow()).then_some(*id)
             };
-            others.iter().filter_map(can).collect()
+            peers.iter().filter_map(can).collect()
         };
         let mut failed = io::Error::from(io::ErrorKind::HostUnreachable);
-        for through in passing_on {
+        for through in relays {
             let opened = async {
                 let stream = self.connect(through, Hello { through, ..hello }).await?;
-                answered(stream, 2 * self.opening_time).await
+                await_hello(stream, 2 * self.opening_time).await
             };
             match opened.await {
                 Ok(stream) => return Ok(stream),
@@ -409,7 +411,7 @@ impl Ways {
         Err(failed)
     }
 
-    /// Keeps a stream open for each other member to use, and notes whether it can be reached. Never returns.
+    /// Maintains an offer to every peer and tracks reachability. Never returns.
     pub(super) async fn offer_to_all(&self, accept: &Accept) {
         let mut members = self.members.subscribe();
         let mut offered = BTreeSet::new();
@@ -428,10 +430,10 @@ impl Ways {
         }
     }
 
-    /// Returns when a member that has not been heard from since this one started is heard from: now it has started, too.
+    /// Resolves on a peer's first offer since this member started, which shows that the peer is up.
     fn first_heard(&self, from: u64) -> impl Future<Output = ()> + use<> {
-        let (offered, is_known) = self.with(from, |other| {
-            (Arc::clone(&other.offered).notified_owned(), other.passes_on)
+        let (offered, is_known) = self.with(from, |peer| {
+            (Arc::clone(&peer.offered).notified_owned(), peer.can_relay)
         });
         async move {
             if is_known {
@@ -442,7 +444,7 @@ impl Ways {
     }
 
     async fn offer(&self, to: u64, accept: &Accept) {
-        let mut told = None;
+        let mut reported_at = None;
         loop {
             let Some(are_local) = self.members.borrow().get(&to).map(|urls| are_local(urls)) else {
                 return;
@@ -452,12 +454,12 @@ impl Ways {
             let is_reached = opened.is_ok();
             let is_refused =
                 matches!(&opened, Err(e) if e.kind() == io::ErrorKind::ConnectionRefused);
-            let is_told = told.is_some_and(|at: Instant| at.elapsed() < RETRY_INTERVAL);
-            if is_refused && !(are_local && is_told) {
-                told = Some(Instant::now());
+            let is_reported = reported_at.is_some_and(|at: Instant| at.elapsed() < RETRY_INTERVAL);
+            if is_refused && !(are_local && is_reported) {
+                reported_at = Some(Instant::now());
                 let _ = self.ended.send(to);
             }
-            self.with(to, |other| other.note_reached(is_reached));
+            self.with(to, |peer| peer.note_reached(is_reached));
             let Ok(mut stream) = opened else {
                 let interval = match is_refused && are_local {
                     true => LOCAL_RETRY_INTERVAL,
@@ -477,13 +479,13 @@ impl Ways {
                 if !is_for_leader(hello.purpose()) {
                     self.cannot_connect(to);
                 }
-                // It is checked, and refused where that has to be, as any other.
+                // Validated like any inbound stream.
                 let _ = accept(hello, stream);
             } else {
-                // Streams over a connection that ended without a word are not waited for.
-                self.with(to, |other| {
-                    other.spare = None;
-                    other.note_reached(false);
+                // The connection closed silently, so fail its other streams now.
+                self.with(to, |peer| {
+                    peer.spare = None;
+                    peer.note_reached(false);
                 });
                 tokio::time::sleep_until(since + REOPEN_INTERVAL).await;
             }
@@ -491,13 +493,13 @@ impl Ways {
     }
 }
 
-/// Whether such streams go to a leader, and not from it.
+/// Whether streams of this purpose go from a follower to the leader.
 fn is_for_leader(purpose: Purpose) -> bool {
     matches!(purpose, Purpose::Calls | Purpose::Renewals)
 }
 
-/// Waits for the Hello by which the other end says that the whole way stands.
-async fn answered(mut stream: PeerStream, time_max: Duration) -> io::Result<PeerStream> {
+/// Waits for the `Hello` that confirms the route end to end.
+async fn await_hello(mut stream: PeerStream, time_max: Duration) -> io::Result<PeerStream> {
     match tokio::time::timeout(time_max, stream.rx.next()).await {
         Ok(Some(Frame {
             kind: Some(frame::Kind::Hello(_)),
@@ -507,7 +509,7 @@ async fn answered(mut stream: PeerStream, time_max: Duration) -> io::Result<Peer
     }
 }
 
-/// Ends a stream with `end`.
+/// Closes a stream when `end` resolves.
 fn until(stream: PeerStream, end: impl Future<Output = ()> + Send + 'static) -> PeerStream {
     let PeerStream { tx, rx } = stream;
     let rx = rx.take_until(end).boxed();
@@ -520,9 +522,9 @@ async fn lost(mut is_reached: watch::Receiver<bool>) {
     }
 }
 
-/// Returns when the direct way works, and not at once: it may just be slow.
+/// Resolves once the direct route works, but not before [`RELAY_TIME_MIN`]: that route may merely be slow.
 async fn regained(is_reached: watch::Receiver<bool>) {
-    tokio::time::sleep(DETOUR_MIN).await;
+    tokio::time::sleep(RELAY_TIME_MIN).await;
     found(is_reached).await;
 }
 
@@ -540,7 +542,7 @@ mod tests {
 
     use super::*;
 
-    /// Everybody knows that whoever comes was removed.
+    /// A network on which every peer reports the dialer as removed.
     struct Refusing;
 
     impl PeerNet for Refusing {
@@ -549,27 +551,27 @@ mod tests {
         }
     }
 
-    /// Nobody can be reached.
-    struct Deaf;
+    /// A network that refuses all connections.
+    struct Unreachable;
 
-    impl PeerNet for Deaf {
+    impl PeerNet for Unreachable {
         fn open(&self, _: Vec<String>, _: Hello) -> BoxFuture<'static, io::Result<PeerStream>> {
             async { Err(io::ErrorKind::ConnectionRefused.into()) }.boxed()
         }
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_reaches_this_member_is_connected_until_its_offer_ends() {
-        let ways = Ways::new(Arc::new(Deaf), 1, 2, 0, Duration::from_secs(1));
-        ways.set_urls(3, Vec::new());
+    async fn a_peer_counts_as_connected_until_its_offer_closes() {
+        let router = Router::new(Arc::new(Unreachable), 1, 2, 0, Duration::from_secs(1));
+        router.set_urls(3, Vec::new());
         let accept: Accept = Arc::new(|_, _| Ok(()));
         let (tx, its_end) = tokio::sync::mpsc::channel(1);
         let rx = futures_util::stream::pending().boxed();
-        ways.offered(3, 0, PeerStream { tx, rx });
+        router.offered(3, 0, PeerStream { tx, rx });
         let while_trying = async |time| {
-            let offering = ways.offer_to_all(&accept);
+            let offering = router.offer_to_all(&accept);
             let _ = tokio::time::timeout(time, offering).await;
-            ways.connected_for(3)
+            router.connected_for(3)
         };
         let time = Duration::from_secs(5);
         assert_eq!(while_trying(time).await, Some(time));
@@ -579,48 +581,48 @@ mod tests {
 
     #[tokio::test]
     async fn only_a_refusal_of_its_own_streams_tells_a_member_that_it_was_removed() {
-        let ways = Ways::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
-        ways.set_urls(3, Vec::new());
+        let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
+        router.set_urls(3, Vec::new());
         let of_another = Hello {
             from: 4,
-            ..ways.hello(3, Purpose::Calls)
+            ..router.hello(3, Purpose::Calls)
         };
-        assert!(ways.open_for_another(of_another).await.is_err());
-        assert!(!*ways.removed().borrow());
-        assert!(ways.open(3, Purpose::Calls).await.is_err());
-        assert!(*ways.removed().borrow());
+        assert!(router.open_for_another(of_another).await.is_err());
+        assert!(!*router.removed().borrow());
+        assert!(router.open(3, Purpose::Calls).await.is_err());
+        assert!(*router.removed().borrow());
     }
 
-    /// An offer of member 3, and what it hears of its use.
-    fn offer(ways: &Ways) -> mpsc::Receiver<Frame> {
+    /// Makes an offer from member 3, and returns the frames sent over it.
+    fn offer(router: &Router) -> mpsc::Receiver<Frame> {
         let (tx, used) = mpsc::channel(1);
-        let kind = Some(frame::Kind::Hello(ways.hello(2, Purpose::Offer)));
+        let kind = Some(frame::Kind::Hello(router.hello(2, Purpose::Offer)));
         let rx = futures_util::stream::iter([Frame { kind }])
             .chain(futures_util::stream::pending())
             .boxed();
-        ways.offered(3, 0, PeerStream { tx, rx });
+        router.offered(3, 0, PeerStream { tx, rx });
         used
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_has_just_started_waits_for_the_offer_of_its_leader() {
-        let ways = Ways::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
+    async fn a_starting_member_waits_for_its_leaders_offer() {
+        let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
         let late = async {
-            tokio::time::sleep(NEXT_OFFER / 2).await;
-            offer(&ways)
+            tokio::time::sleep(OFFER_WAIT / 2).await;
+            offer(&router)
         };
-        let (opened, mut used) = tokio::join!(ways.open(3, Purpose::Calls), late);
+        let (opened, mut used) = tokio::join!(router.open(3, Purpose::Calls), late);
         assert!(opened.is_ok() && used.recv().await.is_some());
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_speaks_over_its_own_connection_as_soon_as_it_has_one() {
-        let ways = Ways::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
-        let reached = |is| ways.with(3, |other| other.is_reached.send_replace(is));
+    async fn heartbeats_return_to_the_direct_route_once_it_works() {
+        let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
+        let reached = |is| router.with(3, |peer| peer.is_reached.send_replace(is));
         reached(false);
-        let _used = offer(&ways);
-        let mut stream = ways.open(3, Purpose::Heartbeats).await.unwrap();
-        let next = tokio::time::timeout(10 * DETOUR_MIN, stream.rx.next());
+        let _used = offer(&router);
+        let mut stream = router.open(3, Purpose::Heartbeats).await.unwrap();
+        let next = tokio::time::timeout(10 * RELAY_TIME_MIN, stream.rx.next());
         assert!(next.await.is_err(), "there is no other way");
         reached(true);
         assert!(stream.rx.next().await.is_none());

@@ -1,4 +1,4 @@
-//! Connections to other members, under TLS if their URL says so.
+//! Dials peers, with TLS if their URL's scheme requires it.
 
 use std::io;
 use std::path::PathBuf;

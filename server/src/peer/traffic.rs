@@ -1,4 +1,4 @@
-//! What is measured of the talk with each other member.
+//! Per-peer metrics: bytes, heartbeat latency and snapshot transfers.
 
 use std::time::Duration;
 
@@ -80,7 +80,7 @@ impl Link {
 
 /// How another member answers heartbeats.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Answers {
+pub struct HeartbeatStats {
     /// How many it answered.
     pub answered: u64,
     /// How often it could not be reached.
@@ -97,7 +97,7 @@ pub struct Answers {
     squares: f64,
 }
 
-impl Answers {
+impl HeartbeatStats {
     pub(super) fn add(&mut self, took: Duration) {
         let took = took.as_secs_f64() * 1000.0;
         self.last = took;

@@ -1,7 +1,7 @@
-//! The log: one line for each event, as a JSON object with zap's names or as words for people.
+//! The server log: one line per event, as JSON with zap's field names or as text.
 //!
-//! A part that logs never waits for whoever reads the log: lines go through a bounded queue to a
-//! thread that writes them, and are dropped and counted when a reader has stopped reading.
+//! Logging never blocks on the reader: lines go through a bounded queue to a writer thread, and are dropped and counted when
+//! the queue is full.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write as _};
@@ -53,7 +53,7 @@ pub fn start(log: &Log) -> io::Result<Logging> {
         queues: queues.into(),
     };
     let is_for_people = || log.outputs == [LogOutput::Stderr] && io::stderr().is_terminal();
-    let lines = Lines {
+    let lines = LineLayer {
         format: log.format.unwrap_or_else(|| match is_for_people() {
             true => LogFormat::Text,
             false => LogFormat::Json,
@@ -113,7 +113,7 @@ fn foreign_max(level: LogLevel) -> LevelFilter {
 }
 
 /// Turns events into lines.
-struct Lines {
+struct LineLayer {
     format: LogFormat,
     own_max: LevelFilter,
     foreign_max: LevelFilter,
@@ -134,7 +134,7 @@ fn level_name(metadata: &Metadata<'_>) -> &'static str {
     }
 }
 
-impl<S: Subscriber> Layer<S> for Lines {
+impl<S: Subscriber> Layer<S> for LineLayer {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
         let max = if is_own(metadata) {
             self.own_max
@@ -149,7 +149,8 @@ impl<S: Subscriber> Layer<S> for Lines {
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let line = line(self.format, event, &format_timestamp(since_epoch()));
+        let now = humantime::format_rfc3339_micros(UNIX_EPOCH + since_epoch());
+        let line = line(self.format, event, &now.to_string());
         for queue in self.logging.queues.iter() {
             queue.push(line.clone());
         }
@@ -246,52 +247,12 @@ impl Visit for Fields {
     }
 }
 
-/// Wall-clock time since 1970.
-#[allow(clippy::disallowed_methods)] // Only people and their tools read it; nothing acts on it.
+/// Returns the wall-clock time since the Unix epoch, also in simulation.
+#[allow(clippy::disallowed_methods)] // For timestamps and expiry times; applying an entry never reads it.
 pub(crate) fn since_epoch() -> Duration {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
-}
-
-/// ISO 8601 in UTC with microseconds.
-fn format_timestamp(since_epoch: Duration) -> String {
-    let micros = since_epoch.subsec_micros();
-    format!("{}.{micros:06}Z", civil_time(since_epoch))
-}
-
-/// Date and time in UTC, to the second.
-pub(crate) fn civil_time(since_epoch: Duration) -> String {
-    const DAY_SECONDS: u64 = 24 * 60 * 60;
-    let seconds = since_epoch.as_secs();
-    let (year, month, day) = civil_date(seconds / DAY_SECONDS);
-    let of_day = seconds % DAY_SECONDS;
-    format!(
-        "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}",
-        of_day / 3600,
-        of_day / 60 % 60,
-        of_day % 60
-    )
-}
-
-/// Year, month and day of a day counted from 1970-01-01, in the Gregorian calendar.
-fn civil_date(days_since_epoch: u64) -> (u64, u64, u64) {
-    const DAYS_IN_400_YEARS: u64 = 146_097;
-    // Years are counted from March on, so that the leap day is the last of its year.
-    let days = days_since_epoch + 719_468;
-    let era = days / DAYS_IN_400_YEARS;
-    let of_era = days % DAYS_IN_400_YEARS;
-    let year_of_era = (of_era - of_era / 1460 + of_era / 36_524 - of_era / 146_096) / 365;
-    let of_year = of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let months_from_march = (5 * of_year + 2) / 153;
-    let day = of_year - (153 * months_from_march + 2) / 5 + 1;
-    let month = if months_from_march < 10 {
-        months_from_march + 3
-    } else {
-        months_from_march - 9
-    };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    (year, month, day)
 }
 
 /// Lines on their way to one output.
@@ -402,7 +363,7 @@ mod tests {
         let line = logged(LogFormat::Json, || {
             tracing::info!(port = 7, ok = true, name = "a\"b", "ready");
         });
-        let caller = line.find("\"caller\":\"src/logging.rs:");
+        let caller = line.find("\"caller\":\"telemetry/logging.rs:");
         assert!(caller.is_some(), "{line}");
         assert!(line.starts_with("{\"level\":\"info\",\"ts\":\"2026-01-02T03:04:05.000006Z\""));
         assert!(line.ends_with("\"msg\":\"ready\",\"port\":7,\"ok\":true,\"name\":\"a\\\"b\"}\n"));
@@ -412,7 +373,7 @@ mod tests {
     fn a_text_line_is_one_line_whatever_it_quotes() {
         let line = logged(LogFormat::Text, || tracing::warn!(port = 7, "two\nlines"));
         assert!(line.ends_with(" two\\nlines port=7\n"), "{line}");
-        assert!(line.starts_with("2026-01-02T03:04:05.000006Z warn  src/logging.rs:"));
+        assert!(line.starts_with("2026-01-02T03:04:05.000006Z warn  telemetry/logging.rs:"));
     }
 
     #[test]
@@ -421,20 +382,6 @@ mod tests {
             tracing::error!(target: "some_library", "oh no");
         });
         assert!(line.starts_with("{\"level\":\"warn\""));
-    }
-
-    #[test]
-    fn timestamps_are_those_of_the_calendar() {
-        for (seconds, text) in [
-            (0, "1970-01-01T00:00:00.000000Z"),
-            (951_782_399, "2000-02-28T23:59:59.000000Z"),
-            (951_782_400, "2000-02-29T00:00:00.000000Z"),
-            (1_709_251_200, "2024-03-01T00:00:00.000000Z"),
-            (1_798_761_599, "2026-12-31T23:59:59.000000Z"),
-            (4_107_542_400, "2100-03-01T00:00:00.000000Z"),
-        ] {
-            assert_eq!(format_timestamp(Duration::from_secs(seconds)), text);
-        }
     }
 
     /// Reports each write, then waits until it may return.

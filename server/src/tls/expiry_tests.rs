@@ -1,4 +1,4 @@
-//! A CA is trusted only during its validity period.
+//! Tests that a CA is trusted only during its validity period.
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, date_time_ymd};
 use tempfile::TempDir;
@@ -103,7 +103,7 @@ async fn sessions_are_not_resumed_after_their_ca_expires() {
     while !has_expired() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    verifier.look();
+    verifier.check_files();
     for result in connect().await {
         let error = result.unwrap_err();
         assert!(error.contains(REASON), "{error}");

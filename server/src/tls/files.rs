@@ -1,4 +1,4 @@
-//! Certificates, keys and revocation lists in files.
+//! Reads certificates, keys and revocation lists from files.
 
 use std::collections::BTreeSet;
 use std::fs;

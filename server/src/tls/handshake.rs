@@ -1,4 +1,4 @@
-//! Where handshakes are made, and in which words they fail.
+//! Runs TLS handshakes, explains their failures and rate-limits the logging of rejections.
 
 use std::cell::Cell;
 use std::io;
@@ -49,34 +49,34 @@ pub(super) async fn make<T: Send + 'static>(
     }
 }
 
-/// Refusals that are told of in a second. Whoever can connect could fill the disk with them.
-const TOLD_MAX: u32 = 10;
+/// Maximum number of rejections logged per second, so that a remote client cannot fill the disk.
+const LOGGED_PER_SECOND_MAX: u32 = 10;
 
-/// Which refusals the log tells of.
+/// Rate limiter for log lines about rejected connections.
 #[derive(Debug, Default)]
-pub(super) struct Refusals {
+pub(super) struct RejectionLogLimit {
     second: Option<Instant>,
-    told: u32,
-    untold: u64,
+    logged: u32,
+    suppressed: u64,
 }
 
-impl Refusals {
-    /// Whether the next one is told of, and then how many were not since the last.
-    pub(super) fn tell(&mut self) -> Option<u64> {
+impl RejectionLogLimit {
+    /// Returns the number of lines suppressed since the last one, or `None` to suppress this one.
+    pub(super) fn admit(&mut self) -> Option<u64> {
         let now = Instant::now();
         if self
             .second
             .is_none_or(|second| now - second >= Duration::from_secs(1))
         {
             self.second = Some(now);
-            self.told = 0;
+            self.logged = 0;
         }
-        if self.told == TOLD_MAX {
-            self.untold += 1;
+        if self.logged == LOGGED_PER_SECOND_MAX {
+            self.suppressed += 1;
             return None;
         }
-        self.told += 1;
-        Some(std::mem::take(&mut self.untold))
+        self.logged += 1;
+        Some(std::mem::take(&mut self.suppressed))
     }
 }
 
@@ -140,11 +140,14 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn of_many_refusals_the_log_tells_of_a_few_and_how_many_more_there_were() {
-        let mut refusals = Refusals::default();
-        let told = (0..TOLD_MAX + 5).filter_map(|_| refusals.tell());
-        assert_eq!(told.collect::<Vec<_>>(), [0; TOLD_MAX as usize]);
+    async fn rejection_logs_are_rate_limited_and_count_the_suppressed() {
+        let mut refusals = RejectionLogLimit::default();
+        let logged = (0..LOGGED_PER_SECOND_MAX + 5).filter_map(|_| refusals.admit());
+        assert_eq!(
+            logged.collect::<Vec<_>>(),
+            [0; LOGGED_PER_SECOND_MAX as usize]
+        );
         tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!([refusals.tell(), refusals.tell()], [Some(5), Some(0)]);
+        assert_eq!([refusals.admit(), refusals.admit()], [Some(5), Some(0)]);
     }
 }

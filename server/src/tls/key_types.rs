@@ -1,4 +1,4 @@
-//! Kinds of keys that the TLS library does not know. Its own errors don't name them.
+//! Explains why a key type is unsupported, which the errors of rustls do not.
 
 use std::ops::RangeInclusive;
 

@@ -1,4 +1,4 @@
-//! What is made of the files at one time.
+//! Builds the rustls server and client configurations from the TLS files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,58 +14,58 @@ use x509_parser::prelude::X509Version;
 
 use super::files::{self, Revoked, Validity};
 use super::key_types;
-use super::policy::Conditions;
-use super::x509_v1::AnyVersion;
+use super::policy::CertificatePolicy;
+use super::x509_v1::V1Verifier;
 use crate::config::{self, Dialing, KeyPair};
 
-/// What is made of the files at one time.
+/// The rustls configurations built from one version of the files.
 #[derive(Debug)]
-pub(super) struct Materials {
+pub(super) struct LoadedConfig {
     /// `None` where no listener is encrypted, and until the member has made its own certificate.
     pub(super) server: Option<Arc<ServerConfig>>,
     /// For connections to other members.
     pub(super) client: Option<Arc<ClientConfig>>,
     /// By file.
     pub(super) validities: BTreeMap<PathBuf, Validity>,
-    /// Why files are used as they were before.
+    /// Errors of the files whose previous contents remain in use.
     pub(super) refusals: Vec<String>,
     /// When a CA next expires or becomes valid. Resumed sessions skip verification, so they must not outlive this time.
     pub(super) stale_at: Option<UnixTime>,
-    parts: Parts,
+    parts: ParsedFiles,
 }
 
-/// What each file says. The others count nevertheless when one of them can't be used: whoever is revoked while a certificate is
-/// broken is not let in.
+/// The parsed contents of each file. Files reload independently, so that a new revocation takes effect even while a certificate
+/// file is broken.
 #[derive(Clone, Debug, Default)]
-struct Parts {
-    /// What listeners show.
-    server: Option<Shown>,
-    /// What members show that connect to others.
-    client: Option<Shown>,
+struct ParsedFiles {
+    /// The listeners' certificate.
+    server: Option<Credential>,
+    /// The certificate for dialing peers.
+    client: Option<Credential>,
     authorities: Option<(Authorities, Option<Validity>)>,
     revoked: Option<Arc<Revoked>>,
 }
 
 /// A certificate with its key.
-type Shown = (Arc<SingleCertAndKey>, Option<Validity>);
+type Credential = (Arc<SingleCertAndKey>, Option<Validity>);
 
-impl Materials {
-    /// `identity` is what listeners show. What can't be used is taken from `before`.
+impl LoadedConfig {
+    /// Loads the files, falling back to `before` for each unusable one. `identity` is the listeners' certificate.
     ///
     /// # Errors
-    /// There was nothing before.
+    /// A file is unusable and has no previous contents.
     pub(super) fn read(
         settings: &config::Tls,
         identity: Option<&KeyPair>,
         before: Option<&Self>,
     ) -> Result<Self, String> {
-        let mut reader = Reader {
+        let mut reader = Loader {
             settings,
             provider: Arc::new(provider(settings)),
             before: before
                 .map(|before| before.parts.clone())
                 .unwrap_or_default(),
-            parts: Parts::default(),
+            parts: ParsedFiles::default(),
             validities: BTreeMap::new(),
             refusals: Vec::new(),
             stale_at: None,
@@ -101,17 +101,17 @@ fn provider(settings: &config::Tls) -> CryptoProvider {
     provider
 }
 
-struct Reader<'a> {
+struct Loader<'a> {
     settings: &'a config::Tls,
     provider: Arc<CryptoProvider>,
-    before: Parts,
-    parts: Parts,
+    before: ParsedFiles,
+    parts: ParsedFiles,
     validities: BTreeMap<PathBuf, Validity>,
     refusals: Vec<String>,
     stale_at: Option<UnixTime>,
 }
 
-impl Reader<'_> {
+impl Loader<'_> {
     fn or_before<T>(&mut self, now: Result<T, String>, before: Option<T>) -> Result<T, String> {
         match (now, before) {
             (Err(why), Some(before)) => {
@@ -125,8 +125,8 @@ impl Reader<'_> {
         }
     }
 
-    fn conditions(&self) -> Conditions {
-        Conditions {
+    fn policy(&self) -> CertificatePolicy {
+        CertificatePolicy {
             allowed: self.settings.allowed.clone(),
             revoked: self.parts.revoked.clone().unwrap_or_default(),
         }
@@ -146,11 +146,11 @@ impl Reader<'_> {
             }
             let authorities = roots.named().to_vec();
             let library = Trusted::clients(roots, Arc::clone(&self.provider));
-            builder.with_client_cert_verifier(Arc::new(AnyVersion {
+            builder.with_client_cert_verifier(Arc::new(V1Verifier {
                 authorities,
-                conditions: self.conditions(),
+                policy: self.policy(),
                 algorithms: self.provider.signature_verification_algorithms,
-                library: library.map_err(|error| error.to_string())?,
+                inner: library.map_err(|error| error.to_string())?,
             }))
         } else {
             builder.with_no_client_auth()
@@ -209,7 +209,7 @@ impl Reader<'_> {
             PrivateKeyDer<'static>,
             &CryptoProvider,
         ) -> Result<Arc<SingleCertAndKey>, rustls::Error>,
-    ) -> Result<Shown, String> {
+    ) -> Result<Credential, String> {
         let (chain, validities) = files::certificates(&pair.certificate)?;
         let own = chain[0].clone();
         let shown = combine(chain, files::key(&pair.key)?, &self.provider);
@@ -223,11 +223,11 @@ impl Reader<'_> {
     }
 
     fn authorities(&mut self) -> Result<Authorities, String> {
-        let conditions = self.conditions();
+        let policy = self.policy();
         let authorities = self.trusted()?;
         let next_change = || authorities.next_change(UnixTime::now());
         self.stale_at = self.stale_at.or_else(next_change);
-        Ok(authorities.only(move |own, others| conditions.check(own, others)))
+        Ok(authorities.only(move |own, others| policy.check(own, others)))
     }
 
     fn trusted(&mut self) -> Result<Authorities, String> {

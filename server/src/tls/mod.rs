@@ -1,7 +1,7 @@
-//! TLS for one kind of listener, and between members: what is shown, and who is let in.
+//! TLS for client and peer connections, with hot reload.
 //!
-//! Whatever the files say is one value, which a new connection takes as it is. When they change it is made anew and
-//! swapped; of a file that can't be used, what it said before stays in use.
+//! Each new connection uses the current configuration, which is rebuilt and swapped when the files change. If a changed file is
+//! unusable, its previous contents remain in use.
 
 #[cfg(test)]
 mod expiry_tests;
@@ -33,12 +33,12 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::config::{self, KeyPair};
 use files::FileId;
-use handshake::Refusals;
+use handshake::RejectionLogLimit;
 pub use handshake::explain;
-use loader::Materials;
+use loader::LoadedConfig;
 
 /// How often the files are looked at.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// When the log last said of a file that its certificates end soon. Listeners and members may share it.
@@ -59,16 +59,16 @@ fn may_warn_of(file: &Path) -> bool {
 #[derive(Debug)]
 pub struct Tls {
     settings: config::Tls,
-    materials: RwLock<Arc<Materials>>,
-    looked: Mutex<Looked>,
-    refusals: Mutex<Refusals>,
+    loaded: RwLock<Arc<LoadedConfig>>,
+    last_check: Mutex<LastCheck>,
+    refusals: Mutex<RejectionLogLimit>,
     /// Where handshakes are made, if not where the connection is.
     handshakes: Option<Handle>,
 }
 
-/// The last look at the files.
+/// The result of the last check for changed files.
 #[derive(Debug)]
-struct Looked {
+struct LastCheck {
     files: Vec<FileId>,
     /// They could be used.
     is_usable: bool,
@@ -99,11 +99,11 @@ impl Tls {
         let files = files::identify(settings);
         let is_there = |pair: &&KeyPair| settings.self_signed.is_none() || pair.exists();
         let identity = settings.identity.as_ref().filter(is_there);
-        let materials = Arc::new(Materials::read(settings, identity, None)?);
+        let loaded = Arc::new(LoadedConfig::read(settings, identity, None)?);
         Ok(Arc::new(Self {
             settings: settings.clone(),
-            materials: RwLock::new(materials),
-            looked: Mutex::new(Looked {
+            loaded: RwLock::new(loaded),
+            last_check: Mutex::new(LastCheck {
                 files,
                 is_usable: true,
             }),
@@ -124,13 +124,13 @@ impl Tls {
         if !pair.exists() {
             self_signed::make(pair, wanted)?;
         }
-        *self.materials.write() = Arc::new(self.read()?);
+        *self.loaded.write() = Arc::new(self.read()?);
         Ok(())
     }
 
     /// Reads the files anew whenever they change.
     pub async fn watch(self: Arc<Self>) -> Infallible {
-        let mut tick = tokio::time::interval(LOOK_INTERVAL);
+        let mut tick = tokio::time::interval(CHECK_INTERVAL);
         loop {
             tick.tick().await;
             let tls = Arc::clone(&self);
@@ -139,30 +139,30 @@ impl Tls {
                 clippy::disallowed_methods,
                 reason = "there are no files in simulation"
             )]
-            let looked = tokio::task::spawn_blocking(move || tls.look());
-            let _ = looked.await;
+            let last_check = tokio::task::spawn_blocking(move || tls.check_files());
+            let _ = last_check.await;
         }
     }
 
     /// Reloads the files if they changed or a CA expired or became valid, and reports how long the certificates remain valid.
-    fn look(&self) {
+    fn check_files(&self) {
         let endpoint = self.settings.endpoint;
-        let mut looked = self.looked.lock();
+        let mut last_check = self.last_check.lock();
         let files = files::identify(&self.settings);
-        let has_changed = looked.files != files;
-        let stale_at = self.materials().stale_at;
+        let has_changed = last_check.files != files;
+        let stale_at = self.loaded().stale_at;
         if has_changed || stale_at.is_some_and(|at| at <= UnixTime::now()) {
-            looked.files = files;
+            last_check.files = files;
             let refusals = match self.read() {
-                Ok(materials) => {
-                    let refusals = materials.refusals.clone();
-                    *self.materials.write() = Arc::new(materials);
+                Ok(loaded) => {
+                    let refusals = loaded.refusals.clone();
+                    *self.loaded.write() = Arc::new(loaded);
                     refusals
                 }
                 Err(error) => vec![error],
             };
-            looked.is_usable = refusals.is_empty();
-            if has_changed && looked.is_usable {
+            last_check.is_usable = refusals.is_empty();
+            if has_changed && last_check.is_usable {
                 tracing::info!(endpoint, "TLS files have changed and are in use");
             }
             for error in refusals {
@@ -173,9 +173,9 @@ impl Tls {
                 );
             }
         }
-        let is_unusable = f64::from(u8::from(!looked.is_usable));
+        let is_unusable = f64::from(u8::from(!last_check.is_usable));
         metrics::gauge!("baton_tls_files_unusable", "endpoint" => endpoint).set(is_unusable);
-        for (path, validity) in &self.materials().validities {
+        for (path, validity) in &self.loaded().validities {
             let file = path.display().to_string();
             let days = validity.days_left();
             if validity.ends_soon() && may_warn_of(path) {
@@ -189,17 +189,17 @@ impl Tls {
         }
     }
 
-    fn read(&self) -> Result<Materials, String> {
-        let before = self.materials();
-        Materials::read(
+    fn read(&self) -> Result<LoadedConfig, String> {
+        let before = self.loaded();
+        LoadedConfig::read(
             &self.settings,
             self.settings.identity.as_ref(),
             Some(&before),
         )
     }
 
-    fn materials(&self) -> Arc<Materials> {
-        Arc::clone(&self.materials.read())
+    fn loaded(&self) -> Arc<LoadedConfig> {
+        Arc::clone(&self.loaded.read())
     }
 
     /// `client` or `peer`.
@@ -207,9 +207,9 @@ impl Tls {
         self.settings.endpoint
     }
 
-    /// Whether the log is to tell of the next connection that is refused, and then how many it did not tell of before.
-    pub fn tell_of_refusal(&self) -> Option<u64> {
-        self.refusals.lock().tell()
+    /// Returns the number of suppressed rejection logs, or `None` if the next one must be suppressed too.
+    pub fn may_log_rejection(&self) -> Option<u64> {
+        self.refusals.lock().admit()
     }
 
     /// Shakes hands with whoever connects from `address`. Returns the common name in its certificate if certificates tell who
@@ -225,7 +225,7 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let server = self.materials().server.clone();
+        let server = self.loaded().server.clone();
         let server = server.ok_or_else(|| io::Error::other("there is no certificate to show"))?;
         let accepting = TlsAcceptor::from(server).accept(stream);
         let stream = handshake::make(self.handshakes.as_ref(), accepting).await?;
@@ -247,7 +247,7 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        let client = self.materials().client.clone();
+        let client = self.loaded().client.clone();
         let client = client.ok_or_else(|| io::Error::other("nothing says whom to trust"))?;
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connecting = TlsConnector::from(client).connect(name, stream);

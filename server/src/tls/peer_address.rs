@@ -1,4 +1,4 @@
-//! Whether a certificate is used where it says that it belongs.
+//! Checks a peer's source address against the subject alternative names of its certificate.
 
 use std::io;
 use std::net::IpAddr;

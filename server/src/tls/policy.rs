@@ -1,4 +1,4 @@
-//! What is wanted of a certificate beyond an authority that vouches for it.
+//! Certificate checks beyond chain validation: revocation, key type and allowed names.
 
 use std::sync::Arc;
 
@@ -12,15 +12,15 @@ use super::files::{self, Revoked};
 use super::{handshake, key_types};
 use crate::config::Allowed;
 
-/// A name that is let in, and that nobody revoked it.
+/// The allowed names and the revoked certificates.
 #[derive(Clone, Debug)]
-pub(super) struct Conditions {
+pub(super) struct CertificatePolicy {
     pub(super) allowed: Allowed,
     pub(super) revoked: Arc<Revoked>,
 }
 
-impl Conditions {
-    /// Judges the other side's own certificate and those between it and its authority, in the midst of a handshake.
+impl CertificatePolicy {
+    /// Checks the remote end-entity certificate and its intermediates during a handshake.
     pub(super) fn check(
         &self,
         own: &CertificateDer<'_>,

@@ -1,4 +1,4 @@
-//! The certificate that a member makes for itself.
+//! Generates a self-signed certificate (`--auto-tls`, `--peer-auto-tls`).
 
 use std::fs::DirBuilder;
 use std::io::{self, Write};

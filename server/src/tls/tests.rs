@@ -1,3 +1,5 @@
+//! Tests of TLS handshakes, certificate checks and hot reload.
+
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
@@ -125,7 +127,7 @@ async fn a_revoked_certificate_does_not_resume_its_session() {
     let caller = caller(&authority, &alice);
     call(&caller, &server).await.unwrap();
     std::fs::rename(authority.revoke(&[&alice]).unwrap(), list).unwrap();
-    server.look();
+    server.check_files();
     let refusal = call(&caller, &server).await.unwrap_err();
     assert!(refusal.contains("is revoked"), "{refusal}");
 }
@@ -353,11 +355,11 @@ async fn renewed_files_are_used_and_broken_ones_are_not() {
     assert_eq!(shown(&server, &authority).await, "CN=old");
 
     std::fs::write(&identity.certificate, "broken").unwrap();
-    server.look();
+    server.check_files();
     assert_eq!(shown(&server, &authority).await, "CN=old");
 
     replace(&certify("new"));
-    server.look();
+    server.check_files();
     assert_eq!(shown(&server, &authority).await, "CN=new");
 }
 
@@ -370,7 +372,7 @@ async fn whoever_is_revoked_while_another_file_is_broken_is_not_let_in() {
     let server = server(&authority, &identity, &[flag("client-crl-file", &list)]);
     std::fs::write(&identity.certificate, "broken").unwrap();
     std::fs::rename(authority.revoke(&[&alice]).unwrap(), list).unwrap();
-    server.look();
+    server.check_files();
     let refusal = call(&caller(&authority, &alice), &server).await;
     assert!(refusal.unwrap_err().contains("is revoked"));
     call(&caller(&authority, &bob), &server).await.unwrap();
@@ -382,20 +384,20 @@ fn metrics_tell_when_certificates_end_and_whether_files_are_broken() {
     let identity = authority.certify_until("server", &[], 2020).unwrap();
     let server = server(&authority, &identity, &[]);
     let (recorder, metrics) = Metrics::local();
-    let look = || {
-        ::metrics::with_local_recorder(&recorder, || server.look());
+    let check_files = || {
+        ::metrics::with_local_recorder(&recorder, || server.check_files());
         metrics.render(&Facts::default())
     };
     let days = "baton_certificate_days_left{file=";
     let of_server = format!("{days}{:?}}} -", identity.certificate);
     let of_authority = format!("{days}{:?}}} 7", authority.certificate());
     let unusable = "baton_tls_files_unusable{endpoint=\"client\"}";
-    let text = look();
+    let text = check_files();
     for line in [of_server, of_authority, format!("{unusable} 0\n")] {
         assert!(text.contains(&line), "no {line} in {text}");
     }
     std::fs::remove_file(&identity.key).unwrap();
-    assert!(look().contains(&format!("{unusable} 1\n")));
+    assert!(check_files().contains(&format!("{unusable} 1\n")));
 }
 
 #[tokio::test(start_paused = true)]
@@ -435,7 +437,7 @@ async fn files_that_links_lead_to_are_followed_when_the_links_change() {
     assert_eq!(shown(&server, &authority).await, "CN=first");
     publish("second");
     std::fs::remove_dir_all(path("first")).unwrap();
-    server.look();
+    server.check_files();
     assert_eq!(shown(&server, &authority).await, "CN=second");
 }
 
@@ -457,7 +459,7 @@ async fn a_member_without_certificates_makes_one_that_others_like_it_trust() {
     tls.make_certificate().unwrap();
     let certificate = directory.path().join("fixtures/peer/cert.pem");
     let made = std::fs::read(&certificate).unwrap();
-    let days = tls.materials().validities[&certificate].days_left();
+    let days = tls.loaded().validities[&certificate].days_left();
     assert!((729.0..=730.0).contains(&days), "{days}");
     assert_eq!(call(&tls, &tls).await, Ok(None));
 
@@ -465,7 +467,7 @@ async fn a_member_without_certificates_makes_one_that_others_like_it_trust() {
     after_restart.make_certificate().unwrap();
     assert_eq!(std::fs::read(&certificate).unwrap(), made);
     std::fs::remove_file(certificate).unwrap();
-    after_restart.look();
+    after_restart.check_files();
     assert_eq!(call(&tls, &after_restart).await, Ok(None));
 }
 

@@ -1,7 +1,7 @@
-//! Clients' certificates of X.509 version 1, which have no extensions. `openssl x509 -req` makes them if it is not told otherwise,
-//! and Go's servers take them; the TLS library knows version 3 alone.
+//! Accepts X.509 v1 client certificates. `openssl x509 -req` produces them by default and Go servers accept them, but webpki
+//! supports only v3.
 //!
-//! Nothing in them says what they are for, so one counts only if a trusted authority itself has signed it.
+//! A v1 certificate has no extensions to state its purpose, so it must be signed directly by a trusted CA.
 
 use std::sync::Arc;
 
@@ -20,18 +20,18 @@ use x509_parser::prelude::{X509Certificate, X509Version};
 use x509_parser::time::ASN1Time;
 
 use super::files;
-use super::policy::Conditions;
+use super::policy::CertificatePolicy;
 
-/// Judges certificates of version 1, and leaves others to the library.
+/// Verifies v1 certificates and delegates all others to `inner`.
 #[derive(Debug)]
-pub(super) struct AnyVersion {
+pub(super) struct V1Verifier {
     pub(super) authorities: Vec<CertificateDer<'static>>,
-    pub(super) conditions: Conditions,
+    pub(super) policy: CertificatePolicy,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
-    pub(super) library: Arc<dyn ClientCertVerifier>,
+    pub(super) inner: Arc<dyn ClientCertVerifier>,
 }
 
-impl AnyVersion {
+impl V1Verifier {
     fn verify(
         &self,
         presented: &CertificateDer<'_>,
@@ -51,14 +51,14 @@ impl AnyVersion {
         if !self.authorities.iter().any(has_signed) {
             return Err(CertificateError::UnknownIssuer);
         }
-        self.conditions.check(presented, &[])
+        self.policy.check(presented, &[])
     }
 }
 
 fn has_signed(authority: &X509Certificate<'_>, other: &X509Certificate<'_>) -> bool {
     let algorithm = &other.signature_algorithm;
     let is_weak = [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA].contains(&algorithm.algorithm);
-    // It may speak for some names alone, and there is none that could be compared.
+    // A v1 certificate has no alternative names to check against a CA's name constraints.
     let is_limited = !matches!(authority.name_constraints(), Ok(None));
     authority.subject().as_raw() == other.issuer().as_raw()
         && !is_weak
@@ -67,8 +67,8 @@ fn has_signed(authority: &X509Certificate<'_>, other: &X509Certificate<'_>) -> b
         && other.verify_signature(Some(authority.public_key())).is_ok()
 }
 
-/// The certificate if it is of version 1.
-fn of_first_version<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
+/// Parses a certificate, or returns `None` if it is not v1.
+fn parse_v1<'a>(certificate: &'a CertificateDer<'_>) -> Option<X509Certificate<'a>> {
     let certificate = files::parse(certificate).ok()?;
     (certificate.version() == X509Version::V1).then_some(certificate)
 }
@@ -77,9 +77,9 @@ fn key_of(certificate: &X509Certificate<'_>) -> SubjectPublicKeyInfoDer<'static>
     certificate.public_key().raw.to_vec().into()
 }
 
-impl ClientCertVerifier for AnyVersion {
+impl ClientCertVerifier for V1Verifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.library.root_hint_subjects()
+        self.inner.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -88,8 +88,8 @@ impl ClientCertVerifier for AnyVersion {
         others: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match of_first_version(presented) {
-            None => self.library.verify_client_cert(presented, others, now),
+        match parse_v1(presented) {
+            None => self.inner.verify_client_cert(presented, others, now),
             Some(certificate) => {
                 self.verify(presented, &certificate, now)?;
                 Ok(ClientCertVerified::assertion())
@@ -103,9 +103,9 @@ impl ClientCertVerifier for AnyVersion {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        let Some(first) = of_first_version(certificate) else {
+        let Some(first) = parse_v1(certificate) else {
             return self
-                .library
+                .inner
                 .verify_tls12_signature(message, certificate, signature);
         };
         let key = key_of(&first);
@@ -130,9 +130,9 @@ impl ClientCertVerifier for AnyVersion {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match of_first_version(certificate) {
+        match parse_v1(certificate) {
             None => self
-                .library
+                .inner
                 .verify_tls13_signature(message, certificate, signature),
             Some(first) => verify_tls13_signature_with_raw_key(
                 message,
@@ -144,6 +144,6 @@ impl ClientCertVerifier for AnyVersion {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.library.supported_verify_schemes()
+        self.inner.supported_verify_schemes()
     }
 }

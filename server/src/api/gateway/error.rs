@@ -1,4 +1,4 @@
-//! What callers are told when there is no answer, or no further one.
+//! Gateway errors: gRPC statuses as HTTP responses, or as the last message of a stream.
 
 use http::StatusCode;
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
@@ -6,11 +6,11 @@ use http_body_util::{BodyExt, Full};
 use serde::Serialize;
 use tonic::{Code, Status};
 
-use crate::api::http::{Answer, Unread};
+use crate::api::http::{Answer, BodyError};
 
 /// Why a call ends.
 #[derive(Debug)]
-pub(super) struct Refusal {
+pub(super) struct CallError {
     status: StatusCode,
     code: Code,
     message: String,
@@ -18,14 +18,14 @@ pub(super) struct Refusal {
 
 /// The gateways of etcd 3.4 and 3.5 have the text in `error`, those since in `message`.
 #[derive(Serialize)]
-struct Whole<'a> {
+struct UnaryError<'a> {
     error: &'a str,
     code: i32,
     message: &'a str,
 }
 
 #[derive(Serialize)]
-struct InStream<'a> {
+struct StreamError<'a> {
     error: Details<'a>,
 }
 
@@ -39,13 +39,13 @@ struct Details<'a> {
     http_status: &'a str,
 }
 
-impl Refusal {
+impl CallError {
     /// In place of an answer, or at the end of a stream of them.
     pub(super) fn text(&self, is_in_stream: bool) -> String {
         let code = self.code.into();
         let message = &self.message;
         let text = if is_in_stream {
-            serde_json::to_string(&InStream {
+            serde_json::to_string(&StreamError {
                 error: Details {
                     code,
                     message,
@@ -55,7 +55,7 @@ impl Refusal {
                 },
             })
         } else {
-            serde_json::to_string(&Whole {
+            serde_json::to_string(&UnaryError {
                 error: message,
                 code,
                 message,
@@ -87,7 +87,7 @@ impl Refusal {
     }
 }
 
-impl From<Status> for Refusal {
+impl From<Status> for CallError {
     fn from(status: Status) -> Self {
         Self {
             status: http_status(status.code()),
@@ -97,8 +97,8 @@ impl From<Status> for Refusal {
     }
 }
 
-impl From<Unread> for Refusal {
-    fn from(unread: Unread) -> Self {
+impl From<BodyError> for CallError {
+    fn from(unread: BodyError) -> Self {
         let code = match unread.status {
             StatusCode::PAYLOAD_TOO_LARGE => Code::ResourceExhausted,
             StatusCode::REQUEST_TIMEOUT => Code::DeadlineExceeded,

@@ -1,4 +1,5 @@
-//! What holds whatever a client sends. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
+//! Fuzz invariants of the gateway's request parsing, checked by unit tests on a few inputs and by the targets in `tools/fuzz/`
+//! on many.
 
 use std::sync::LazyLock;
 

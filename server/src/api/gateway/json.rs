@@ -1,5 +1,5 @@
-//! Messages in JSON, as etcd writes them: fields by the names in the `.proto` files, long numbers in quotes, bytes in Base64.
-//! Read are also names in camel case, numbers without quotes, and either alphabet of Base64.
+//! Protobuf JSON mapping as in etcd: `.proto` field names, 64-bit integers as strings, bytes in Base64.
+//! Input may also use camelCase names, unquoted integers and either Base64 alphabet.
 
 use bytes::Bytes;
 use prost::Message;

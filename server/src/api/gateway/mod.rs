@@ -1,7 +1,7 @@
-//! The gRPC services over plain HTTP, in JSON: etcd's gateway.
+//! etcd's JSON gateway: the gRPC services over plain HTTP.
 //!
-//! Its paths are those that the `.proto` files give to their RPCs. A request becomes a gRPC call in the same process, which
-//! is admitted, counted and answered like one that came over the network. Only its messages are written in another way.
+//! Routes come from the HTTP annotations in the `.proto` files. Each request becomes an in-process gRPC call, which is
+//! authorized, measured and handled like a remote one; only the message encoding differs.
 
 mod error;
 #[cfg(any(test, fuzzing))]
@@ -31,10 +31,8 @@ use tower::util::BoxCloneSyncService;
 use super::http::{Answer, Pages, RequestBody};
 use crate::base::ack_timeout::SilenceMax;
 use crate::rpc::metadata::parse_timeout;
-use error::Refusal;
+use error::CallError;
 
-/// What the paths of RPCs begin with.
-pub const PREFIXES: [&str; 4] = ["/v3/", "/v3beta/", "/v3alpha/", "/v1/"];
 /// By which names old clients know `/v3/`.
 const OLD_PREFIXES: [&str; 2] = ["/v3beta/", "/v3alpha/"];
 
@@ -53,16 +51,16 @@ pub struct Gateway {
     /// The longest message in JSON.
     json_bytes_max: usize,
     /// Where calls are in progress.
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 /// What a call is answered with.
-struct Answers {
+struct Responses {
     metadata: HeaderMap,
     silence_max: Option<SilenceMax>,
     first: Option<Bytes>,
     rest: Streaming<Bytes>,
-    place: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Gateway {
@@ -74,7 +72,7 @@ impl Gateway {
             calls,
             // Base64 makes four bytes of three, and fields have names.
             json_bytes_max: 2 * message_bytes_max,
-            places: Arc::new(Semaphore::new(calls_max as usize)),
+            permits: Arc::new(Semaphore::new(calls_max as usize)),
         }
     }
 
@@ -88,7 +86,7 @@ impl Gateway {
                     return gateway.answer(request).await;
                 }
                 let opened = socket::open(gateway, request);
-                opened.unwrap_or_else(|refusal| Refusal::from(refusal).into_answer(false))
+                opened.unwrap_or_else(|refusal| CallError::from(refusal).into_answer(false))
             })
         })
     }
@@ -103,7 +101,7 @@ impl Gateway {
         };
         let method = match method {
             Ok(method) => method,
-            Err(refusal) => return Refusal::from(refusal).into_answer(false),
+            Err(refusal) => return CallError::from(refusal).into_answer(false),
         };
         let is_stream = method.is_server_streaming();
         match self.answers(method, &request.headers, body).await {
@@ -127,7 +125,7 @@ impl Gateway {
         method: &MethodDescriptor,
         headers: &HeaderMap,
         body: RequestBody,
-    ) -> Result<Answers, Refusal> {
+    ) -> Result<Responses, CallError> {
         let metadata = metadata(headers)?;
         if method.is_client_streaming() {
             let chunks = body.into_chunks();
@@ -148,8 +146,8 @@ impl Gateway {
         method: &MethodDescriptor,
         metadata: HeaderMap,
         messages: impl Stream<Item = Result<DynamicMessage, Status>> + Send + 'static,
-    ) -> Result<Answers, Status> {
-        let place = Arc::clone(&self.places).acquire_owned().await.ok();
+    ) -> Result<Responses, Status> {
+        let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
         let body = EncodeBody::new_client(json::Encoder, messages, None, None);
         let mut call = Request::new(Body::new(body));
         *call.method_mut() = Method::POST;
@@ -164,24 +162,24 @@ impl Gateway {
         let decoder = json::Decoder(method.output());
         let mut rest =
             Streaming::new_response(decoder, body, StatusCode::OK, None, Some(usize::MAX));
-        Ok(Answers {
+        Ok(Responses {
             metadata: head.headers,
             silence_max: head.extensions.remove(),
             first: rest.message().await?,
             rest,
-            place,
+            permit,
         })
     }
 }
 
-impl Answers {
+impl Responses {
     /// The only one.
     fn into_one(self) -> Answer {
         let Self {
             metadata,
             first,
             mut rest,
-            place,
+            permit,
             ..
         } = self;
         let text = first.unwrap_or_default();
@@ -189,7 +187,7 @@ impl Answers {
         let body = stream::once(async move {
             // The connection takes the answer. Only now the call ends, because its service may want to know that it went out.
             let _ = rest.message().await;
-            drop(place);
+            drop(permit);
             text
         });
         let mut answer = answer(metadata, body);
@@ -213,10 +211,10 @@ impl Answers {
     }
 
     fn into_results(self) -> impl Stream<Item = Result<Bytes, Status>> {
-        let place = self.place;
+        let permit = self.permit;
         let answers = stream::iter(self.first.map(Ok)).chain(self.rest);
         answers.inspect(move |_| {
-            let _taken = &place;
+            let _taken = &permit;
         })
     }
 }
@@ -226,7 +224,7 @@ fn text(answer: Result<Bytes, Status>, is_in_stream: bool) -> Bytes {
     match answer {
         Ok(text) if is_in_stream => [&b"{\"result\":"[..], &text, b"}"].concat().into(),
         Ok(text) => text,
-        Err(status) => Refusal::from(status).text(is_in_stream).into(),
+        Err(status) => CallError::from(status).text(is_in_stream).into(),
     }
 }
 

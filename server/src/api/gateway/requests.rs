@@ -1,4 +1,4 @@
-//! Requests of many messages, which may be long in coming: each is read as soon as it is there.
+//! Incremental parser for client-streaming request bodies: yields each JSON message as soon as it is complete.
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};

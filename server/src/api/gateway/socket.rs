@@ -1,4 +1,4 @@
-//! Calls over a WebSocket: what the client sends are the messages of the call, and each answer comes in a message.
+//! Gateway calls over a WebSocket: the client sends the request stream and receives one message per response.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 use tonic::Status;
 
 use super::{Gateway, requests};
-use crate::api::http::{Answer, Held, RequestBody};
+use crate::api::http::{Answer, RequestBody, UpgradeGuard};
 use crate::base::ack_timeout::SilenceMax;
 
 /// What a connection has in memory while nothing is said.
@@ -46,7 +46,7 @@ pub(super) fn open(
     mut request: Request<RequestBody>,
 ) -> Result<Answer, Status> {
     let upgraded = hyper::upgrade::on(&mut request);
-    let held = request.extensions_mut().remove::<Held>();
+    let held = request.extensions_mut().remove::<UpgradeGuard>();
     let method = gateway.method(request.uri().path())?.clone();
     let headers = request.headers();
     let key = match headers.get(SEC_WEBSOCKET_VERSION) {

@@ -1,3 +1,5 @@
+//! Tests of the gateway's JSON mapping and request parsing.
+
 use baton_test_cluster::inputs::inputs;
 use prost::Message;
 use prost_reflect::{Kind, MapKey, MessageDescriptor, Value};

@@ -1,11 +1,10 @@
-//! `etcdserverpb.Auth`: users, roles, and the tokens by which users are known.
+//! `etcdserverpb.Auth` handler: users, roles and login.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::AssignToken;
 use baton_state_machine::has_no_password;
 use tonic::{Request, Response, Status};
 
-use super::auth_interceptor::time_of_day;
 use crate::auth::{Draft, Passwords, Tokens};
 use crate::core::ProposeError;
 use crate::core::proposal::ITSELF;
@@ -13,11 +12,11 @@ use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
 use crate::rpc::write::Write;
+use crate::telemetry::logging::since_epoch;
 
-/// Letters that the log shows of a name that is no user's.
+/// Maximum number of characters logged of an unknown user name.
 const NAME_SHOWN_MAX: usize = 100;
 
-/// The service.
 pub(super) struct Auth {
     rpc: Context,
 }
@@ -33,7 +32,7 @@ impl Auth {
         Ok(Response::new(response))
     }
 
-    /// What is stored for a password: nothing if the user has none.
+    /// Hashes a password. Passwordless users get an empty hash.
     async fn hash(&self, password: String, has_none: bool) -> Result<String, RpcError> {
         if has_none {
             return Ok(String::new());
@@ -42,7 +41,7 @@ impl Auth {
         Ok(passwords.hash(password).await?)
     }
 
-    /// Looks at users and roles as they are now.
+    /// Performs a linearizable read of users and roles.
     async fn read<T>(
         &self,
         look: impl FnOnce(&baton_state_machine::Auth) -> Result<T, RpcError>,
@@ -56,7 +55,7 @@ impl Auth {
         Ok((header::at(core, revision), found))
     }
 
-    /// A token for whoever knows the password.
+    /// Verifies the password and issues a token.
     async fn log_in(&self, request: pb::AuthenticateRequest) -> Result<String, RpcError> {
         let core = &self.rpc.core;
         let auth = &self.rpc.auth;
@@ -78,7 +77,7 @@ impl Auth {
                 (known.revision(), hash)
             };
             if hash.is_none() {
-                // Only the log needs it, and a thousand calls may wait with theirs.
+                // The name is now only logged. Truncating it bounds the memory of queued logins.
                 name = name.chars().take(NAME_SHOWN_MAX).collect();
             }
             if !auth.passwords.verify(password.clone(), hash).await? {
@@ -86,8 +85,8 @@ impl Auth {
                 return Err(RpcError::AuthFailed);
             }
             if let Tokens::Jwt(jwt) = &auth.tokens {
-                // If users or roles changed meanwhile it is old, and refused.
-                let token = jwt.sign(&name, auth_revision, time_of_day());
+                // If the auth revision has advanced meanwhile, the token is rejected on use.
+                let token = jwt.sign(&name, auth_revision, since_epoch());
                 return token.ok_or(RpcError::VerifyOnly);
             }
             let token = Draft::draw();
@@ -98,12 +97,12 @@ impl Auth {
             };
             match core.propose(ITSELF, assign).await {
                 Ok(_) => {
-                    // An answer may come a moment before the index it belongs to: with an earlier one, other members would
-                    // not wait until they know the token.
+                    // The proposal may complete before the applied index advances. With an earlier index in the token, other
+                    // members would not wait to learn of it.
                     core.read_barrier().await?;
                     return Ok(token.assigned_by(core.applied_index()));
                 }
-                // Users or roles changed meanwhile, and maybe the password with them.
+                // The password may have changed with the auth revision: verify again.
                 Err(ProposeError::Refused(baton_state_machine::ApplyError::AuthRevisionOld)) => {}
                 Err(error) => return Err(error.into()),
             }

@@ -1,9 +1,9 @@
-//! Who is calling, and whether that is enough for the call.
+//! The auth interceptor: authenticates each gRPC call and checks the permission that its RPC requires.
 
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use baton_proto::log::Caller;
 use http::{HeaderMap, Request, Response, request};
@@ -11,89 +11,96 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
 
-use super::routes::{Answer, Routes};
-use crate::auth::{Auth, ClientCertificate, Jwt, Need, SimpleTokens, Tokens, needed_by};
+use super::routes::{ResponseFuture, Routes};
+use crate::auth::{
+    Auth, ClientCertificate, Jwt, Requirement, SimpleTokens, Tokens, requirement_of,
+};
 use crate::core::Core;
-use crate::rpc::error::RpcError;
+use crate::rpc::{self, error::RpcError};
+use crate::telemetry::logging::since_epoch;
 
-/// Where clients put their tokens. Both are in use.
+/// Headers that carry the auth token. Clients use both.
 const TOKEN_HEADERS: [&str; 2] = ["token", "authorization"];
-/// How long to wait until this member has heard of a token that another gave out a moment ago.
-const NEWS_TIME: Duration = Duration::from_secs(3);
+/// Maximum wait for this member to apply a token that another member has just issued.
+const TOKEN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Finds out who is calling, by a token or by the certificate of the connection, while users have to say who they are.
+/// Identifies callers by token or client certificate while authentication is enabled.
 #[derive(Clone)]
-pub struct Guard {
+pub struct Authenticator {
     core: Core,
     auth: Arc<Auth>,
 }
 
-impl Guard {
-    /// By what a member knows of users.
-    pub fn new(core: Core, auth: Arc<Auth>) -> Self {
-        Self { core, auth }
+impl Authenticator {
+    pub(super) fn new(rpc: &rpc::Context) -> Self {
+        Self {
+            core: rpc.core.clone(),
+            auth: Arc::clone(&rpc.auth),
+        }
     }
 
     /// Authenticates a plain HTTP request and requires the root role. Only a token counts: a browser presents its client
     /// certificate on behalf of any web page.
     ///
     /// # Errors
-    /// It may not, or does not say who it is.
-    pub async fn admit_to_everything(&self, request: &request::Parts) -> Result<Caller, RpcError> {
+    /// The caller is unauthenticated or lacks the root role.
+    pub async fn require_root(&self, request: &request::Parts) -> Result<Caller, RpcError> {
         if !self.auth.is_enabled() {
             return Ok(Caller::default());
         }
         let caller = self.identify(&request.headers, None).await?;
-        self.check(&caller, Need::Everything)?;
+        self.check(&caller, Requirement::Root)?;
         Ok(caller)
     }
 
-    /// Looks again at a caller that could do everything, by what was acknowledged anywhere until now. For what the log has
-    /// without whoever asked for it: nobody looks at it later.
+    /// Rechecks a caller's root role against linearizable state. Needed for membership changes: their log entries carry no
+    /// caller, so nothing is checked on apply.
     ///
     /// # Errors
-    /// It may not any more, or this member can't tell.
-    pub async fn admit_again(&self, caller: &Caller) -> Result<(), RpcError> {
+    /// The role or the credentials were revoked, or the read barrier failed.
+    pub async fn recheck_root(&self, caller: &Caller) -> Result<(), RpcError> {
         if self.auth.is_enabled() {
             self.core.read_barrier().await?;
             self.core.is_still(caller)?;
-            self.check(caller, Need::Everything)?;
+            self.check(caller, Requirement::Root)?;
         }
         Ok(())
     }
 
-    /// Finds out who is calling, and whether that is enough as far as the call alone can tell.
-    async fn admit(&self, request: &request::Parts) -> Result<Caller, RpcError> {
-        let need = needed_by(request.uri.path());
-        if need == Need::Nothing {
+    /// Identifies the caller and checks the RPC's requirement. Key permissions are checked later.
+    async fn authorize(&self, request: &request::Parts) -> Result<Caller, RpcError> {
+        let requirement = requirement_of(request.uri.path());
+        if requirement == Requirement::Anonymous {
             return Ok(Caller::default());
         }
-        let caller = self.identify(&request.headers, certified(request)).await?;
-        self.check(&caller, need)?;
+        let caller = self
+            .identify(&request.headers, certificate_user(request))
+            .await?;
+        self.check(&caller, requirement)?;
         Ok(caller)
     }
 
-    fn check(&self, caller: &Caller, need: Need) -> Result<(), RpcError> {
+    fn check(&self, caller: &Caller, requirement: Requirement) -> Result<(), RpcError> {
         let auth = self.core.lease_view().auth();
-        match need {
-            Need::Nothing | Need::Keys => {}
-            Need::Identity => drop(auth.rights(Some(caller))?),
-            Need::Everything => auth.rights(Some(caller))?.everything()?,
+        match requirement {
+            Requirement::Anonymous | Requirement::KeyPermissions => {}
+            Requirement::Authenticated => drop(auth.rights(Some(caller))?),
+            Requirement::Root => auth.rights(Some(caller))?.everything()?,
         }
         Ok(())
     }
 
-    /// Returns the user of the token in `headers`, or else the `certified` user.
+    /// Returns the user of the token in `headers`, or else `certificate_user`.
     async fn identify(
         &self,
         headers: &HeaderMap,
-        certified: Option<String>,
+        certificate_user: Option<String>,
     ) -> Result<Caller, RpcError> {
-        // Before its token is looked at: a password that changes meanwhile shows by a later revision.
+        // Read before the token is checked, so that a concurrent password change shows as a later revision.
         let auth_revision = *self.auth.revision().borrow();
         let user = match token(headers) {
             Some(token) => self.user_of(token).await?,
-            None => certified.unwrap_or_default(),
+            None => certificate_user.unwrap_or_default(),
         };
         Ok(Caller {
             user,
@@ -102,7 +109,7 @@ impl Guard {
         })
     }
 
-    /// Whose token it is.
+    /// Returns the user that a token belongs to.
     async fn user_of(&self, token: &str) -> Result<String, RpcError> {
         match &self.auth.tokens {
             Tokens::Simple(tokens) => self.user_of_simple(tokens, token).await,
@@ -115,20 +122,20 @@ impl Guard {
             Ok(user) => Ok(user),
             Err(unknown) => {
                 let index = unknown.may_come_with.ok_or(RpcError::InvalidAuthToken)?;
-                let told = self.core.until_applied(index);
-                let told = tokio::time::timeout(NEWS_TIME, told).await;
-                told.map_err(|_| RpcError::InvalidAuthToken)?;
+                let applied = self.core.until_applied(index);
+                let applied = tokio::time::timeout(TOKEN_REPLICATION_TIMEOUT, applied).await;
+                applied.map_err(|_| RpcError::InvalidAuthToken)?;
                 tokens.user(token).map_err(|_| RpcError::InvalidAuthToken)
             }
         }
     }
 
     async fn user_of_jwt(&self, jwt: &Jwt, token: &str) -> Result<String, RpcError> {
-        let claims = jwt.verify(token, time_of_day());
+        let claims = jwt.verify(token, since_epoch());
         let claims = claims.ok_or(RpcError::InvalidAuthToken)?;
         let revision = || self.core.lease_view().auth().revision();
         if claims.revision > revision() {
-            // Another member made it, after a change that this one has yet to hear of.
+            // Another member issued the token after an auth change that this member has not applied yet.
             self.core.read_barrier().await?;
         }
         if claims.revision < revision() {
@@ -138,19 +145,12 @@ impl Guard {
     }
 }
 
-/// The time since 1970, by which tokens end for everyone who can verify them.
-#[allow(clippy::disallowed_methods)] // Nothing that is replicated depends on it.
-pub(super) fn time_of_day() -> Duration {
-    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH);
-    since_1970.unwrap_or_default()
-}
-
-/// The user that the client's certificate is of. Not for what a proxy passes on: the certificate is the proxy's
+/// Returns the common name of the client certificate, unless a gateway proxied the request: the certificate is then the proxy's
 /// (CVE-2018-16886).
-fn certified(request: &request::Parts) -> Option<String> {
+fn certificate_user(request: &request::Parts) -> Option<String> {
     let certificate = request.extensions.get::<ClientCertificate>()?;
-    let is_passed_on = request.headers.contains_key("grpcgateway-accept");
-    (!is_passed_on).then(|| certificate.common_name.clone())
+    let is_proxied = request.headers.contains_key("grpcgateway-accept");
+    (!is_proxied).then(|| certificate.common_name.clone())
 }
 
 fn token(headers: &HeaderMap) -> Option<&str> {
@@ -159,63 +159,65 @@ fn token(headers: &HeaderMap) -> Option<&str> {
     Some(token.strip_prefix("Bearer ").unwrap_or(token))
 }
 
-/// gRPC services, and who is let in.
+/// gRPC services behind authentication.
 ///
-/// While users have to say who they are, handlers get the [`Caller`] as an extension of the request. What it may do with keys
-/// is looked at where the keys are known.
+/// While authentication is enabled, handlers receive the [`Caller`] as a request extension. Key permissions are checked where
+/// the keys are known.
 #[derive(Clone)]
-pub struct Guarded {
+pub struct AuthInterceptor {
     routes: Arc<Routes>,
-    guard: Option<Guard>,
+    authenticator: Option<Authenticator>,
 }
 
-impl Guarded {
-    /// Services for users.
-    pub fn new(routes: Routes, guard: Guard) -> Self {
+impl AuthInterceptor {
+    /// Authenticates all calls to `routes`.
+    pub fn new(routes: Routes, authenticator: Authenticator) -> Self {
         Self {
             routes: Arc::new(routes),
-            guard: Some(guard),
+            authenticator: Some(authenticator),
         }
     }
 
-    /// Services whose callers were identified before they could call.
-    pub fn open(routes: Routes) -> Self {
+    /// Skips authentication, for services whose callers are authenticated by the connection.
+    pub fn bypass(routes: Routes) -> Self {
         Self {
             routes: Arc::new(routes),
-            guard: None,
+            authenticator: None,
         }
     }
 
-    /// Has a call answered, or refuses it.
-    pub fn answer(&self, request: Request<Body>) -> Answer {
-        let guard = self.guard.as_ref();
-        let Some(guard) = guard.filter(|guard| guard.auth.is_enabled()) else {
-            return self.routes.answer(request);
+    /// Authorizes a call and passes it to its service.
+    pub fn dispatch(&self, request: Request<Body>) -> ResponseFuture {
+        let authenticator = self.authenticator.as_ref();
+        let Some(authenticator) =
+            authenticator.filter(|authenticator| authenticator.auth.is_enabled())
+        else {
+            return self.routes.dispatch(request);
         };
-        let (guard, routes) = (guard.clone(), Arc::clone(&self.routes));
+        let (authenticator, routes) = (authenticator.clone(), Arc::clone(&self.routes));
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
-            match guard.admit(&parts).await {
+            match authenticator.authorize(&parts).await {
                 Ok(caller) => parts.extensions.insert(caller),
                 Err(refusal) => return Ok(Status::from(refusal).into_http()),
             };
-            routes.answer(Request::from_parts(parts, body)).await
+            routes.dispatch(Request::from_parts(parts, body)).await
         })
     }
 }
 
-/// For callers in the same process.
-impl Service<Request<Body>> for Guarded {
+/// For in-process clients.
+impl Service<Request<Body>> for AuthInterceptor {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Answer;
+    type Future = ResponseFuture;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Poll::Ready(Ok(()))
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.answer(request)
+        self.dispatch(request)
     }
 }
 
@@ -223,9 +225,9 @@ impl Service<Request<Body>> for Guarded {
 mod tests {
     use super::*;
 
-    /// CVE-2018-16886: whoever came through a gateway was taken for the gateway.
+    /// CVE-2018-16886: clients of a gateway were authenticated as the gateway.
     #[test]
-    fn a_request_that_is_passed_on_is_not_of_whoever_passes_it_on() {
+    fn a_proxied_request_does_not_authenticate_as_the_proxy() {
         let sent = |headers: &[&str]| {
             let mut request = Request::builder().extension(ClientCertificate {
                 common_name: "gateway".to_owned(),
@@ -233,7 +235,7 @@ mod tests {
             for name in headers {
                 request = request.header(*name, "application/json");
             }
-            certified(&request.body(()).unwrap().into_parts().0)
+            certificate_user(&request.body(()).unwrap().into_parts().0)
         };
         assert_eq!(sent(&["accept"]).as_deref(), Some("gateway"));
         assert_eq!(sent(&["accept", "grpcgateway-accept"]), None);

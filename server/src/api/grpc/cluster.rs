@@ -1,17 +1,16 @@
-//! `etcdserverpb.Cluster`: who the members are, and changing that.
+//! `etcdserverpb.Cluster` handler: lists and changes the membership.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;
 use baton_proto::peer::member_change::Kind;
 use tonic::{Request, Response, Status};
 
-use super::auth_interceptor::Guard;
+use super::auth_interceptor::Authenticator;
 use crate::config::{Url, member_id};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
 
-/// The service.
 pub(super) struct Cluster {
     rpc: Context,
 }
@@ -22,9 +21,7 @@ impl Cluster {
     }
 
     async fn change(&self, caller: &Caller, change: Kind) -> Result<Vec<pb::Member>, RpcError> {
-        Guard::new(self.rpc.core.clone(), self.rpc.auth.clone())
-            .admit_again(caller)
-            .await?;
+        Authenticator::new(&self.rpc).recheck_root(caller).await?;
         Ok(self.rpc.core.change_members(change).await?)
     }
 
@@ -33,7 +30,7 @@ impl Cluster {
     }
 }
 
-/// Peer URLs in the order in which they count for the id of a member.
+/// Validates peer URLs and sorts them as the member ID derivation requires.
 fn peer_urls(urls: &[String]) -> Result<Vec<String>, RpcError> {
     let urls = Url::parse_peers(urls).map_err(|_| RpcError::MemberUrlsInvalid)?;
     Ok(urls.iter().map(Url::to_string).collect())
@@ -64,7 +61,7 @@ impl pb::cluster_server::Cluster for Cluster {
         let caller = self.rpc.admit(&request)?;
         let request = request.into_inner();
         let peer_ur_ls = peer_urls(&request.peer_ur_ls)?;
-        // Settled here, once: the leader and every later attempt mean the same member.
+        // The ID is chosen once here, so that the leader and all retries refer to the same member.
         let unique = self.rpc.core.unique_number();
         let member = pb::Member {
             id: member_id(&peer_ur_ls, "", Some(unique)),

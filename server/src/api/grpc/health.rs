@@ -1,4 +1,4 @@
-//! `grpc.health.v1.Health`: the member as a whole, under the empty name.
+//! `grpc.health.v1.Health` handler. Reports on the whole member, under the empty service name.
 
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
@@ -6,16 +6,16 @@ use tonic_health::server::{HealthReporter, HealthService};
 
 use crate::core::Core;
 
-/// The name that stands for all services.
+/// The service name that stands for the whole server.
 const WHOLE_MEMBER: &str = "";
 
-/// The service that tells what `reporter` was told.
+/// Returns a health service backed by `reporter`.
 pub(super) fn server(reporter: &HealthReporter) -> HealthServer<impl Health + use<>> {
     HealthServer::new(HealthService::from_health_reporter(reporter.clone()))
 }
 
-/// Reports whether this member serves: it is ready and not stopping. It also serves without a leader, as etcd does, since
-/// serializable reads need none.
+/// Reports `SERVING` while the member is ready and not stopping. As in etcd this requires no leader, because serializable reads
+/// need none.
 pub(super) async fn follow(core: Core, reporter: HealthReporter) {
     let mut stopping = core.stopping();
     let mut ready = core.ready();

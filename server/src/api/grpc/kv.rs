@@ -1,4 +1,4 @@
-//! `etcdserverpb.KV`: reads, writes, transactions, compactions.
+//! `etcdserverpb.KV` handler: ranges, writes, transactions and compaction.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::compare::CompareTarget;
@@ -19,15 +19,14 @@ use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::{header, metadata, validate};
 
-/// Pairs in the first message of a streamed range.
+/// Number of key-value pairs in the first message of a streamed range.
 const STREAM_FIRST_PAIRS: usize = 10;
 
-/// The service.
 pub(super) struct Kv {
     rpc: Context,
     ranges: Counter,
     txns: Counter,
-    /// How long ranges took: those that failed, and the others.
+    /// Range latency, indexed by success.
     range_times: [Histogram; 2],
 }
 
@@ -43,7 +42,7 @@ impl Kv {
         }
     }
 
-    /// Admits a write, which may have a name.
+    /// Admits a write and attaches its idempotency key, if any.
     fn admit<T>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
         Ok(Caller {
             retry_id: metadata::request_id(request.metadata())?,
@@ -76,7 +75,7 @@ impl Kv {
     ) -> Result<pb::TxnResponse, RpcError> {
         let Context { core, limits, .. } = &self.rpc;
         validate::txn(request, limits.max_txn_ops)?;
-        // A value may not be in memory.
+        // Comparing a value may require a disk read.
         let is_quick = |compare: &pb::Compare| {
             compare.range_end.is_empty() && compare.target() != CompareTarget::Value
         };
@@ -84,7 +83,7 @@ impl Kv {
         if !is_brief {
             core_thread::leave().await;
         }
-        // Conditions alone ask whether they hold now: nobody said that an old answer will do.
+        // A transaction of only comparisons has no serializable flag, so it must be linearizable.
         let only_compares = request.success.is_empty() && request.failure.is_empty();
         let is_serializable = !only_compares && all_ranges(request, |range| range.serializable);
         if !is_serializable && !planted(Mutant::LocalReads) {
@@ -209,7 +208,7 @@ impl pb::kv_server::Kv for Kv {
     }
 }
 
-/// Whether a transaction has nothing but ranges for which `holds`.
+/// Whether every operation is a range that satisfies `holds`.
 fn all_ranges(txn: &pb::TxnRequest, holds: impl Fn(&pb::RangeRequest) -> bool) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure);
     ops.all(|op| match &op.request {
@@ -218,12 +217,12 @@ fn all_ranges(txn: &pb::TxnRequest, holds: impl Fn(&pb::RangeRequest) -> bool) -
     })
 }
 
-/// Whether a read takes little time, as a rule: of one key as it is now.
+/// Whether a read is usually cheap: a single key at the current revision.
 fn is_brief(range: &pb::RangeRequest) -> bool {
     range.range_end.is_empty() && range.revision == 0
 }
 
-/// Whether a range in it is of an older revision.
+/// Whether any range, including nested ones, reads a specific revision.
 fn reads_history(txn: &pb::TxnRequest) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure);
     ops.any(|op| match &op.request {
@@ -233,8 +232,8 @@ fn reads_history(txn: &pb::TxnRequest) -> bool {
     })
 }
 
-/// Cuts the answer to a streamed range into messages near `bytes_wanted`: small at first, so that the
-/// client can begin. Only the last one has header, count and whether there is more.
+/// Splits a range response into messages of about `bytes_wanted`, starting small to reduce time to first byte. Only the last
+/// message carries `header`, `count` and `more`.
 fn chunks(response: pb::RangeResponse, bytes_wanted: usize) -> Vec<pb::RangeStreamResponse> {
     let pb::RangeResponse {
         header,

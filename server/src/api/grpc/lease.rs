@@ -1,4 +1,4 @@
-//! `etcdserverpb.Lease`: grant, revoke, keep alive, look at.
+//! `etcdserverpb.Lease` handler: grant, revoke, keepalive and inspection.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,10 +12,9 @@ use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::{header, metadata};
 
-/// Keepalives of one stream that are under way together.
+/// Maximum number of concurrent renewals per stream.
 const RENEWALS_IN_FLIGHT: usize = 256;
 
-/// The service.
 pub(super) struct Lease {
     rpc: Context,
 }
@@ -50,7 +49,7 @@ impl pb::lease_server::Lease for Lease {
 
     type LeaseKeepAliveStream = KeepAlives;
 
-    /// One response per request, in order. Renewals that come together are confirmed together.
+    /// Sends one response per request, in order. Concurrent renewals are confirmed as a batch.
     async fn lease_keep_alive(
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
@@ -130,7 +129,7 @@ impl pb::lease_server::Lease for Lease {
     }
 }
 
-/// Passes `items` on until an error, which is the last item, or until `end` says why to stop.
+/// Forwards `items` up to and including the first error, or until `end` yields a final status.
 fn end_with<T, S, E>(items: S, end: E) -> impl Stream<Item = Result<T, Status>>
 where
     S: Stream<Item = Result<T, Status>>,

@@ -1,4 +1,4 @@
-//! `etcdserverpb.Maintenance`: what an operator asks of a member.
+//! `etcdserverpb.Maintenance` handler: status, alarms, defragmentation, hashes, snapshots and leader transfer.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::AlarmType;
@@ -18,7 +18,6 @@ use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::{header, metadata};
 
-/// The service.
 pub(super) struct Maintenance {
     rpc: Context,
 }
@@ -71,9 +70,9 @@ impl pb::maintenance_server::Maintenance for Maintenance {
                 .iter()
                 .map(|(member, alarm)| format!("memberID:{member} alarm:{} ", alarm.as_str_name())),
         );
-        // Tools look for it, and JSON leaves out what is 0.
+        // Tools expect this field, and JSON omits zero values.
         let in_use = in_use.max(1);
-        // They divide by the size, and what is in use is a part of it.
+        // Tools divide by the size and expect it to include the bytes in use.
         let size = core.disk_bytes().max(in_use);
         Ok(Response::new(pb::StatusResponse {
             header: Some(pb::ResponseHeader {
@@ -149,7 +148,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         }
     }
 
-    /// etcd hashes its whole file; here nothing but the key space is worth comparing.
+    /// etcd hashes its whole database file; here only the key space is comparable.
     async fn hash(
         &self,
         request: Request<pb::HashRequest>,
@@ -192,7 +191,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         if target != core.member_id() {
             match core.transfer_leader(target).await {
                 Ok(next) if next == target => {}
-                // etcd waits for `target` until the time is over; it will not lead now.
+                // etcd would wait for `target` until the timeout and then return this error.
                 Ok(_) | Err(TransferError::Timeout) => {
                     return Err(RpcError::TimeoutLeaderTransfer.into());
                 }
@@ -203,7 +202,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         Ok(Response::new(pb::MoveLeaderResponse { header: None }))
     }
 
-    type SnapshotStream = snapshot::Answers;
+    type SnapshotStream = snapshot::Responses;
 
     async fn snapshot(
         &self,
@@ -211,15 +210,14 @@ impl pb::maintenance_server::Maintenance for Maintenance {
     ) -> Result<Response<Self::SnapshotStream>, Status> {
         let core = &self.rpc.core;
         metadata::admit(core, &request, metadata::Call::StreamOnLearner)?;
-        // Or the file would have room for all that is still to be removed.
+        // Otherwise the snapshot would include space for rows that compaction is about to remove.
         let compacted = core.state().read().compact_revision();
         self.rpc.compactor.mostly_removed(compacted).await;
         Ok(Response::new(snapshot::send(core).await?))
     }
 
-    /// Members of an older release run beside those of this one, and nothing new is stored while they do (`level.rs`). So
-    /// nothing has to be enabled before the first of them, and there is never anything to cancel: that is answered as in
-    /// etcd, with success.
+    /// Mixed-version clusters need no downgrade mode: the [`feature_level`] keeps new formats unused while an older member
+    /// runs. So there is nothing to enable, and cancelling succeeds as in etcd.
     async fn downgrade(
         &self,
         request: Request<pb::DowngradeRequest>,

@@ -1,9 +1,7 @@
-//! The gRPC services: one thin file each.
+//! gRPC handlers, one module per service.
 //!
-//! A handler admits the request ([`metadata`]), looks at its shape ([`validate`]), proposes it or waits
-//! until a read is safe, and maps the outcome: [`header`] and [`status`] are the only places that know
-//! what a response header and an error look like. What a request *does* is the state machine's
-//! business, when it takes effect the core's.
+//! A handler admits and validates a request, proposes it or waits for a read barrier, and builds the response, using the
+//! helpers in [`crate::rpc`]. Request semantics belong to the state machine and to [`crate::coordination`].
 
 mod auth;
 mod auth_interceptor;
@@ -15,7 +13,6 @@ mod kv;
 mod lease;
 mod lock;
 mod maintenance;
-
 mod routes;
 mod snapshot;
 mod watch;
@@ -39,21 +36,19 @@ use crate::apply::lessor::Lessor;
 use crate::auth::Auth;
 use crate::coordination::Coordinator;
 use crate::core::Core;
-use crate::maintenance::{auto_compact, corruption_check, reclaimer, rewrite};
 use crate::rpc::{Context, Limits};
 
-pub use auth_interceptor::{Guard, Guarded};
+pub use auth_interceptor::AuthInterceptor as Guarded; // TEMP-ALIAS
+pub use auth_interceptor::{AuthInterceptor, Authenticator};
 pub use routes::Routes;
 
-/// The version of etcd whose behaviour the wire has.
-pub const ETCD_VERSION: &str = crate::config::ETCD_VERSION;
-/// All services of a member.
+/// The gRPC services of a member.
 #[derive(Clone)]
 pub struct Services {
     rpc: Context,
     coordinator: Coordinator,
     health: HealthReporter,
-    /// The background work of `coordinator`, until it runs.
+    /// The coordinator's background future, until [`run`](Self::run) takes it.
     work: Arc<Mutex<Option<BoxFuture<'static, ()>>>>,
 }
 
@@ -66,7 +61,7 @@ impl fmt::Debug for Services {
 }
 
 impl Services {
-    /// The services over `core`. Nothing runs before [`run`](Self::run) does.
+    /// Creates the services. Background jobs start only with [`run`](Self::run).
     pub fn new(core: Core, lessor: Arc<Lessor>, auth: Arc<Auth>, limits: Limits) -> Self {
         let rpc = Context::new(core, lessor, auth, limits);
         let (coordinator, work) = Coordinator::new(rpc.clone());
@@ -78,8 +73,8 @@ impl Services {
         }
     }
 
-    /// Them, ready to be mounted.
-    pub fn routes(&self) -> Guarded {
+    /// Returns the router for all services, behind the auth interceptor.
+    pub fn routes(&self) -> AuthInterceptor {
         let decode_max = self.rpc.limits.message_bytes_max();
         macro_rules! sized {
             ($server:ident, $service:expr) => {
@@ -105,36 +100,27 @@ impl Services {
             ))
             .with(sized!(BatonServer, baton::Baton::new(&self.coordinator)))
             .with(health::server(&self.health));
-        Guarded::new(routes, self.guard())
+        AuthInterceptor::new(routes, self.authenticator())
     }
 
-    /// Who finds out who is calling.
-    pub fn guard(&self) -> Guard {
-        Guard::new(self.rpc.core.clone(), Arc::clone(&self.rpc.auth))
+    /// Returns an authenticator for the plain HTTP endpoints.
+    pub fn authenticator(&self) -> Authenticator {
+        Authenticator::new(&self.rpc)
     }
 
-    /// Removes compacted history and the keys of waiters that went away, gives disk space back, compacts by the clock and
-    /// reports readiness, for as long as it is polled.
+    /// Runs the coordinator, the maintenance jobs and health reporting until dropped.
     pub async fn run(&self) {
-        let core = &self.rpc.core;
+        let (rpc, core) = (&self.rpc, &self.rpc.core);
         let work = self.work.lock().take();
         tokio::join!(
             OptionFuture::from(work),
-            self.rpc.compactor.run(
-                core.state(),
-                core.compacted(),
-                || core.room_to_apply(),
-                |rows, written_anew| rewrite::remove(core, rows, written_anew),
-                |revision| rewrite::write_anew(
-                    core,
-                    &self.rpc.compactor,
-                    &self.rpc.admission,
-                    revision
-                ),
+            crate::maintenance::run(
+                core,
+                &rpc.compactor,
+                &rpc.admission,
+                rpc.limits.auto_compaction,
+                rpc.limits.data_checks
             ),
-            reclaimer::run(core, &self.rpc.compactor),
-            auto_compact::run(self.rpc.limits.auto_compaction, core.clone()),
-            corruption_check::run(self.rpc.limits.data_checks, core.clone()),
             health::follow(core.clone(), self.health.clone()),
         );
     }

@@ -1,7 +1,7 @@
-//! Finds the service that a call is for.
+//! Routes gRPC calls by service name.
 //!
-//! Every call passes here, and the paths of gRPC have one form. What a router for web pages does beyond that costs ten
-//! allocations for each call.
+//! Every call passes through here and all gRPC paths have the same form, so a map suffices. A general HTTP router costs ten
+//! more allocations per call.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -14,21 +14,21 @@ use tonic::body::Body;
 use tonic::server::NamedService;
 use tower::Service;
 
-/// The answer to a call, when it comes.
-pub type Answer = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+/// The future response to a call.
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
 
-type Call = Box<dyn Fn(Request<Body>) -> Answer + Send + Sync>;
+type Call = Box<dyn Fn(Request<Body>) -> ResponseFuture + Send + Sync>;
 
-/// gRPC services by their names.
+/// gRPC services by name.
 #[derive(Default)]
 pub struct Routes {
     services: BTreeMap<&'static str, Call>,
-    /// What is said to those who ask for another.
+    /// Error message for unknown services.
     unknown: &'static str,
 }
 
 impl Routes {
-    /// No services; calls of any other than those added are refused with `unknown`.
+    /// Creates an empty router that rejects unknown services with the message `unknown`.
     pub fn new(unknown: &'static str) -> Self {
         Self {
             unknown,
@@ -40,8 +40,12 @@ impl Routes {
     #[must_use]
     pub fn with<S>(mut self, service: S) -> Self
     where
-        S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future = Answer>
-            + NamedService
+        S: Service<
+                Request<Body>,
+                Response = Response<Body>,
+                Error = Infallible,
+                Future = ResponseFuture,
+            > + NamedService
             + Clone
             + Send
             + Sync
@@ -52,8 +56,8 @@ impl Routes {
         self
     }
 
-    /// Has a call answered.
-    pub fn answer(&self, request: Request<Body>) -> Answer {
+    /// Passes a call to its service.
+    pub fn dispatch(&self, request: Request<Body>) -> ResponseFuture {
         let path = request.uri().path();
         let name = path.get(1..).and_then(|path| path.split_once('/'));
         let service = name.and_then(|(name, _)| self.services.get(name));

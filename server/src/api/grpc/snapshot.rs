@@ -1,4 +1,4 @@
-//! A backup, sent to a client piece by piece while writes go on.
+//! The Snapshot RPC: streams a backup to the client without blocking writes.
 
 use std::cell::Cell;
 use std::io::{self, Write};
@@ -22,56 +22,56 @@ use crate::core::Core;
 use crate::rpc::error::RpcError;
 use crate::storage::backup::Backup;
 
-/// Bytes in a message, as in etcd's.
-const PIECE_BYTES: usize = 32 << 10;
-/// Messages that are made before the client takes them.
-const PIECES_AHEAD: usize = 32;
-/// While there are writes, the thread that makes the pieces takes one part in so many of all processors' time. With a low priority instead, it would hardly
-/// get on where something else keeps them busy.
-const SHARE: u32 = 40;
+/// Chunk size, as in etcd.
+const CHUNK_BYTES: usize = 32 << 10;
+/// Number of chunks buffered ahead of the client.
+const CHUNKS_BUFFERED: usize = 32;
+/// Under write load the backup thread uses 1/N of the CPU time of all cores. A low priority instead would starve it on a busy
+/// machine.
+const CPU_SHARE_DIVISOR: u32 = 40;
 
-/// What a client receives.
-pub(super) type Answers = ReceiverStream<Result<SnapshotResponse, Status>>;
+/// The response stream.
+pub(super) type Responses = ReceiverStream<Result<SnapshotResponse, Status>>;
 
-/// Begins to send this member's state as it is now: the file, and at last its SHA-256.
+/// Starts streaming the current state: the backup file, then its SHA-256.
 ///
 /// # Errors
 /// The state store fails.
-pub(super) async fn send(core: &Core) -> Result<Answers, Status> {
+pub(super) async fn send(core: &Core) -> Result<Responses, Status> {
     let view = core.state_view().await;
     let (view, size) = view.map_err(|error| failed(&error))?;
-    let (answers, receiver) = mpsc::channel(PIECES_AHEAD);
-    let pace = Pace {
+    let (responses, receiver) = mpsc::channel(CHUNKS_BUFFERED);
+    let throttle = Throttle {
         applied: core.shared.applied.clone(),
         last: Cell::default(),
-        rest: rest_after_work(),
+        rest: sleep_ratio(),
     };
     let version = ClusterVersion::of(&core.state().read());
     let version = version.map_or_else(String::new, ClusterVersion::of_storage);
     let work = move || {
         let started = Instant::now();
         let rest = || {
-            if answers.is_closed() {
+            if responses.is_closed() {
                 return Err(io::ErrorKind::BrokenPipe.into());
             }
-            pace.rest();
+            throttle.rest();
             Ok(())
         };
         let sent = Backup::new(view, size, &rest).and_then(|backup| {
             let layout = backup.layout()?;
-            let out = Pieces {
-                answers: &answers,
+            let out = ChunkSender {
+                responses: &responses,
                 remaining: layout.bytes(),
                 version,
             };
-            out.send_all(|pages| backup.write(layout, pages))
+            out.send_all(|writer| backup.write(layout, writer))
         });
         match sent {
             Ok(()) => record(started.elapsed()),
-            // Its client went away.
+            // The client disconnected.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
             Err(error) => {
-                let _ = answers.blocking_send(Err(failed(&error)));
+                let _ = responses.blocking_send(Err(failed(&error)));
             }
         }
     };
@@ -95,21 +95,21 @@ fn failed(error: &io::Error) -> Status {
     RpcError::BackupFailed.into()
 }
 
-/// How many times as long as the work before a rest is.
-fn rest_after_work() -> u32 {
+/// Returns the ratio of sleep time to CPU time.
+fn sleep_ratio() -> u32 {
     let processors = std::thread::available_parallelism().map_or(1, |count| count.get() as u32);
-    (SHARE / processors).saturating_sub(1).max(1)
+    (CPU_SHARE_DIVISOR / processors).saturating_sub(1).max(1)
 }
 
-/// Leaves the member to its writers, if there are any.
-struct Pace {
+/// Slows the backup down while entries are being applied.
+struct Throttle {
     applied: watch::Receiver<Option<LogId>>,
-    /// The last entry applied, and this thread's processor time, after the last rest.
+    /// The last applied entry and this thread's CPU time, as of the previous pause.
     last: Cell<(Option<LogId>, Duration)>,
     rest: u32,
 }
 
-impl Pace {
+impl Throttle {
     #[allow(clippy::disallowed_methods)] // The thread has nothing else to do.
     fn rest(&self) {
         let (last, before) = self.last.get();
@@ -121,34 +121,37 @@ impl Pace {
     }
 }
 
-/// What the client gets, in the order in which it is made.
-struct Pieces<'a> {
-    answers: &'a mpsc::Sender<Result<SnapshotResponse, Status>>,
-    /// Bytes that are yet to come, without the SHA-256.
+/// Sends chunks to the client in order.
+struct ChunkSender<'a> {
+    responses: &'a mpsc::Sender<Result<SnapshotResponse, Status>>,
+    /// Bytes still to send, excluding the SHA-256.
     remaining: u64,
-    /// That of the cluster's storage, as etcd tells it.
+    /// The storage version, in etcd's format.
     version: String,
 }
 
-impl Pieces<'_> {
-    /// Sends what `write` writes, and then its SHA-256. Another thread computes that, for it takes a quarter of the time.
-    fn send_all(mut self, write: impl FnOnce(&mut Pages) -> io::Result<()>) -> io::Result<()> {
-        let (pieces, made) = sync_channel::<Bytes>(PIECES_AHEAD);
+impl ChunkSender<'_> {
+    /// Sends the output of `write`, then its SHA-256. Hashing is a quarter of the work, so it has its own thread.
+    fn send_all(
+        mut self,
+        write: impl FnOnce(&mut ChunkWriter) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let (chunks, made) = sync_channel::<Bytes>(CHUNKS_BUFFERED);
         std::thread::scope(|scope| {
             let sending = scope.spawn(move || {
                 let mut hash = Context::new(&SHA256);
-                for piece in made {
-                    hash.update(&piece);
-                    self.send(piece)?;
+                for chunk in made {
+                    hash.update(&chunk);
+                    self.send(chunk)?;
                 }
                 Ok::<_, io::Error>((self, hash))
             });
-            let mut pages = Pages {
-                pieces,
-                piece: BytesMut::with_capacity(PIECE_BYTES),
+            let mut writer = ChunkWriter {
+                chunks,
+                chunk: BytesMut::with_capacity(CHUNK_BYTES),
             };
-            let written = write(&mut pages);
-            drop(pages);
+            let written = write(&mut writer);
+            drop(writer);
             let sent = sending.join().unwrap_or_else(|panic| resume_unwind(panic));
             let (mut this, hash) = sent?;
             written?;
@@ -158,40 +161,40 @@ impl Pieces<'_> {
 
     fn send(&mut self, blob: Bytes) -> io::Result<()> {
         self.remaining = self.remaining.saturating_sub(blob.len() as u64);
-        let piece = SnapshotResponse {
+        let chunk = SnapshotResponse {
             header: None,
             remaining_bytes: self.remaining,
             blob,
             version: self.version.clone(),
         };
-        let sent = self.answers.blocking_send(Ok(piece));
+        let sent = self.responses.blocking_send(Ok(chunk));
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }
 
-/// Takes the file, and passes it on in pieces.
-struct Pages {
-    pieces: SyncSender<Bytes>,
-    piece: BytesMut,
+/// Splits the backup file into chunks.
+struct ChunkWriter {
+    chunks: SyncSender<Bytes>,
+    chunk: BytesMut,
 }
 
-impl Write for Pages {
+impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let taken = bytes.len().min(PIECE_BYTES - self.piece.len());
-        self.piece.extend_from_slice(&bytes[..taken]);
-        if self.piece.len() == PIECE_BYTES {
+        let taken = bytes.len().min(CHUNK_BYTES - self.chunk.len());
+        self.chunk.extend_from_slice(&bytes[..taken]);
+        if self.chunk.len() == CHUNK_BYTES {
             self.flush()?;
         }
         Ok(taken)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        if self.piece.is_empty() {
+        if self.chunk.is_empty() {
             return Ok(());
         }
-        let next = BytesMut::with_capacity(PIECE_BYTES);
-        let piece = std::mem::replace(&mut self.piece, next);
-        let sent = self.pieces.send(piece.freeze());
+        let next = BytesMut::with_capacity(CHUNK_BYTES);
+        let chunk = std::mem::replace(&mut self.chunk, next);
+        let sent = self.chunks.send(chunk.freeze());
         sent.map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }

@@ -1,4 +1,4 @@
-//! Who may ask: origins of web pages, and names under which this server may be addressed.
+//! CORS and the host allowlist (`--cors`, `--host-whitelist`).
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,

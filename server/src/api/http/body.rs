@@ -1,4 +1,4 @@
-//! Bodies of plain HTTP requests, read within limits of size and time.
+//! HTTP request bodies, read with a size limit and a timeout.
 
 use std::time::Duration;
 
@@ -26,7 +26,7 @@ pub struct RequestBody {
 
 /// Why a body was not read to its end.
 #[derive(Clone, Debug)]
-pub struct Unread {
+pub struct BodyError {
     /// What to answer with.
     pub status: StatusCode,
     /// What to say.
@@ -46,7 +46,7 @@ impl RequestBody {
     ///
     /// # Errors
     /// The body is too long, comes too slowly or is broken.
-    pub async fn read(mut self, bytes_max: usize) -> Result<Bytes, Unread> {
+    pub async fn read(mut self, bytes_max: usize) -> Result<Bytes, BodyError> {
         let Some(incoming) = &mut self.incoming else {
             return Ok(Bytes::new());
         };
@@ -56,7 +56,7 @@ impl RequestBody {
         }
         let Ok(body) = tokio::time::timeout(READ_TIMEOUT, read(incoming, bytes_max)).await else {
             let seconds = READ_TIMEOUT.as_secs();
-            return Err(Unread {
+            return Err(BodyError {
                 status: StatusCode::REQUEST_TIMEOUT,
                 reason: format!("the request's body did not arrive within {seconds} seconds"),
             });
@@ -67,7 +67,7 @@ impl RequestBody {
     }
 
     /// It in pieces, as they come. They may come for as long as the connection stands.
-    pub fn into_chunks(self) -> impl Stream<Item = Result<Bytes, Unread>> {
+    pub fn into_chunks(self) -> impl Stream<Item = Result<Bytes, BodyError>> {
         stream::unfold(self, |mut body| async {
             match next(body.incoming.as_mut()?).await {
                 Some(chunk) => Some((chunk, body)),
@@ -90,9 +90,9 @@ impl Drop for RequestBody {
     }
 }
 
-async fn next(incoming: &mut Incoming) -> Option<Result<Bytes, Unread>> {
+async fn next(incoming: &mut Incoming) -> Option<Result<Bytes, BodyError>> {
     loop {
-        let frame = incoming.frame().await?.map_err(|error| Unread {
+        let frame = incoming.frame().await?.map_err(|error| BodyError {
             status: StatusCode::BAD_REQUEST,
             reason: format!("cannot read the request's body: {error}"),
         });
@@ -103,7 +103,7 @@ async fn next(incoming: &mut Incoming) -> Option<Result<Bytes, Unread>> {
     }
 }
 
-async fn read(incoming: &mut Incoming, bytes_max: usize) -> Result<Bytes, Unread> {
+async fn read(incoming: &mut Incoming, bytes_max: usize) -> Result<Bytes, BodyError> {
     let mut body = BytesMut::new();
     while let Some(chunk) = next(incoming).await.transpose()? {
         if chunk.len() > bytes_max - body.len() {
@@ -114,8 +114,8 @@ async fn read(incoming: &mut Incoming, bytes_max: usize) -> Result<Bytes, Unread
     Ok(body.freeze())
 }
 
-fn too_long(bytes_max: usize) -> Unread {
-    Unread {
+fn too_long(bytes_max: usize) -> BodyError {
+    BodyError {
         status: StatusCode::PAYLOAD_TOO_LARGE,
         reason: format!("the request's body is longer than the limit of {bytes_max} bytes"),
     }

@@ -1,4 +1,4 @@
-//! Whether this member is well: `/health` as one verdict, `/livez` and `/readyz` check by check.
+//! Health endpoints: `/health` gives one verdict, `/livez` and `/readyz` report individual checks.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Plain HTTP beside gRPC: health checks, version, metrics.
+//! The plain HTTP router: health, version, metrics and debug endpoints, and mounts for the gateway, the web UI and v2.
 
 mod access;
 mod body;
@@ -22,9 +22,9 @@ use crate::config::ETCD_VERSION;
 use crate::storage::state_hash::StateHash;
 use crate::telemetry::metrics::{self, Metrics};
 use access::Access;
-pub use body::{RequestBody, Unread};
-pub use routes::{MOUNTS, page_paths};
-use routes::{Page, RPC_MOUNTS};
+pub use body::{BodyError, RequestBody};
+use routes::Page;
+pub use routes::{MOUNTS, RPC_MOUNTS, page_paths};
 
 /// An answer, whole or a stream.
 ///
@@ -73,7 +73,7 @@ pub struct Encrypted;
 /// Among the extensions of a request that asks for another protocol: what has to be held for as long as that is spoken, so
 /// that the connection counts as open.
 #[derive(Clone)]
-pub struct Held(pub Arc<dyn Any + Send + Sync>);
+pub struct UpgradeGuard(pub Arc<dyn Any + Send + Sync>);
 
 /// Answers plain HTTP requests.
 pub struct Http {
@@ -275,14 +275,21 @@ fn chaos_points(request: &request::Parts) -> Answer {
 
 /// Answers only a GET.
 async fn get(request: &request::Parts, answer: impl Future<Output = Answer>) -> Answer {
-    if request.method == Method::GET {
-        return answer.await;
+    match refused_method(request, "GET") {
+        Some(refusal) => refusal,
+        None => answer.await,
+    }
+}
+
+/// The refusal of a method that is not among the `allowed`.
+pub(crate) fn refused_method(request: &request::Parts, allowed: &'static str) -> Option<Answer> {
+    if allowed.split(',').any(|method| request.method == method) {
+        return None;
     }
     let mut refusal = error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
-    refusal
-        .headers_mut()
-        .insert(ALLOW, HeaderValue::from_static("GET"));
-    refusal
+    let allowed = HeaderValue::from_static(allowed);
+    refusal.headers_mut().insert(ALLOW, allowed);
+    Some(refusal)
 }
 
 /// A whole answer.

@@ -1,10 +1,10 @@
-//! What the pages tell of a running member.
+//! Connects the HTTP endpoints to a running member.
 
 use baton_proto::etcdserverpb::AlarmType;
 use http::StatusCode;
 
 use super::{Probe, error};
-use crate::api::grpc::Guard;
+use crate::api::grpc::Authenticator;
 use crate::base::cluster_version::ClusterVersion;
 use crate::base::feature_level;
 use crate::core::Core;
@@ -13,7 +13,7 @@ use crate::telemetry::metrics::Facts;
 
 impl Probe {
     /// Of the member behind `core`; `quota_bytes` is what it was configured with.
-    pub fn of(core: Core, guard: Guard, quota_bytes: Option<u64>) -> Self {
+    pub fn of(core: Core, authenticator: Authenticator, quota_bytes: Option<u64>) -> Self {
         let (local, linearizable, members) = (core.clone(), core.clone(), core.clone());
         let hashes = core.clone();
         Self {
@@ -34,9 +34,9 @@ impl Probe {
             }),
             members: Box::new(move || members.state().read().members().values().cloned().collect()),
             refusal: Box::new(move |request| {
-                let guard = guard.clone();
+                let authenticator = authenticator.clone();
                 Box::pin(async move {
-                    let refusal = guard.admit_to_everything(&request).await.err()?;
+                    let refusal = authenticator.require_root(&request).await.err()?;
                     let status = match refusal {
                         RpcError::PermissionDenied => StatusCode::FORBIDDEN,
                         _ => StatusCode::UNAUTHORIZED,

@@ -6,7 +6,7 @@ use super::health::Check;
 /// Path prefixes that other modules serve on the client port.
 pub const MOUNTS: [&str; 6] = ["/v1/", "/v3/", "/v3alpha/", "/v3beta/", "/v2/", "/ui"];
 /// The mounts of the gRPC gateway.
-pub(super) const RPC_MOUNTS: &[&str] = MOUNTS.as_slice().split_at(4).0;
+pub const RPC_MOUNTS: &[&str] = MOUNTS.as_slice().split_at(4).0;
 
 /// A page that this module serves itself.
 #[derive(Clone, Copy, Debug)]

@@ -1,3 +1,5 @@
+//! Tests of the HTTP endpoints against a fake member.
+
 use baton_proto::log::LogId;
 
 use super::*;

@@ -1,13 +1,12 @@
-//! Which connections a member keeps when file descriptors run short.
+//! Limits connections when file descriptors run low.
 //!
-//! A member that cannot open the next file of its log or state has to stop, so connections never take the last
-//! descriptors. The kernel hands out the lowest free number: a new connection's own number says that at least as many are
-//! in use.
+//! A member that cannot open its next WAL or state file must stop, so connections never take the last descriptors. The kernel
+//! allocates the lowest free number, so a new connection's descriptor is a lower bound on the number in use.
 //!
-//! Near the limit, every new connection closes the one that has been in its TLS handshake longest, and none is accepted before
-//! that is gone: whoever connects and says nothing keeps nobody out. Else it closes the one that has been idle longest, whose
-//! client connects again when it needs to. If none is idle, new clients are refused. They still get health checks and metrics,
-//! since restarting the member would not help.
+//! Near the limit, each new connection evicts the oldest pending TLS handshake, and accepting pauses until that has closed;
+//! silent connections therefore cannot lock clients out. Without pending handshakes, the longest-idle connection is evicted,
+//! and its client reconnects on demand. If none is idle, new clients are rejected except for health checks and metrics, because
+//! restarting the member would not help.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -21,23 +20,22 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// Descriptors that no connection takes, or half of all if that is less; etcd reserves as many. A state of many gigabytes
-/// needs about 50 for the tables it keeps open and compacts, and another 50 while a snapshot replaces it; the log needs 10.
+/// Descriptors reserved for files, as in etcd, capped at half the limit. A multi-gigabyte state store needs about 50 for open
+/// tables and compaction and another 50 while a snapshot replaces it; the WAL needs 10.
 const RESERVED_MAX: u64 = 150;
-/// Descriptors only for other members and monitoring, or an eighth of all if that is less.
+/// Descriptors reserved for peers and monitoring, capped at an eighth of the limit.
 const PRIVILEGED_MAX: u64 = 50;
-/// What a member has open before the first client connects, and room for a few clients.
+/// Descriptors in use at startup, plus room for a few clients.
 const BASE: u64 = 40;
-/// What every thread that serves clients has open.
+/// Descriptors per RPC thread.
 const PER_THREAD: u64 = 4;
-/// Only a connection that was idle for so long is closed in favour of others. Some clients reconnect at once, and would
-/// otherwise push each other out forever.
+/// Minimum idle time before eviction. Some clients reconnect immediately and would otherwise evict each other forever.
 const IDLE_MIN: Duration = Duration::from_secs(10);
-/// How long a connection that may only fetch a page has to ask for it.
-const PAGE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Lifetime of a monitoring-only connection that sends no request.
+const MONITORING_TIMEOUT: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// The limit of open files is too low to serve anybody.
+/// The open file limit is too low to serve clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "this process may open {limit} files, but needs at least {needed}: raise the limit with `ulimit -n {needed}` in the \
@@ -48,21 +46,21 @@ pub struct TooFewFiles {
     needed: u64,
 }
 
-/// The connections of all listeners. Cheap to clone.
+/// Tracks and limits the connections of all listeners. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Slots {
+pub struct ConnectionLimiter {
     shared: Arc<Shared>,
 }
 
 #[derive(Debug)]
 struct Shared {
     limit: u64,
-    /// Clients are served on descriptors below this one.
+    /// Exclusive upper bound of descriptors for clients.
     clients_end: u64,
-    /// Other members and monitoring get those up to here, too.
+    /// Exclusive upper bound of descriptors for peers and monitoring.
     end: u64,
     table: Mutex<Table>,
-    /// Notified when no handshake is [left](Table::leaving) that was told to end.
+    /// Notified when [`Table::evicting`] becomes empty.
     has_room: Notify,
 }
 
@@ -70,11 +68,11 @@ struct Shared {
 struct Table {
     next_id: u64,
     connections: BTreeMap<u64, Arc<Connection>>,
-    /// Those in their handshake: nobody knows yet who connected.
+    /// Connections in their TLS handshake, which are still unauthenticated.
     handshakes: BTreeSet<u64>,
-    /// Those that were told to end while they were.
-    leaving: BTreeSet<u64>,
-    /// When descriptors ran short last, and how many connections there were.
+    /// Evicted connections whose handshake has not ended yet.
+    evicting: BTreeSet<u64>,
+    /// Time and connection count of the last descriptor shortage.
     crowded: Option<(Instant, usize)>,
     warned: Option<Instant>,
 }
@@ -84,7 +82,7 @@ struct Connection {
     activity: Mutex<Activity>,
     /// Notified when the connection should close.
     close: Notify,
-    is_for_pages: bool,
+    is_monitoring_only: bool,
 }
 
 #[derive(Debug)]
@@ -95,7 +93,7 @@ struct Activity {
     is_closing: bool,
 }
 
-impl Slots {
+impl ConnectionLimiter {
     /// Raises the soft limit of open files to the hard one, for a server with `threads` threads.
     ///
     /// # Errors
@@ -122,7 +120,7 @@ impl Slots {
         Ok(Self::within(limit))
     }
 
-    /// For a process that may open `limit` files.
+    /// Creates a limiter for a process that may open `limit` files.
     pub(super) fn within(limit: u64) -> Self {
         let end = limit - RESERVED_MAX.min(limit / 2);
         Self {
@@ -136,17 +134,17 @@ impl Slots {
         }
     }
 
-    /// The slot of a new connection on `descriptor`, or `None` if it has to be closed at once.
+    /// Registers a new connection on `descriptor`. Returns `None` if it must be closed immediately.
     pub(super) fn take(&self, descriptor: RawFd, is_client: bool) -> Option<Slot> {
         let in_use = u64::from(descriptor.unsigned_abs());
         let Shared {
             clients_end, end, ..
         } = *self.shared;
         let mut table = self.shared.table.lock();
-        // Early enough that the idle ones are gone before the limit is reached.
+        // Start evicting early, so that idle connections close before the limit is reached.
         let is_near = in_use >= clients_end - clients_end / 8;
         if table.is_crowded(is_near) {
-            if table.close_idle() {
+            if table.evict_one() {
                 metrics::counter!("baton_idle_connections_closed_total").increment(1);
             }
             self.warn(&mut table);
@@ -163,34 +161,34 @@ impl Slots {
                 is_closing: false,
             }),
             close: Notify::new(),
-            is_for_pages: is_client && in_use >= clients_end,
+            is_monitoring_only: is_client && in_use >= clients_end,
         });
         let id = table.next_id;
         table.next_id += 1;
         table.connections.insert(id, Arc::clone(&connection));
         Some(Slot {
-            slots: self.clone(),
+            limiter: self.clone(),
             id,
             connection,
         })
     }
 
-    /// Waits until the handshakes have ended that were to make room. They do so at once.
+    /// Waits until all evicted handshakes have ended, which is normally immediate.
     pub(super) async fn room(&self) {
         loop {
             let mut has_room = pin!(self.shared.has_room.notified());
             has_room.as_mut().enable();
-            if self.shared.table.lock().leaving.is_empty() {
+            if self.shared.table.lock().evicting.is_empty() {
                 return;
             }
             has_room.await;
         }
     }
 
-    /// A handshake has ended, in one way or another.
+    /// Records that a handshake has completed or failed.
     fn handshake_ended(&self, table: &mut Table, id: u64) {
         table.handshakes.remove(&id);
-        if table.leaving.remove(&id) && table.leaving.is_empty() {
+        if table.evicting.remove(&id) && table.evicting.is_empty() {
             self.shared.has_room.notify_waiters();
         }
     }
@@ -215,7 +213,7 @@ impl Slots {
     }
 }
 
-/// Counts a client that was turned away for lack of descriptors.
+/// Counts a client rejected for lack of descriptors.
 pub(super) fn count_refusal() {
     metrics::counter!("baton_connections_refused_total").increment(1);
 }
@@ -232,8 +230,8 @@ impl Table {
         may
     }
 
-    /// Whether somebody has to make room for a newcomer, whose descriptor may be near the limit. If it is not, it may be that of a
-    /// connection that made room for the one before.
+    /// Whether a new connection must evict another. A low descriptor does not rule this out: it may have been freed by the
+    /// previous eviction.
     fn is_crowded(&mut self, is_near: bool) -> bool {
         let (now, size) = (Instant::now(), self.connections.len());
         if is_near {
@@ -243,14 +241,13 @@ impl Table {
         crowded.is_some_and(|(since, limit)| size >= limit && now - since < IDLE_MIN)
     }
 
-    /// Tells the connection that has been in its handshake longest to close, else the one that has been idle longest, if that
-    /// is long enough.
-    fn close_idle(&mut self) -> bool {
+    /// Evicts the oldest handshake, or else the longest-idle connection if it has been idle for [`IDLE_MIN`].
+    fn evict_one(&mut self) -> bool {
         if let Some(id) = self.handshakes.pop_first()
             && let Some(silent) = self.connections.get(&id)
         {
-            silent.make_room();
-            self.leaving.insert(id);
+            silent.evict();
+            self.evicting.insert(id);
             return true;
         }
         let idle = self.connections.values().filter_map(|connection| {
@@ -260,7 +257,7 @@ impl Table {
         });
         match idle.min_by_key(|(since, _)| *since) {
             Some((since, connection)) if since.elapsed() >= IDLE_MIN => {
-                connection.make_room();
+                connection.evict();
                 true
             }
             _ => false,
@@ -269,40 +266,40 @@ impl Table {
 }
 
 impl Connection {
-    fn make_room(&self) {
+    fn evict(&self) {
         self.activity.lock().is_closing = true;
         self.close.notify_one();
     }
 }
 
-/// Held by a connection for as long as it is open.
+/// RAII registration of an open connection.
 #[derive(Debug)]
 pub(super) struct Slot {
-    slots: Slots,
+    limiter: ConnectionLimiter,
     id: u64,
     connection: Arc<Connection>,
 }
 
 impl Slot {
-    /// Whether this client came too late for anything but health checks and metrics.
-    pub(super) fn is_for_pages(&self) -> bool {
-        self.connection.is_for_pages
+    /// Whether this connection is over the client limit and may only fetch health checks and metrics.
+    pub(super) fn is_monitoring_only(&self) -> bool {
+        self.connection.is_monitoring_only
     }
 
-    /// The connection may make room for others at any time until the handshake has [ended](Self::end_handshake).
+    /// Makes the connection evictable at any time until [`end_handshake`](Self::end_handshake).
     pub(super) fn begin_handshake(&self) {
-        let mut table = self.slots.shared.table.lock();
+        let mut table = self.limiter.shared.table.lock();
         table.handshakes.insert(self.id);
     }
 
-    /// It counts as any other from now on.
+    /// Marks the connection as established; from now on it is evicted only when idle.
     pub(super) fn end_handshake(&self) {
-        let mut table = self.slots.shared.table.lock();
-        self.slots.handshake_ended(&mut table, self.id);
+        let mut table = self.limiter.shared.table.lock();
+        self.limiter.handshake_ended(&mut table, self.id);
         self.connection.activity.lock().idle_since = Instant::now();
     }
 
-    /// How many calls are in progress.
+    /// Returns the number of calls in progress.
     pub(super) fn calls(&self) -> usize {
         self.connection.activity.lock().calls
     }
@@ -313,11 +310,11 @@ impl Slot {
         CallInProgress(Arc::clone(&self.connection))
     }
 
-    /// Waits until the connection should close to make room for others.
+    /// Waits until the connection is evicted.
     pub(super) async fn closing(&self) {
         let close = self.connection.close.notified();
-        if self.is_for_pages() {
-            let _ = tokio::time::timeout(PAGE_TIMEOUT, close).await;
+        if self.is_monitoring_only() {
+            let _ = tokio::time::timeout(MONITORING_TIMEOUT, close).await;
         } else {
             close.await;
         }
@@ -344,9 +341,9 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut table = self.slots.shared.table.lock();
+        let mut table = self.limiter.shared.table.lock();
         table.connections.remove(&self.id);
-        self.slots.handshake_ended(&mut table, self.id);
+        self.limiter.handshake_ended(&mut table, self.id);
     }
 }
 
@@ -359,7 +356,7 @@ impl Drop for CallInProgress {
         let mut activity = self.0.activity.lock();
         activity.calls -= 1;
         activity.idle_since = Instant::now();
-        if self.0.is_for_pages {
+        if self.0.is_monitoring_only {
             self.0.close.notify_one();
         }
     }
@@ -372,8 +369,8 @@ mod tests {
     /// With 400 files, clients are served on the first 200.
     const CLIENTS_END: RawFd = 200;
 
-    fn slots() -> Slots {
-        Slots::within(400)
+    fn limiter() -> ConnectionLimiter {
+        ConnectionLimiter::within(400)
     }
 
     async fn is_closing(slot: &Slot) -> bool {
@@ -383,8 +380,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn near_the_limit_the_connection_that_was_idle_longest_makes_room() {
-        let slots = slots();
-        let take = |descriptor| slots.take(descriptor, true).unwrap();
+        let limiter = limiter();
+        let take = |descriptor| limiter.take(descriptor, true).unwrap();
         let busy = take(10);
         let call = busy.begin_call();
         let (first, second) = (take(11), take(12));
@@ -407,9 +404,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn handshakes_make_room_before_anybody_who_is_known() {
-        let slots = slots();
-        let take = |descriptor| slots.take(descriptor, true).unwrap();
+    async fn handshakes_are_evicted_before_established_connections() {
+        let limiter = limiter();
+        let take = |descriptor| limiter.take(descriptor, true).unwrap();
         let known = take(10);
         tokio::time::advance(IDLE_MIN).await;
         let [silent, done] = [11, 12].map(take);
@@ -425,10 +422,10 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn whoever_comes_on_the_descriptor_of_one_that_made_room_needs_room_as_well() {
-        let slots = slots();
+    async fn reusing_an_evicted_descriptor_evicts_another_connection() {
+        let limiter = limiter();
         let take = |descriptor| {
-            let slot = slots.take(descriptor, true).unwrap();
+            let slot = limiter.take(descriptor, true).unwrap();
             slot.begin_handshake();
             slot
         };
@@ -439,50 +436,55 @@ mod tests {
         let _newcomer = take(10);
         assert!(is_closing(&second).await);
         drop(second);
-        // Whatever else took them may have given them back.
+        // The shortage may have passed.
         tokio::time::advance(IDLE_MIN).await;
         let _newcomer = take(11);
         assert!(!is_closing(&third).await);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn there_is_room_once_the_handshakes_have_ended_that_were_to_make_it() {
-        let slots = slots();
+    async fn accepting_resumes_once_evicted_handshakes_end() {
+        let limiter = limiter();
         let has_room = async || {
-            let room = tokio::time::timeout(Duration::ZERO, slots.room());
+            let room = tokio::time::timeout(Duration::ZERO, limiter.room());
             room.await.is_ok()
         };
-        let [silent, done] = [10, 11].map(|descriptor| slots.take(descriptor, true).unwrap());
+        let [silent, done] = [10, 11].map(|descriptor| limiter.take(descriptor, true).unwrap());
         silent.begin_handshake();
         done.begin_handshake();
         assert!(has_room().await);
-        let _newcomers = [(); 2].map(|()| slots.take(CLIENTS_END - 1, true));
+        let _newcomers = [(); 2].map(|()| limiter.take(CLIENTS_END - 1, true));
         assert!(!has_room().await);
         drop(silent);
         assert!(!has_room().await);
-        // It goes, too, but may take its time.
+        // This one is evicted too, but closes gracefully.
         done.end_handshake();
         assert!(has_room().await);
         assert!(is_closing(&done).await);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn beyond_the_limit_clients_get_pages_and_members_and_monitoring_everything() {
-        let slots = slots();
-        assert!(!slots.take(CLIENTS_END - 1, true).unwrap().is_for_pages());
-        let late = slots.take(CLIENTS_END, true).unwrap();
-        assert!(late.is_for_pages());
+    async fn over_the_limit_clients_get_only_monitoring_and_peers_are_still_served() {
+        let limiter = limiter();
+        assert!(
+            !limiter
+                .take(CLIENTS_END - 1, true)
+                .unwrap()
+                .is_monitoring_only()
+        );
+        let late = limiter.take(CLIENTS_END, true).unwrap();
+        assert!(late.is_monitoring_only());
         assert!(!is_closing(&late).await);
         drop(late.begin_call());
         assert!(is_closing(&late).await, "it has its page");
-        assert!(slots.take(225, true).is_none());
-        assert!(!slots.take(225, false).unwrap().is_for_pages());
-        assert!(slots.take(250, false).is_none());
+        assert!(limiter.take(225, true).is_none());
+        assert!(!limiter.take(225, false).unwrap().is_monitoring_only());
+        assert!(limiter.take(250, false).is_none());
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_connection_is_idle_from_the_end_of_its_last_call() {
-        let slot = slots().take(10, true).unwrap();
+        let slot = limiter().take(10, true).unwrap();
         let time = Duration::from_secs(3);
         let call = slot.begin_call();
         let idle = tokio::time::timeout(10 * time, slot.idle_for(time));

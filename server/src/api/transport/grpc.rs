@@ -1,10 +1,9 @@
-//! One gRPC call: handed to its service, counted, and its deadline kept.
+//! Per-call gRPC middleware: dispatch, metrics and deadline enforcement.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use crate::api::grpc::Guarded;
 use bytes::Bytes;
 use futures_util::future::{Either, FutureExt};
 use http::{HeaderMap, Request, Response};
@@ -13,6 +12,7 @@ use tonic::{Code, Status};
 use tower::BoxError;
 
 use super::header;
+use crate::api::grpc::AuthInterceptor;
 use crate::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};
@@ -39,7 +39,7 @@ fn is_urgent(path: &str) -> bool {
 ///
 /// Not an `async fn`: that would keep its arguments in memory for the whole call.
 pub(super) fn answer<B>(
-    routes: &Guarded,
+    routes: &AuthInterceptor,
     calls: &Calls,
     slow_call: Option<Duration>,
     request: Request<B>,
@@ -61,8 +61,8 @@ where
         })
     });
     let answered = match is_urgent {
-        true => Either::Left(routes.answer(request)),
-        false => Either::Right(core_thread::patient(routes.answer(request))),
+        true => Either::Left(routes.dispatch(request)),
+        false => Either::Right(core_thread::patient(routes.dispatch(request))),
     };
     let answered = match timeout {
         None => Either::Left(answered),
@@ -406,46 +406,23 @@ mod tests {
     }
 
     #[test]
-    fn a_message_over_the_limit_is_refused_in_the_words_of_go() {
-        let status = Status::out_of_range(
-            "Error, decoded message length too large: found 3000000 bytes, the limit is: 2097152 bytes",
-        );
-        let mut headers = status.into_http::<()>().headers().clone();
-        reword(&mut headers);
-        let status = Status::from_header_map(&headers).unwrap();
-        assert_eq!(status.code(), Code::ResourceExhausted);
+    fn tonics_decoding_errors_become_those_of_etcd_and_others_are_kept() {
+        let reworded = |status: Status| {
+            let mut headers = status.into_http::<()>().headers().clone();
+            reword(&mut headers);
+            let status = Status::from_header_map(&headers).unwrap();
+            format!("{:?}: {}", status.code(), status.message())
+        };
+        let large = "Error, decoded message length too large: found 3000000 bytes, the limit is: 2097152 bytes";
         assert_eq!(
-            status.message(),
-            "grpc: received message larger than max (3000000 vs. 2097152)"
+            reworded(Status::out_of_range(large)),
+            "ResourceExhausted: grpc: received message larger than max (3000000 vs. 2097152)"
         );
-    }
-
-    #[test]
-    fn a_message_nested_deeper_than_the_decoder_counts_is_a_transaction_of_too_many_operations() {
-        let status = Status::internal(
-            "failed to decode Protobuf message: TxnRequest.success: recursion limit reached",
-        );
-        let mut headers = status.into_http::<()>().headers().clone();
-        reword(&mut headers);
-        let status = Status::from_header_map(&headers).unwrap();
-        assert_eq!(status.code(), Code::InvalidArgument);
+        let deep = "failed to decode Protobuf message: TxnRequest.success: recursion limit reached";
         assert_eq!(
-            status.message(),
-            "etcdserver: too many operations in txn request"
+            reworded(Status::internal(deep)),
+            "InvalidArgument: etcdserver: too many operations in txn request"
         );
-    }
-
-    #[test]
-    fn other_refusals_keep_their_words() {
-        let status = Status::out_of_range("etcdserver: mvcc: required revision has been compacted");
-        let mut headers = status.into_http::<()>().headers().clone();
-        reword(&mut headers);
-        let reread = Status::from_header_map(&headers).unwrap();
-        assert_eq!(reread.code(), Code::OutOfRange);
-        assert_eq!(reread.message(), status_message());
-
-        fn status_message() -> &'static str {
-            "etcdserver: mvcc: required revision has been compacted"
-        }
+        assert_eq!(reworded(Status::out_of_range("other")), "OutOfRange: other");
     }
 }

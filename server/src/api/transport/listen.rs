@@ -1,4 +1,4 @@
-//! Sockets to accept connections on.
+//! TCP and Unix listeners, and sockets that can migrate between runtimes.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
@@ -14,7 +14,7 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, sockopt};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::either::Either;
 
-use super::thread_placement::Seat;
+use super::thread_placement::Placement;
 use crate::base::ack_timeout::Silence;
 use crate::config::Url;
 
@@ -172,7 +172,7 @@ pub(super) struct Stream {
     pub(super) silence: Silence,
     /// What the system was told of it.
     silence_millis: u32,
-    seat: Arc<Seat>,
+    placement: Arc<Placement>,
     /// How often the connection had moved when its socket was given to a runtime.
     moves: usize,
 }
@@ -193,13 +193,13 @@ impl Socket {
     }
 
     /// Gives it to the runtime in whose context this is called.
-    pub(super) fn into_stream(self, seat: Arc<Seat>) -> io::Result<Stream> {
+    pub(super) fn into_stream(self, placement: Arc<Placement>) -> io::Result<Stream> {
         Ok(Stream {
             socket: Some(self.register()?),
             silence: Silence::default(),
             silence_millis: 0,
-            moves: seat.moves(),
-            seat,
+            moves: placement.moves(),
+            placement,
         })
     }
 
@@ -214,7 +214,7 @@ impl Socket {
 impl Stream {
     /// The socket, as one of the runtime that the connection is served by now.
     pub(super) fn socket(&mut self) -> io::Result<&mut Registration> {
-        let moves = self.seat.moves();
+        let moves = self.placement.moves();
         if self.moves != moves {
             self.moves = moves;
             let socket = match self.socket.take() {

@@ -1,7 +1,7 @@
-//! Listeners: gRPC and plain HTTP on one port, over HTTP/1.1 and HTTP/2.
+//! The network server: gRPC and plain HTTP on one port, over HTTP/1.1 and HTTP/2.
 //!
-//! A connection and its calls are served by one thread at a time, each of which has a runtime of its own ([`places`]). This
-//! module knows bytes, paths and status codes; what a call means is the services' business.
+//! Each RPC thread has its own runtime, and a connection and its calls run on one thread at a time (see [`thread_placement`]).
+//! This module deals in bytes, paths and status codes; request semantics belong to the handlers.
 
 mod authority;
 mod connection_limit;
@@ -36,26 +36,26 @@ use tokio::sync::{mpsc, watch};
 use tonic::Status;
 use tower::BoxError;
 
-use super::grpc::Guarded;
-use super::http::{Encrypted, Handler, Held, Paths, RequestBody};
+use super::grpc::AuthInterceptor;
+use super::http::{Encrypted, Handler, Paths, RequestBody, UpgradeGuard};
 pub use crate::auth::ClientCertificate;
 use crate::base::ack_timeout::SilenceMax;
 use crate::config::Config;
 use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
 
-use authority::Mended;
+use authority::Repaired;
 #[cfg(fuzzing)]
 pub use authority::fuzz;
 use connection_limit::{CallInProgress, Slot};
-pub use connection_limit::{Slots, TooFewFiles};
+pub use connection_limit::{ConnectionLimiter, TooFewFiles};
 use listen::Socket;
 pub use listen::{Listener, bind};
+use thread_placement::Placement;
 pub use thread_placement::Runtimes;
-use thread_placement::Seat;
 pub use threads::Threads;
 use tls::Opened;
-use write_coalescing::Together;
+use write_coalescing::CoalescingWriter;
 
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// Half of it is what a connection may have in small messages that are not read yet, each counted as a
@@ -133,7 +133,7 @@ impl ConnectionLimits {
 #[derive(Clone)]
 pub struct Handlers {
     /// The gRPC services.
-    pub routes: Guarded,
+    pub routes: AuthInterceptor,
     /// Counts calls.
     pub calls: Calls,
     /// Plain HTTP.
@@ -141,7 +141,7 @@ pub struct Handlers {
     /// Calls that take longer are logged.
     pub slow_call: Option<Duration>,
     /// Limits how many connections are open.
-    pub slots: Slots,
+    pub limiter: ConnectionLimiter,
     /// For listeners that are encrypted.
     pub tls: Option<Arc<Tls>>,
 }
@@ -168,7 +168,7 @@ impl Server {
         let (closing, _) = watch::channel(false);
         let (alive, connections) = mpsc::channel(1);
         for (listener, protocols) in listeners {
-            let door = Door {
+            let shared = ListenerContext {
                 protocols,
                 is_plain: listener.is_plain,
                 is_encrypted: listener.is_encrypted,
@@ -182,7 +182,7 @@ impl Server {
                 let _context = runtime.enter();
                 listener.register()?
             };
-            runtime.spawn(accept(listener, door, runtimes.clone()));
+            runtime.spawn(accept(listener, shared, runtimes.clone()));
         }
         Ok(Self {
             closing,
@@ -192,13 +192,13 @@ impl Server {
 
     /// Stops accepting, and tells clients to begin their next calls elsewhere. Those that were begun go on; those that come
     /// nevertheless are refused, undone.
-    pub fn turn_away(&self) {
+    pub fn begin_shutdown(&self) {
         self.closing.send_replace(true);
     }
 
     /// Turns clients away, and waits a moment for the calls they are in.
     pub async fn stop(mut self) {
-        self.turn_away();
+        self.begin_shutdown();
         if tokio::time::timeout(DRAIN_TIMEOUT, self.connections.recv())
             .await
             .is_err()
@@ -211,7 +211,7 @@ impl Server {
 /// Spawns the calls of a connection. They end after it: each is told by its own wake-up.
 #[derive(Clone, Debug)]
 struct Spawner {
-    seat: Arc<Seat>,
+    placement: Arc<Placement>,
     alive: mpsc::Sender<Infallible>,
 }
 
@@ -222,7 +222,7 @@ where
     fn execute(&self, call: F) {
         // `map` rather than an `async` block, which would reserve space for the call twice.
         let alive = self.alive.clone();
-        self.seat.begin(call.map(move |_| drop(alive)));
+        self.placement.begin(call.map(move |_| drop(alive)));
     }
 }
 
@@ -248,7 +248,7 @@ fn connection_builder(limits: &ConnectionLimits, spawner: Spawner) -> auto::Buil
 
 /// What every connection of a listener is given.
 #[derive(Clone)]
-struct Door {
+struct ListenerContext {
     protocols: Protocols,
     is_plain: bool,
     is_encrypted: bool,
@@ -258,10 +258,10 @@ struct Door {
     alive: mpsc::Sender<Infallible>,
 }
 
-async fn accept(listener: listen::Registered, door: Door, runtimes: Runtimes) {
-    let mut closing = door.closing.clone();
+async fn accept(listener: listen::Registered, shared: ListenerContext, runtimes: Runtimes) {
+    let mut closing = shared.closing.clone();
     loop {
-        let room = door.handlers.slots.room();
+        let room = shared.handlers.limiter.room();
         let _ = tokio::time::timeout(ROOM_TIMEOUT, room).await;
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
@@ -269,18 +269,23 @@ async fn accept(listener: listen::Registered, door: Door, runtimes: Runtimes) {
         };
         match accepted {
             Ok(socket) => {
-                let is_client = door.protocols.are_for_clients();
+                let is_client = shared.protocols.are_for_clients();
                 // Without a slot, the socket is dropped and closed here.
-                if let Some(slot) = door.handlers.slots.take(socket.as_raw_fd(), is_client) {
-                    if door.is_encrypted {
+                if let Some(slot) = shared.handlers.limiter.take(socket.as_raw_fd(), is_client) {
+                    if shared.is_encrypted {
                         slot.begin_handshake();
                     }
-                    let seat = Seat::new(&runtimes);
-                    seat.serve(welcome(socket, door.clone(), slot, Arc::clone(&seat)));
+                    let placement = Placement::new(&runtimes);
+                    placement.serve(handle_connection(
+                        socket,
+                        shared.clone(),
+                        slot,
+                        Arc::clone(&placement),
+                    ));
                 }
             }
             Err(error) => {
-                door.handlers.slots.accept_failed(&error);
+                shared.handlers.limiter.accept_failed(&error);
                 tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
             }
         }
@@ -288,10 +293,15 @@ async fn accept(listener: listen::Registered, door: Door, runtimes: Runtimes) {
 }
 
 /// Takes over a socket on the thread that serves it first.
-async fn welcome(socket: Socket, door: Door, slot: Slot, seat: Arc<Seat>) {
-    let mut closing = door.closing.clone();
+async fn handle_connection(
+    socket: Socket,
+    shared: ListenerContext,
+    slot: Slot,
+    placement: Arc<Placement>,
+) {
+    let mut closing = shared.closing.clone();
     let opened = tokio::select! {
-        opened = tls::open(socket, &door, &seat) => opened,
+        opened = tls::open(socket, &shared, &placement) => opened,
         _ = closing.wait_for(|is_closing| *is_closing) => return,
         () = slot.closing() => return,
     };
@@ -300,16 +310,16 @@ async fn welcome(socket: Socket, door: Door, slot: Slot, seat: Arc<Seat>) {
     };
     slot.end_handshake();
     // Apart, so that a connection costs little until it is open.
-    if let Err(error) = Box::pin(serve(opened, door, slot, seat)).await {
+    if let Err(error) = Box::pin(serve(opened, shared, slot, placement)).await {
         tracing::debug!(error, "a connection ended with an error");
     }
 }
 
 async fn serve<S>(
     opened: Opened<S>,
-    door: Door,
+    shared: ListenerContext,
     slot: Slot,
-    seat: Arc<Seat>,
+    placement: Arc<Placement>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -320,23 +330,23 @@ where
         certificate,
         silence,
     } = opened;
-    let Door {
+    let ListenerContext {
         protocols,
         handlers,
         limits,
         mut closing,
         alive,
         ..
-    } = door;
+    } = shared;
     let spawner = Spawner {
-        seat: Arc::clone(&seat),
+        placement: Arc::clone(&placement),
         alive: alive.clone(),
     };
     let builder = connection_builder(&limits, spawner);
     let slot = Arc::new(slot);
     let is_closing = closing.clone();
     let service = service_fn(|mut request| {
-        seat.expect(is_brief(&request));
+        placement.expect(is_brief(&request));
         if let Some(certificate) = &certificate {
             request.extensions_mut().insert(certificate.clone());
         }
@@ -345,7 +355,9 @@ where
         }
         if request.headers().contains_key(UPGRADE) {
             let held = (slot.begin_call(), Arc::clone(&slot), alive.clone());
-            request.extensions_mut().insert(Held(Arc::new(held)));
+            request
+                .extensions_mut()
+                .insert(UpgradeGuard(Arc::new(held)));
         }
         // It was under way when the client was told to go elsewhere. So it learns that nothing was done, and makes it there.
         if *is_closing.borrow() && is_grpc(&request) {
@@ -354,7 +366,7 @@ where
         }
         let silence = silence.clone();
         let call = slot.begin_call();
-        let answer = match slot.is_for_pages() && !is_for_monitoring(&request) {
+        let answer = match slot.is_monitoring_only() && !is_for_monitoring(&request) {
             true => Either::Left(ready(refuse(is_grpc(&request)))),
             false => Either::Right(answer(protocols, &handlers, request)),
         };
@@ -369,8 +381,8 @@ where
         }))
     });
     let calls = Arc::clone(&slot);
-    let stream = Together::new(stream, move || calls.calls());
-    let stream = TokioIo::new(Mended::new(stream));
+    let stream = CoalescingWriter::new(stream, move || calls.calls());
+    let stream = TokioIo::new(Repaired::new(stream));
     let connection = builder.serve_connection_with_upgrades(stream, service);
     tokio::pin!(connection);
     tokio::select! {
@@ -431,7 +443,7 @@ fn answer(
 
 /// Has a gRPC call answered that came over no listener, but over a connection in memory or from within this process.
 pub async fn answer_grpc<B>(
-    routes: Guarded,
+    routes: AuthInterceptor,
     calls: &Calls,
     slow_call: Option<Duration>,
     request: Request<B>,

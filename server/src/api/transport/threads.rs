@@ -1,4 +1,4 @@
-//! The threads that serve connections, each with a runtime of its own.
+//! The pool of RPC threads, each with its own single-threaded runtime.
 
 use std::convert::Infallible;
 use std::io;
@@ -9,7 +9,7 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
 use super::thread_placement::{Runtimes, offload};
-use super::wake_batch::Rousing;
+use super::wake_batch::WakeBatch;
 use crate::base::core_thread;
 
 /// Threads with a runtime each.
@@ -73,7 +73,7 @@ impl Thread {
         let join = std::thread::Builder::new()
             .name(format!("rpc-{number}"))
             .spawn(move || {
-                runtime.spawn(Rousing::here());
+                runtime.spawn(WakeBatch::install());
                 let _ = runtime.block_on(stopped);
                 runtime.block_on(offload::finish());
                 // Connections have moved between the threads. If one still ran, it might ask a timer of another's runtime that

@@ -1,4 +1,4 @@
-//! From a socket to a connection that is ready for requests, encrypted or not.
+//! Connection setup: detects TLS by the first byte and performs the handshake.
 
 use std::io;
 use std::net::SocketAddr;
@@ -11,8 +11,8 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
 use super::listen::{Socket, Stream};
-use super::thread_placement::Seat;
-use super::{ClientCertificate, Door};
+use super::thread_placement::Placement;
+use super::{ClientCertificate, ListenerContext};
 use crate::base::ack_timeout::Silence;
 
 /// For everything before the first request. As long as etcd gives.
@@ -30,15 +30,22 @@ pub(super) struct Opened<S = Either<Stream, Box<TlsStream<Stream>>>> {
 }
 
 /// `None` if the connection is not let in, which the log then tells.
-pub(super) async fn open(socket: Socket, door: &Door, seat: &Arc<Seat>) -> Option<Opened> {
+pub(super) async fn open(
+    socket: Socket,
+    shared: &ListenerContext,
+    placement: &Arc<Placement>,
+) -> Option<Opened> {
     let address = socket.peer();
-    let opened =
-        tokio::time::timeout(HANDSHAKE_TIMEOUT, shake_hands(socket, address, door, seat)).await;
+    let opened = tokio::time::timeout(
+        HANDSHAKE_TIMEOUT,
+        handshake(socket, address, shared, placement),
+    )
+    .await;
     let timeout = || io::Error::new(io::ErrorKind::TimedOut, "no handshake in time");
     match opened.unwrap_or_else(|_| Err(timeout())) {
         Ok(opened) => Some(opened),
         Err(error) => {
-            let tls = door.handlers.tls.as_ref();
+            let tls = shared.handlers.tls.as_ref();
             let endpoint = tls.map_or("client", |tls| tls.endpoint());
             let address = address.map(|address| address.to_string());
             // Whoever only looks whether the port is open says nothing.
@@ -47,7 +54,7 @@ pub(super) async fn open(socket: Socket, door: &Door, seat: &Arc<Seat>) -> Optio
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::TimedOut
             ) {
                 tracing::debug!("remote-addr" = address, %error, "rejected connection on {endpoint} endpoint");
-            } else if let Some(untold) = tls.map_or(Some(0), |tls| tls.tell_of_refusal()) {
+            } else if let Some(untold) = tls.map_or(Some(0), |tls| tls.may_log_rejection()) {
                 let untold = (untold > 0).then_some(untold);
                 tracing::warn!("remote-addr" = address, %error, untold, "rejected connection on {endpoint} endpoint");
             }
@@ -56,23 +63,23 @@ pub(super) async fn open(socket: Socket, door: &Door, seat: &Arc<Seat>) -> Optio
     }
 }
 
-async fn shake_hands(
+async fn handshake(
     socket: Socket,
     address: Option<SocketAddr>,
-    door: &Door,
-    seat: &Arc<Seat>,
+    shared: &ListenerContext,
+    placement: &Arc<Placement>,
 ) -> io::Result<Opened> {
-    let mut stream = socket.into_stream(Arc::clone(seat))?;
-    if !door.is_encrypted {
+    let mut stream = socket.into_stream(Arc::clone(placement))?;
+    if !shared.is_encrypted {
         return Ok(Opened::plain(stream));
     }
     if first_byte(&mut stream).await? != HANDSHAKE {
-        if door.is_plain {
+        if shared.is_plain {
             return Ok(Opened::plain(stream));
         }
         return Err(io::Error::other("it does not begin with a TLS handshake"));
     }
-    let tls = door.handlers.tls.as_ref();
+    let tls = shared.handlers.tls.as_ref();
     let tls = tls.ok_or_else(|| io::Error::other("there are no certificates"))?;
     let address = address.map(|address| address.ip());
     let silence = stream.silence.clone();

@@ -1,8 +1,8 @@
-//! Wakes tasks of a serving thread from other threads, many at a time.
+//! Batches cross-thread wakeups of tasks on RPC threads.
 //!
-//! An applied entry ends calls on all serving threads, and a change is news for hundreds of watchers. Woken one by one from the
-//! core's thread, each task costs a system call, because tokio interrupts the other thread's wait for each of them. Here their
-//! wakers are collected, and the thread is interrupted once: it wakes them itself.
+//! One applied entry completes calls on all RPC threads and may notify hundreds of watchers. Waking each task from the core
+//! thread costs a system call, because tokio unparks the target thread every time. Instead the wakers are queued, and the
+//! target thread is unparked once to wake them locally.
 
 use std::cell::OnceCell;
 use std::pin::Pin;
@@ -13,33 +13,33 @@ use parking_lot::Mutex;
 use pin_project_lite::pin_project;
 
 thread_local! {
-    /// The one of this thread, if it serves connections.
-    static HERE: OnceCell<Arc<Rousing>> = const { OnceCell::new() };
+    /// This thread's batch, if it is an RPC thread.
+    static CURRENT: OnceCell<Arc<WakeBatch>> = const { OnceCell::new() };
 }
 
-/// What a thread is to wake.
+/// The pending wakeups of one thread.
 #[derive(Default)]
-pub(super) struct Rousing {
+pub(super) struct WakeBatch {
     due: Mutex<Vec<Waker>>,
-    /// Wakes the task that wakes the others.
-    rouser: OnceLock<Waker>,
+    /// Waker of the task that drains `due`.
+    drainer: OnceLock<Waker>,
 }
 
-impl Rousing {
-    /// Makes this thread one whose tasks are woken together. Its runtime has to run what is returned.
-    pub(super) fn here() -> impl Future<Output = ()> + Send + use<> {
-        let rousing = HERE.with(|here| Arc::clone(here.get_or_init(Arc::default)));
+impl WakeBatch {
+    /// Enables batching on this thread. The returned future drains the batch and must run on this thread's runtime.
+    pub(super) fn install() -> impl Future<Output = ()> + Send + use<> {
+        let batch = CURRENT.with(|here| Arc::clone(here.get_or_init(Arc::default)));
         std::future::poll_fn(move |context| {
-            rousing.rouser.get_or_init(|| context.waker().clone());
-            let due = std::mem::take(&mut *rousing.due.lock());
+            batch.drainer.get_or_init(|| context.waker().clone());
+            let due = std::mem::take(&mut *batch.due.lock());
             due.into_iter().for_each(Waker::wake);
             Poll::Pending
         })
     }
 
-    fn is_here(self: &Arc<Self>) -> bool {
+    fn is_current(self: &Arc<Self>) -> bool {
         let is_it = |here: &OnceCell<Arc<Self>>| here.get().is_some_and(|it| Arc::ptr_eq(it, self));
-        HERE.try_with(is_it).unwrap_or_default()
+        CURRENT.try_with(is_it).unwrap_or_default()
     }
 
     fn wake(&self, task: Waker) {
@@ -47,47 +47,47 @@ impl Rousing {
         due.push(task);
         let is_first = due.len() == 1;
         drop(due);
-        if is_first && let Some(rouser) = self.rouser.get() {
-            rouser.wake_by_ref();
+        if is_first && let Some(drainer) = self.drainer.get() {
+            drainer.wake_by_ref();
         }
     }
 }
 
-/// Wakes a task directly on its own thread, and with others from elsewhere.
-struct Roused {
+/// A waker that wakes directly on the task's own thread, and through the batch from other threads.
+struct BatchWaker {
     task: Waker,
-    rousing: Arc<Rousing>,
+    batch: Arc<WakeBatch>,
 }
 
-impl Wake for Roused {
+impl Wake for BatchWaker {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        if self.rousing.is_here() {
+        if self.batch.is_current() {
             self.task.wake_by_ref();
         } else {
-            self.rousing.wake(self.task.clone());
+            self.batch.wake(self.task.clone());
         }
     }
 }
 
 pin_project! {
-    /// A task of this thread that others may wake. `wakers` are the task's own, and the one that its work sees.
-    pub(super) struct Sleeper<F> {
+    /// A future with batched wakeups. `wakers` caches the task's waker and the [`BatchWaker`] that wraps it.
+    pub(super) struct Batched<F> {
         #[pin]
         work: F,
         wakers: Option<(Waker, Waker)>,
     }
 }
 
-/// Has `work` woken together with other tasks of the thread that polls it.
-pub(super) fn roused<F>(work: F) -> Sleeper<F> {
-    Sleeper { work, wakers: None }
+/// Wraps `work` so that its cross-thread wakeups are batched.
+pub(super) fn batched<F>(work: F) -> Batched<F> {
+    Batched { work, wakers: None }
 }
 
-impl<F: Future> Future for Sleeper<F> {
+impl<F: Future> Future for Batched<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
@@ -95,10 +95,10 @@ impl<F: Future> Future for Sleeper<F> {
         let own = context.waker();
         let is_known = |(known, _): &(Waker, Waker)| known.will_wake(own);
         if !this.wakers.as_ref().is_some_and(is_known) {
-            let rousing = HERE.with(|here| here.get().cloned());
-            *this.wakers = rousing.map(|rousing| {
+            let batch = CURRENT.with(|here| here.get().cloned());
+            *this.wakers = batch.map(|batch| {
                 let task = own.clone();
-                (own.clone(), Arc::new(Roused { task, rousing }).into())
+                (own.clone(), Arc::new(BatchWaker { task, batch }).into())
             });
         }
         let waker = this.wakers.as_ref().map_or(own, |(_, shared)| shared);
@@ -117,24 +117,24 @@ mod tests {
     use crate::api::transport::Threads;
 
     #[tokio::test]
-    async fn everyone_is_woken_from_another_thread_and_the_thread_once() {
+    async fn many_remote_wakeups_interrupt_the_thread_once() {
         let threads = Threads::start(1).unwrap();
         let runtime = threads.runtimes().next();
-        let here = runtime.spawn(async { HERE.with(|here| here.get().cloned()) });
-        let rousing = here.await.unwrap().expect("the thread serves");
+        let here = runtime.spawn(async { CURRENT.with(|here| here.get().cloned()) });
+        let batch = here.await.unwrap().expect("the thread serves");
         let (mut sleepers, mut wake) = (Vec::new(), Vec::new());
         let asleep = Arc::new(AtomicUsize::new(0));
         for _ in 0..100 {
             let (tell, mut told) = oneshot::channel::<()>();
             wake.push(tell);
             let asleep = Arc::clone(&asleep);
-            sleepers.push(runtime.spawn(roused(std::future::poll_fn(move |context| {
+            sleepers.push(runtime.spawn(batched(std::future::poll_fn(move |context| {
                 let polled = Pin::new(&mut told).poll(context);
                 asleep.fetch_add(usize::from(polled.is_pending()), Ordering::Relaxed);
                 polled
             }))));
         }
-        // Its thread is kept busy until all were told.
+        // Block the RPC thread until all wakeups are queued.
         let (busy, free) = std::sync::mpsc::channel::<()>();
         let (begun, has_begun) = oneshot::channel();
         while asleep.load(Ordering::Relaxed) < sleepers.len() {
@@ -148,7 +148,7 @@ mod tests {
         let scheduled = || runtime.metrics().remote_schedule_count();
         let before = scheduled();
         wake.into_iter().for_each(|tell| tell.send(()).unwrap());
-        assert_eq!(rousing.due.lock().len(), 100);
+        assert_eq!(batch.due.lock().len(), 100);
         assert_eq!(scheduled() - before, 1);
         drop(busy);
         keeper.await.unwrap();

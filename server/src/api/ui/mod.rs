@@ -1,4 +1,4 @@
-//! The page for browsers: files that are part of the program. It learns all it shows from the gateway.
+//! Serves the web UI's static files, which are embedded in the binary. The UI gets all its data from the gateway.
 
 use std::fmt::Write as _;
 use std::io::Write as _;

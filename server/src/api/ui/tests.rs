@@ -1,3 +1,5 @@
+//! Tests of the web UI's static file handler.
+
 use std::collections::BTreeSet;
 use std::io::Read;
 

@@ -1,7 +1,7 @@
-//! `/v2/auth`: users and roles of this API alone, which etcd keeps apart from those of v3.
+//! `/v2/auth`: users and roles of the v2 API, which etcd keeps separate from those of v3.
 //!
-//! They are files in a directory that clients have no path for, with the JSON that clients send. So they are replicated and
-//! stored like keys, and take an index for each change, as in etcd. While users of v3 are on, those count instead.
+//! They are stored as JSON in a directory of the v2 tree that clients cannot address, so they are replicated like keys and each
+//! change consumes an index, as in etcd. While v3 authentication is enabled, it applies instead.
 
 use std::collections::BTreeSet;
 
@@ -13,10 +13,10 @@ use http::{Method, StatusCode, request as head};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::members::{JSON, Refused, line, refuse, unauthorised};
+use super::members::{HttpError, JSON, line, refuse, unauthorised};
 use super::v3_auth::credentials;
-use super::{V2, error, now, refused_method};
-use crate::api::http::{Answer, Unread, answer};
+use super::{V2, error, now};
+use crate::api::http::{Answer, BodyError, answer, refused_method};
 use crate::auth::{PasswordError, Passwords};
 
 /// The user and the role that may do everything.
@@ -66,7 +66,7 @@ struct Patterns {
 
 /// A user as it is shown, with what its roles may do.
 #[derive(Serialize)]
-struct Shown {
+struct UserJson {
     user: String,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     roles: Vec<Role>,
@@ -126,7 +126,7 @@ fn changed(
     more: &List,
     less: &List,
     duplicate: impl Fn(&str) -> String,
-) -> Result<List, Refused> {
+) -> Result<List, HttpError> {
     let mut now: BTreeSet<_> = items(list).iter().cloned().collect();
     for item in items(more) {
         if !now.insert(item.clone()) {
@@ -145,7 +145,7 @@ fn place(kind: &str, name: &str) -> Bytes {
         .into()
 }
 
-fn parse<T: DeserializeOwned>(body: Result<Bytes, Unread>) -> Result<T, Refused> {
+fn parse<T: DeserializeOwned>(body: Result<Bytes, BodyError>) -> Result<T, HttpError> {
     let body = body.map_err(|unread| refuse(unread.status, unread.reason))?;
     let invalid = |_| refuse(StatusCode::BAD_REQUEST, "Invalid JSON in request body.");
     serde_json::from_slice(&body).map_err(invalid)
@@ -156,7 +156,7 @@ impl V2 {
     pub(super) async fn users(
         &self,
         request: &head::Parts,
-        body: Result<Bytes, Unread>,
+        body: Result<Bytes, BodyError>,
         path: &[u8],
     ) -> Answer {
         let path = String::from_utf8_lossy(path);
@@ -200,11 +200,11 @@ impl V2 {
             (_, Some(name), &Method::PUT) => self.put_role(&caller, name, body).await,
             (_, Some(name), _) => self.delete_role(&caller, name).await,
         };
-        self.with_cluster_id(answered.unwrap_or_else(Refused::into_answer))
+        self.with_cluster_id(answered.unwrap_or_else(HttpError::into_answer))
     }
 
     /// Who sends a request that only those may send who may do everything.
-    pub(super) async fn root(&self, request: &head::Parts) -> Result<Caller, Refused> {
+    pub(super) async fn root(&self, request: &head::Parts) -> Result<Caller, HttpError> {
         if request.method != Method::GET {
             // What was acknowledged by another member counts, too.
             let current = self.core.read_barrier().await;
@@ -212,7 +212,8 @@ impl V2 {
         }
         let caller = self.caller(request).await.ok_or_else(unauthorised)?;
         let rights = self.rights(request).await.ok_or_else(unauthorised)?;
-        let is_admitted = rights.are_all() && self.guard.admit_again(&caller).await.is_ok();
+        let is_admitted =
+            rights.are_all() && self.authenticator.recheck_root(&caller).await.is_ok();
         is_admitted.then_some(caller).ok_or_else(unauthorised)
     }
 
@@ -283,7 +284,7 @@ impl V2 {
     fn all_users(&self) -> Answer {
         #[derive(Serialize)]
         struct All {
-            users: Option<Vec<Shown>>,
+            users: Option<Vec<UserJson>>,
         }
         let names = self.names("users").into_iter();
         let users = names.filter_map(|name| Some(self.shown(self.user(&name)?.0)));
@@ -308,14 +309,14 @@ impl V2 {
         )
     }
 
-    fn shown(&self, user: User) -> Shown {
-        Shown {
+    fn shown(&self, user: User) -> UserJson {
+        UserJson {
             roles: self.roles_of(&user),
             user: user.user,
         }
     }
 
-    fn show_user(&self, name: &str) -> Result<Answer, Refused> {
+    fn show_user(&self, name: &str) -> Result<Answer, HttpError> {
         let (user, _) = self.user(name).ok_or_else(|| no_user(name))?;
         // As in etcd, which takes it when it is granted, and leaves it out where it lists all users.
         let mut roles = items(&user.roles).iter();
@@ -329,8 +330,8 @@ impl V2 {
         &self,
         caller: &Caller,
         name: &str,
-        body: Result<Bytes, Unread>,
-    ) -> Result<Answer, Refused> {
+        body: Result<Bytes, BodyError>,
+    ) -> Result<Answer, HttpError> {
         let asked: User = parse(body)?;
         let invalid = |why: &str| refuse(StatusCode::BAD_REQUEST, why);
         if asked.user != name {
@@ -404,8 +405,8 @@ impl V2 {
         &self,
         caller: &Caller,
         name: &str,
-        body: Result<Bytes, Unread>,
-    ) -> Result<Answer, Refused> {
+        body: Result<Bytes, BodyError>,
+    ) -> Result<Answer, HttpError> {
         let asked: Role = parse(body)?;
         let invalid = |why: &str| refuse(StatusCode::BAD_REQUEST, why);
         if asked.role != name {
@@ -459,7 +460,7 @@ impl V2 {
         Ok(line(status, &role))
     }
 
-    async fn delete_user(&self, caller: &Caller, name: &str) -> Result<Answer, Refused> {
+    async fn delete_user(&self, caller: &Caller, name: &str) -> Result<Answer, HttpError> {
         if name == ROOT && self.has_users_of_its_own() {
             let why = "auth: Cannot delete root user while auth is enabled.";
             return Err(refuse(StatusCode::FORBIDDEN, why));
@@ -468,7 +469,7 @@ impl V2 {
         self.delete(caller, place("users", name), missing).await
     }
 
-    async fn delete_role(&self, caller: &Caller, name: &str) -> Result<Answer, Refused> {
+    async fn delete_role(&self, caller: &Caller, name: &str) -> Result<Answer, HttpError> {
         if name == ROOT {
             return Err(root_role());
         }
@@ -476,7 +477,7 @@ impl V2 {
         self.delete(caller, place("roles", name), missing).await
     }
 
-    async fn enable(&self, caller: &Caller, is_enabled: bool) -> Result<Answer, Refused> {
+    async fn enable(&self, caller: &Caller, is_enabled: bool) -> Result<Answer, HttpError> {
         let conflict = |why: &str| Err(refuse(StatusCode::CONFLICT, why));
         match (is_enabled, self.has_users_of_its_own()) {
             (true, true) => return conflict("auth: already enabled"),
@@ -508,7 +509,7 @@ impl V2 {
         key: Bytes,
         content: &impl Serialize,
         index: u64,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), HttpError> {
         let action = match index {
             0 => V2Action::Create,
             _ => V2Action::CompareAndSwap,
@@ -530,7 +531,7 @@ impl V2 {
         caller: &Caller,
         key: Bytes,
         missing: String,
-    ) -> Result<Answer, Refused> {
+    ) -> Result<Answer, HttpError> {
         let change = V2Change {
             action: V2Action::Delete.into(),
             key,
@@ -546,7 +547,7 @@ impl V2 {
         }
     }
 
-    async fn hash(&self, password: String) -> Result<String, Refused> {
+    async fn hash(&self, password: String) -> Result<String, HttpError> {
         let hashed = self.auth.passwords.hash(password).await;
         hashed.map_err(|error| match error {
             PasswordError::TooLong => refuse(
@@ -565,26 +566,26 @@ fn add_root_role(user: &mut User) {
     }
 }
 
-fn no_user(name: &str) -> Refused {
+fn no_user(name: &str) -> HttpError {
     refuse(
         StatusCode::NOT_FOUND,
         format!("auth: User {name} does not exist."),
     )
 }
 
-fn no_role(name: &str) -> Refused {
+fn no_role(name: &str) -> HttpError {
     refuse(
         StatusCode::NOT_FOUND,
         format!("auth: Role {name} does not exist."),
     )
 }
 
-fn root_role() -> Refused {
+fn root_role() -> HttpError {
     let why = "auth: Cannot modify role root: is root role.";
     refuse(StatusCode::FORBIDDEN, why)
 }
 
-fn not_written(refusal: error::Refusal) -> Refused {
+fn not_written(refusal: error::Refusal) -> HttpError {
     let why = match refusal.code {
         error::NOT_DONE => String::from_utf8_lossy(&refusal.cause).into_owned(),
         _ => "auth: It was changed by somebody else at the same time: try again".to_owned(),

@@ -1,4 +1,4 @@
-//! Errors as etcd numbers and words them.
+//! etcd's v2 error codes and messages.
 
 use baton_state_machine::v2::code;
 use http::StatusCode;

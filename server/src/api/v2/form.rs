@@ -1,4 +1,4 @@
-//! What clients put behind the question mark and into bodies, read as Go reads it.
+//! Query string and form body parsing, compatible with Go's.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Answers in JSON, byte for byte as etcd writes them.
+//! JSON encoding of v2 responses, byte for byte as in etcd.
 
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,4 +1,4 @@
-//! `/v2/keys`.
+//! `/v2/keys` handler: reads, writes and watches.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use super::error::{self, Refusal, of_request};
 use super::form::Form;
 use super::request::Request;
 use super::watchers::Interest;
-use super::{V2, json, key_of, now, refused_method};
-use crate::api::http::{Answer, Unread, answer};
+use super::{V2, json, key_of, now};
+use crate::api::http::{Answer, BodyError, answer, refused_method};
 use crate::core::ProposeError;
 use crate::core::admission::pair_cost;
 use crate::core::proposal::Proposal;
@@ -91,7 +91,7 @@ impl V2 {
     pub(super) async fn keys(
         &self,
         request: &head::Parts,
-        body: Result<Bytes, Unread>,
+        body: Result<Bytes, BodyError>,
         path: &[u8],
     ) -> Answer {
         if let Some(refusal) = refused_method(request, METHODS) {
@@ -113,7 +113,7 @@ impl V2 {
     async fn try_keys(
         &self,
         request: &head::Parts,
-        body: Result<Bytes, Unread>,
+        body: Result<Bytes, BodyError>,
         path: &[u8],
     ) -> Result<Answer, Refusal> {
         let key = key_of(path);

@@ -1,4 +1,4 @@
-//! `/v2/members` and `/v2/machines`.
+//! `/v2/members` and `/v2/machines` handlers.
 
 use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::MemberRefusal;
@@ -8,8 +8,8 @@ use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode, request as head};
 use serde::{Deserialize, Serialize};
 
-use super::{V2, json, refused_method};
-use crate::api::http::{Answer, Unread, answer, error};
+use super::{V2, json};
+use crate::api::http::{Answer, BodyError, answer, error, refused_method};
 use crate::config::{Url, member_id};
 use crate::core::MembersError;
 
@@ -22,13 +22,13 @@ struct Wanted {
 }
 
 #[derive(Serialize)]
-struct Listed<'a> {
-    members: Vec<Shown<'a>>,
+struct MemberListJson<'a> {
+    members: Vec<MemberJson<'a>>,
 }
 
 /// In the order in which etcd has the fields.
 #[derive(Serialize)]
-struct Shown<'a> {
+struct MemberJson<'a> {
     id: String,
     name: &'a str,
     #[serde(rename = "peerURLs")]
@@ -37,7 +37,7 @@ struct Shown<'a> {
     client_urls: &'a [String],
 }
 
-impl<'a> From<&'a Member> for Shown<'a> {
+impl<'a> From<&'a Member> for MemberJson<'a> {
     fn from(member: &'a Member) -> Self {
         Self {
             id: format!("{:x}", member.id),
@@ -53,7 +53,7 @@ impl V2 {
     pub(super) async fn members(
         &self,
         request: &head::Parts,
-        body: Result<Bytes, Unread>,
+        body: Result<Bytes, BodyError>,
         id: &[u8],
     ) -> Answer {
         if let Some(refusal) = refused_method(request, "GET,POST,DELETE,PUT") {
@@ -77,20 +77,20 @@ impl V2 {
             Method::PUT => self.update(request, body, &id).await,
             _ => self.remove(&id).await,
         };
-        self.with_cluster_id(answered.unwrap_or_else(Refused::into_answer))
+        self.with_cluster_id(answered.unwrap_or_else(HttpError::into_answer))
     }
 
-    fn find(&self, id: &str) -> Result<Answer, Refused> {
+    fn find(&self, id: &str) -> Result<Answer, HttpError> {
         let leader = self.core.raft_status().leader;
         let state = self.core.state().read();
         let members = state.members();
         match id {
             "" => {
-                let members = members.values().map(Shown::from).collect();
-                Ok(line(StatusCode::OK, &Listed { members }))
+                let members = members.values().map(MemberJson::from).collect();
+                Ok(line(StatusCode::OK, &MemberListJson { members }))
             }
             "leader" => match members.get(&leader) {
-                Some(leader) => Ok(line(StatusCode::OK, &Shown::from(leader))),
+                Some(leader) => Ok(line(StatusCode::OK, &MemberJson::from(leader))),
                 None => Err(refuse(StatusCode::SERVICE_UNAVAILABLE, "During election")),
             },
             _ => Err(refuse(StatusCode::NOT_FOUND, "Not found")),
@@ -100,8 +100,8 @@ impl V2 {
     async fn add(
         &self,
         request: &head::Parts,
-        body: Result<Bytes, Unread>,
-    ) -> Result<Answer, Refused> {
+        body: Result<Bytes, BodyError>,
+    ) -> Result<Answer, HttpError> {
         let peer_ur_ls = wanted(request, body)?;
         let unique = self.core.unique_number();
         let member = Member {
@@ -110,15 +110,15 @@ impl V2 {
             ..Member::default()
         };
         self.change_members(Kind::Add(member.clone()), "").await?;
-        Ok(line(StatusCode::CREATED, &Shown::from(&member)))
+        Ok(line(StatusCode::CREATED, &MemberJson::from(&member)))
     }
 
     async fn update(
         &self,
         request: &head::Parts,
-        body: Result<Bytes, Unread>,
+        body: Result<Bytes, BodyError>,
         id: &str,
-    ) -> Result<Answer, Refused> {
+    ) -> Result<Answer, HttpError> {
         let member = Member {
             id: parse(id)?,
             peer_ur_ls: wanted(request, body)?,
@@ -127,7 +127,7 @@ impl V2 {
         self.change_members(Kind::Update(member), id).await
     }
 
-    async fn remove(&self, id: &str) -> Result<Answer, Refused> {
+    async fn remove(&self, id: &str) -> Result<Answer, HttpError> {
         let number = parse(id)?;
         if self.core.was_removed(number) {
             let why = format!("Member permanently removed: {id}");
@@ -136,7 +136,7 @@ impl V2 {
         self.change_members(Kind::Remove(number), id).await
     }
 
-    async fn change_members(&self, change: Kind, id: &str) -> Result<Answer, Refused> {
+    async fn change_members(&self, change: Kind, id: &str) -> Result<Answer, HttpError> {
         let Err(why) = self.core.change_members(change).await else {
             return Ok(answer(StatusCode::NO_CONTENT, JSON, ""));
         };
@@ -173,16 +173,16 @@ impl V2 {
     }
 }
 
-fn parse(id: &str) -> Result<u64, Refused> {
+fn parse(id: &str) -> Result<u64, HttpError> {
     u64::from_str_radix(id, 16).map_err(|_| unknown(id))
 }
 
-fn unknown(id: &str) -> Refused {
+fn unknown(id: &str) -> HttpError {
     refuse(StatusCode::NOT_FOUND, format!("No such member: {id}"))
 }
 
 /// The addresses that a request has for a member.
-fn wanted(request: &head::Parts, body: Result<Bytes, Unread>) -> Result<Vec<String>, Refused> {
+fn wanted(request: &head::Parts, body: Result<Bytes, BodyError>) -> Result<Vec<String>, HttpError> {
     let kind = request.headers.get(CONTENT_TYPE);
     let kind = kind.map_or("", |kind| kind.to_str().unwrap_or_default());
     if kind.split(';').next() != Some(JSON) {
@@ -207,22 +207,22 @@ pub(super) fn line(status: StatusCode, content: &impl Serialize) -> Answer {
     answer(status, JSON, text + "\n")
 }
 
-pub(super) fn unauthorised() -> Refused {
+pub(super) fn unauthorised() -> HttpError {
     refuse(StatusCode::UNAUTHORIZED, "Insufficient credentials")
 }
 
-pub(super) fn refuse(status: StatusCode, why: impl Into<String>) -> Refused {
+pub(super) fn refuse(status: StatusCode, why: impl Into<String>) -> HttpError {
     let why = why.into();
-    Refused { status, why }
+    HttpError { status, why }
 }
 
 /// Why there is no answer. Keys have [refusals](super::error) of their own.
-pub(super) struct Refused {
+pub(super) struct HttpError {
     status: StatusCode,
     why: String,
 }
 
-impl Refused {
+impl HttpError {
     pub(super) fn into_answer(self) -> Answer {
         let mut text = "{\"message\":".to_owned();
         json::quote(self.why.as_bytes(), &mut text);

@@ -1,7 +1,7 @@
-//! etcd's v2 API over plain HTTP: keys in a tree of their own, and the members.
+//! etcd's v2 HTTP API: a separate key tree, and membership.
 //!
-//! Clients of old compare texts, so answers have every byte as etcd 3.4 sends it. The tree is in the state machine
-//! ([`baton_state_machine::v2`]); this part reads requests, writes answers and tells those who wait.
+//! Legacy clients compare response text, so responses match etcd 3.4 byte for byte. The tree lives in the state machine
+//! ([`baton_state_machine::v2`]); this module parses requests, encodes responses and notifies watchers.
 
 mod auth;
 mod error;
@@ -22,10 +22,10 @@ use std::time::Duration;
 
 use baton_proto::log::V2Expire;
 use bytes::Bytes;
-use http::header::{ALLOW, HeaderName, HeaderValue};
-use http::{Request, StatusCode, request as head};
+use http::Request;
+use http::header::{HeaderName, HeaderValue};
 
-use super::grpc::Guard;
+use super::grpc::Authenticator;
 use super::http::{self as pages, Answer, Pages, RequestBody};
 use crate::auth::Auth;
 use crate::core::Core;
@@ -73,7 +73,7 @@ const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 /// The API.
 pub struct V2 {
     core: Core,
-    guard: Guard,
+    authenticator: Authenticator,
     auth: Arc<Auth>,
     admission: Admission,
     watchers: Arc<Watchers>,
@@ -86,7 +86,7 @@ impl V2 {
     /// Of the member behind `core`, whose store may hold `quota_bytes`.
     pub fn new(
         core: Core,
-        guard: Guard,
+        authenticator: Authenticator,
         auth: Arc<Auth>,
         watchers: Arc<Watchers>,
         quota_bytes: Option<u64>,
@@ -94,7 +94,7 @@ impl V2 {
         Self {
             admission: Admission::new(core.clone(), quota_bytes),
             core,
-            guard,
+            authenticator,
             auth,
             watchers,
             counts: Counts::default(),
@@ -151,17 +151,6 @@ fn under<'a>(start: &str, path: &'a [u8]) -> Option<&'a [u8]> {
 /// A key as the tree has it, from what follows in the path.
 fn key_of(path: &[u8]) -> Bytes {
     Bytes::copy_from_slice(path.strip_suffix(b"/").unwrap_or(path))
-}
-
-/// The refusal of a method that is not among the `allowed`.
-fn refused_method(request: &head::Parts, allowed: &'static str) -> Option<Answer> {
-    if allowed.split(',').any(|method| request.method == method) {
-        return None;
-    }
-    let mut refusal = pages::error(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed");
-    let allowed = HeaderValue::from_static(allowed);
-    refusal.headers_mut().insert(ALLOW, allowed);
-    Some(refusal)
 }
 
 /// Nanoseconds since 1970, from which TTLs are counted.

@@ -1,4 +1,4 @@
-//! Paths as Go's server takes them: decoded first, and only in their shortest form.
+//! URL path decoding and canonicalization, compatible with Go's HTTP server.
 
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, LOCATION};
 use http::{Method, StatusCode, request};

@@ -1,4 +1,4 @@
-//! What is asked of the keys.
+//! Parsing and validation of `/v2/keys` requests.
 
 use baton_proto::log::{V2Action, V2Change};
 use bytes::Bytes;

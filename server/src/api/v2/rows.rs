@@ -1,4 +1,4 @@
-//! The requests in `rows.txt`, for the tests of this part and for those that send them to a server.
+//! Parser for the test cases in `rows.txt`, shared by the unit and end-to-end tests.
 
 /// A line of the file.
 pub struct Row {

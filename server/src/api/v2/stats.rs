@@ -1,4 +1,4 @@
-//! `/v2/stats`: how this member does, for dashboards of that time.
+//! `/v2/stats` handlers: member statistics for legacy dashboards.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,8 +9,8 @@ use http::{StatusCode, request};
 use serde::Serialize;
 
 use super::members::{refuse, unauthorised};
-use super::{V2, json, nanos, refused_method};
-use crate::api::http::{Answer, answer};
+use super::{V2, json, nanos};
+use crate::api::http::{Answer, answer, refused_method};
 use crate::telemetry::logging::since_epoch;
 
 /// What is counted, in the order in which etcd shows it.
@@ -48,7 +48,7 @@ impl Counts {
 /// In the order in which etcd has the fields, as below.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Own {
+struct SelfStats {
     name: String,
     id: String,
     state: &'static str,
@@ -75,7 +75,7 @@ struct Leader {
 #[derive(Serialize)]
 struct Follower {
     latency: Latency,
-    counts: Answered,
+    counts: FollowerCounts,
 }
 
 /// In milliseconds.
@@ -90,7 +90,7 @@ struct Latency {
 }
 
 #[derive(Serialize)]
-struct Answered {
+struct FollowerCounts {
     fail: u64,
     success: u64,
 }
@@ -122,7 +122,7 @@ impl V2 {
         let leadership = *self.core.leadership().borrow();
         let uptime = leadership.since.elapsed();
         let (sent, received) = self.core.shared.peers.appends();
-        shown(&Own {
+        shown(&SelfStats {
             name: name.unwrap_or_default(),
             id: format!("{me:x}"),
             state: match leadership.leader == me {
@@ -155,7 +155,7 @@ impl V2 {
                 minimum: answers.lowest,
                 maximum: answers.highest,
             };
-            let counts = Answered {
+            let counts = FollowerCounts {
                 fail: answers.failed,
                 success: answers.answered,
             };

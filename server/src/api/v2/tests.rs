@@ -1,3 +1,5 @@
+//! Tests of the v2 API against the responses recorded in `rows.txt`.
+
 use std::sync::Arc;
 
 use baton_proto::log::command::Op;

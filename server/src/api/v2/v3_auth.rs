@@ -1,4 +1,4 @@
-//! Whose requests are answered while users have to say who they are: those of whoever may do everything.
+//! Authenticates v2 requests while v3 authentication is enabled. Only users with the root role are accepted.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use baton_proto::log::Caller;
@@ -14,7 +14,7 @@ impl V2 {
     pub(super) async fn caller(&self, request: &request::Parts) -> Option<Caller> {
         match credentials(request) {
             Some((user, password)) if self.auth.is_enabled() => self.log_in(user, password).await,
-            _ => self.guard.admit_to_everything(request).await.ok(),
+            _ => self.authenticator.require_root(request).await.ok(),
         }
     }
 

@@ -1,7 +1,7 @@
-//! Who waits for what happens to the keys of v2.
+//! Watchers of v2 keys.
 //!
-//! etcd tells those who wait something else than those who ask for what has already happened, and clients live with both:
-//! see [`is_told`] and [`Watchers::tell`].
+//! etcd matches live events and replayed history by different rules, and clients depend on both: see [`is_told`] and
+//! [`Watchers::tell`].
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -130,10 +130,13 @@ impl Watchers {
         };
         let is_complete = !interest.is_stream && !past.is_empty();
         let (events, waiting) = mpsc::channel(EVENTS_MAX);
-        let place = (!is_complete).then(|| self.enter(interest, from.max(next), events));
-        let later = stream::unfold((waiting, place), |(mut waiting, place)| async move {
-            Some((waiting.recv().await?, (waiting, place)))
-        });
+        let registration = (!is_complete).then(|| self.enter(interest, from.max(next), events));
+        let later = stream::unfold(
+            (waiting, registration),
+            |(mut waiting, registration)| async move {
+                Some((waiting.recv().await?, (waiting, registration)))
+            },
+        );
         let most = if interest.is_stream { usize::MAX } else { 1 };
         Ok(stream::iter(past).chain(later).take(most))
     }
@@ -143,7 +146,7 @@ impl Watchers {
         interest: &Interest,
         from: u64,
         events: mpsc::Sender<Arc<V2Event>>,
-    ) -> Place {
+    ) -> Registration {
         let Waiting { by_key, last_id } = &mut *self.waiting.lock();
         *last_id += 1;
         let id = *last_id;
@@ -156,7 +159,7 @@ impl Watchers {
             events,
         });
         let watchers = Arc::clone(self);
-        Place { watchers, key, id }
+        Registration { watchers, key, id }
     }
 
     /// How many wait.
@@ -209,13 +212,13 @@ fn is_told(interest: &Interest, event: &V2Event) -> bool {
 }
 
 /// Of somebody who waits. Dropped, it is given up.
-struct Place {
+struct Registration {
     watchers: Arc<Watchers>,
     key: Bytes,
     id: u64,
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
         let by_key = &mut self.watchers.waiting.lock().by_key;
         if let Some(watchers) = by_key.get_mut(&self.key) {

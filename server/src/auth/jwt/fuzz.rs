@@ -1,4 +1,4 @@
-//! What holds whatever is in tokens and keys. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
+//! Fuzz invariants of token and key parsing, checked by unit tests on a few inputs and by the targets in `tools/fuzz/` on many.
 
 use std::time::Duration;
 

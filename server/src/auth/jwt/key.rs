@@ -1,4 +1,4 @@
-//! What tokens are signed and verified with.
+//! JWT signing methods and their keys.
 
 use ring::error::KeyRejected;
 use ring::hmac;

@@ -1,4 +1,4 @@
-//! Keys in files, in the forms that openssl and Go write.
+//! PEM key files as written by OpenSSL and Go: PKCS#1, PKCS#8, SEC1, SubjectPublicKeyInfo and X.509 certificates.
 
 use pem::Pem;
 use x509_parser::asn1_rs::{Any, Class, FromDer, Tag};
@@ -35,16 +35,16 @@ impl KeyType {
     }
 }
 
-/// The bytes of a file.
+/// Reads a file; the error names its path.
 pub(super) fn read(path: &str) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))
 }
 
-/// One key of a file.
+/// One PEM block of a key file.
 pub(super) struct KeyFile(pub(super) Pem);
 
 impl KeyFile {
-    /// The first private key of a file.
+    /// Reads the first private key in a file.
     pub fn private(path: &str) -> Result<Self, String> {
         let found = Self::find(path, |tag| tag.ends_with("PRIVATE KEY"))?;
         let found = found.ok_or_else(|| {
@@ -58,7 +58,7 @@ impl KeyFile {
         Ok(found)
     }
 
-    /// The first public key of a file, or the first certificate, which has one.
+    /// Reads the first public key or certificate in a file.
     pub fn public(path: &str) -> Result<Self, String> {
         let found = Self::find(path, |tag| {
             tag.ends_with("PUBLIC KEY") || tag == "CERTIFICATE"
@@ -81,12 +81,12 @@ impl KeyFile {
         self.0.contents()
     }
 
-    /// Whether this is an RSA key in a form of its own.
+    /// Whether this is an RSA key in PKCS#1 format.
     pub fn is_pkcs1(&self) -> bool {
         self.0.tag().starts_with("RSA ")
     }
 
-    /// The private and the public part of an EC key in a form of its own.
+    /// Returns the private and public parts of an EC key in SEC1 format.
     pub fn sec1(&self) -> Option<(&[u8], &[u8])> {
         if !self.0.tag().starts_with("EC ") {
             return None;

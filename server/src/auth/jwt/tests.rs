@@ -1,3 +1,5 @@
+//! Tests of JWT signing, verification and key loading.
+
 use baton_test_cluster::inputs::inputs;
 use pem::Pem;
 use rand::rngs::SmallRng;

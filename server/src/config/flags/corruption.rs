@@ -1,6 +1,6 @@
 //! Flags for divergence detection and etcd's corruption checks.
 
-use super::Effect::Obeyed;
+use super::Effect::Honored;
 use super::{Flag, flag};
 use crate::config::value::Kind::{Bool, Duration};
 
@@ -9,35 +9,35 @@ pub(in crate::config) const CORRUPTION: &[Flag] = &[
         "divergence-check",
         "true",
         Bool,
-        Obeyed,
+        Honored,
         "While leading, compare the members continuously and resynchronize any that has diverged.",
     ),
     flag(
         "corrupt-check-time",
         "0s",
         Duration,
-        Obeyed,
+        Honored,
         "Interval between full comparisons, which then also cover cached values. 0 means 10m, on disk only.",
     ),
     flag(
         "compact-hash-check-enabled",
         "false",
         Bool,
-        Obeyed,
+        Honored,
         "Compare the keys of all members after each compaction.",
     ),
     flag(
         "compact-hash-check-time",
         "1m",
         Duration,
-        Obeyed,
+        Honored,
         "Interval at which the leader checks for a new compaction.",
     ),
     flag(
         "initial-corrupt-check",
         "false",
         Bool,
-        Obeyed,
+        Honored,
         "Compare this member's keys with those of its peers before serving clients.",
     ),
 ];

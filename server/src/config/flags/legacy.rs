@@ -1,13 +1,13 @@
 //! Flags of older etcd releases that existing deployments still pass.
 
-use super::Effect::{Inert, OldNameOf, Refused};
+use super::Effect::{Ignored, OldNameOf, Refused};
 use super::{Flag, flag};
 use crate::config::value::Kind::{self, Bool, Duration, Text, Uint};
 
 const CHECKPOINT: &str = "every lease restarts its full TTL after a leader change";
 const GONE: &str = "the flag is obsolete, in etcd as well";
 
-pub(in crate::config) const OLD: &[Flag] = &[
+pub(in crate::config) const LEGACY: &[Flag] = &[
     old(
         "experimental-initial-corrupt-check",
         Bool,
@@ -104,62 +104,62 @@ pub(in crate::config) const OLD: &[Flag] = &[
         "experimental-enable-lease-checkpoint",
         "false",
         Bool,
-        Inert(CHECKPOINT),
+        Ignored(CHECKPOINT),
         "",
     ),
     flag(
         "experimental-enable-lease-checkpoint-persist",
         "false",
         Bool,
-        Inert(CHECKPOINT),
+        Ignored(CHECKPOINT),
         "",
     ),
     flag(
         "experimental-txn-mode-write-with-shared-buffer",
         "true",
         Bool,
-        Inert("Baton has no shared transaction buffer"),
+        Ignored("Baton has no shared transaction buffer"),
         "",
     ),
     flag(
         "experimental-stop-grpc-service-on-defrag",
         "false",
         Bool,
-        Inert("defragmentation does not block requests"),
+        Ignored("defragmentation does not block requests"),
         "",
     ),
     flag(
         "experimental-enable-v2v3",
         "",
         Text,
-        Inert("the v2 API uses a separate keyspace"),
+        Ignored("the v2 API uses a separate keyspace"),
         "",
     ),
     flag("proxy", "off", Text, Refused("Baton has no proxy mode"), ""),
-    flag("proxy-failure-wait", "5000", Uint, Inert(GONE), ""),
-    flag("proxy-refresh-interval", "30000", Uint, Inert(GONE), ""),
-    flag("proxy-dial-timeout", "1000", Uint, Inert(GONE), ""),
-    flag("proxy-write-timeout", "5000", Uint, Inert(GONE), ""),
-    flag("proxy-read-timeout", "0", Uint, Inert(GONE), ""),
-    flag("cluster-active-size", "", Text, Inert(GONE), ""),
-    flag("cluster-remove-delay", "", Text, Inert(GONE), ""),
-    flag("cluster-sync-interval", "", Text, Inert(GONE), ""),
-    flag("config", "", Text, Inert(GONE), ""),
-    flag("force", "", Text, Inert(GONE), ""),
-    flag("max-result-buffer", "", Text, Inert(GONE), ""),
-    flag("max-retry-attempts", "", Text, Inert(GONE), ""),
-    flag("peer-heartbeat-interval", "", Text, Inert(GONE), ""),
-    flag("peer-election-timeout", "", Text, Inert(GONE), ""),
-    flag("retry-interval", "", Text, Inert(GONE), ""),
-    flag("snapshot", "", Text, Inert(GONE), ""),
-    flag("v", "false", Bool, Inert(GONE), ""),
-    flag("vv", "false", Bool, Inert(GONE), ""),
-    flag("test.coverprofile", "", Text, Inert(GONE), ""),
-    flag("test.outputdir", "", Text, Inert(GONE), ""),
+    flag("proxy-failure-wait", "5000", Uint, Ignored(GONE), ""),
+    flag("proxy-refresh-interval", "30000", Uint, Ignored(GONE), ""),
+    flag("proxy-dial-timeout", "1000", Uint, Ignored(GONE), ""),
+    flag("proxy-write-timeout", "5000", Uint, Ignored(GONE), ""),
+    flag("proxy-read-timeout", "0", Uint, Ignored(GONE), ""),
+    flag("cluster-active-size", "", Text, Ignored(GONE), ""),
+    flag("cluster-remove-delay", "", Text, Ignored(GONE), ""),
+    flag("cluster-sync-interval", "", Text, Ignored(GONE), ""),
+    flag("config", "", Text, Ignored(GONE), ""),
+    flag("force", "", Text, Ignored(GONE), ""),
+    flag("max-result-buffer", "", Text, Ignored(GONE), ""),
+    flag("max-retry-attempts", "", Text, Ignored(GONE), ""),
+    flag("peer-heartbeat-interval", "", Text, Ignored(GONE), ""),
+    flag("peer-election-timeout", "", Text, Ignored(GONE), ""),
+    flag("retry-interval", "", Text, Ignored(GONE), ""),
+    flag("snapshot", "", Text, Ignored(GONE), ""),
+    flag("v", "false", Bool, Ignored(GONE), ""),
+    flag("vv", "false", Bool, Ignored(GONE), ""),
+    flag("test.coverprofile", "", Text, Ignored(GONE), ""),
+    flag("test.outputdir", "", Text, Ignored(GONE), ""),
 ];
 
 /// Old flags that etcd replaced with a feature gate.
-pub(in crate::config) const OLD_NAMES_OF_GATES: &[(&str, &str)] = &[
+pub(in crate::config) const LEGACY_GATE_FLAGS: &[(&str, &str)] = &[
     (
         "experimental-stop-grpc-service-on-defrag",
         "StopGRPCServiceOnDefrag",

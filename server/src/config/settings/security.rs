@@ -6,7 +6,7 @@
 use strsim::osa_distance;
 
 use super::{PREFIXES, Settings, same_value, variable};
-use crate::config::Refusal;
+use crate::config::ConfigError;
 use crate::config::file::{CLIENT_SECTION, Entry, PEER_SECTION};
 use crate::config::flags::{self, Flag};
 
@@ -227,12 +227,12 @@ pub(super) fn check_unknown_variable(
     settings: &Settings,
     name: &str,
     text: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), ConfigError> {
     let Some(flag) = lost_with_variable(settings, name, text) else {
         return Ok(());
     };
     let meant = variable(if flag.is_own() { "BATON_" } else { "ETCD_" }, flag);
-    Err(Refusal::fatal(format!(
+    Err(ConfigError::fatal(format!(
         "unrecognized environment variable {name} looks like the security setting {meant}, which would be ignored: \
          correct the name or unset the variable"
     )))
@@ -244,7 +244,7 @@ pub(super) fn check_overridden(
     from_args: &Settings,
     env: &[(String, String)],
     path: &str,
-) -> Result<(), Refusal> {
+) -> Result<(), ConfigError> {
     let of_args = from_args.given.iter().filter_map(|(name, text)| {
         let flag = flags::find(name)?;
         let is_lost = is_protection(flag) && from_file.is_weakened_without(flag, text);
@@ -255,7 +255,7 @@ pub(super) fn check_overridden(
     });
     match of_args.chain(of_env).next() {
         None => Ok(()),
-        Some((name, flag)) => Err(Refusal::fatal(format!(
+        Some((name, flag)) => Err(ConfigError::fatal(format!(
             "the security setting {name} would be ignored, because the config file {path} replaces all flags and \
              environment variables: set {} in the file, or remove {name}",
             place_in_file(flag)

@@ -1,3 +1,5 @@
+//! Tests of the checks for misspelled and misplaced security settings.
+
 use super::*;
 
 fn load(args: &[&str], env: &[(&str, &str)], file: &str) -> Result<Settings, String> {

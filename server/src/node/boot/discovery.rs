@@ -1,4 +1,4 @@
-//! Finds the members of a new cluster that no flag lists.
+//! Resolves the initial membership of a new cluster through DNS or a discovery registry.
 
 use baton_client::Domain;
 

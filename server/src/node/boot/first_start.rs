@@ -1,46 +1,41 @@
-//! Where a member without data belongs: in a new cluster, or in a running one that it was added to.
+//! First start of a member without data: decides between bootstrapping a new cluster and joining a running one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_proto::peer::{
-    Call, Frame, Hello, MembersRequest, MembersResponse, Purpose, Reply, TookPartRequest, call,
-    frame, reply,
-};
-use futures_util::StreamExt;
+use baton_proto::peer::{Hello, MembersResponse, TookPartRequest, call, reply};
 use futures_util::future::join_all;
 
-use super::join_listener::Callers;
+use super::join_listener::JoinListener;
+use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, ask, ask_for_members};
 use super::{BootError, discovery};
 use crate::config::{Bootstrap, BootstrapMember, Config, InitialClusterState};
-use crate::peer::{self, GrpcNet, PeerNet, PeerStream};
+use crate::peer::{GrpcNet, PeerNet};
 use crate::storage::Identity;
 use crate::tls::Tls;
 
-/// How long another member is given to answer.
-pub(super) const ANSWER_TIME: Duration = Duration::from_secs(2);
 /// Pause before all members of a running cluster are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How often members that know this one are asked again who the members are. One that has just started answers then; one of an
+/// Retries of the membership query to peers that know this member. A peer that has just started responds by then; one on an
 /// older release never does.
 const KNOWN_MAX: u32 = 3;
 
-/// A member's place in a cluster.
-pub(super) struct Place {
+/// A member's identity and its view of the cluster at startup.
+pub(super) struct Membership {
     pub identity: Identity,
-    /// All members, and where they are reached.
+    /// Peer URLs by member ID.
     pub members: BTreeMap<u64, Vec<String>>,
-    /// The cluster was there before.
+    /// The member joined an existing cluster.
     pub has_joined: bool,
 }
 
-/// In the new cluster that the flags describe.
-pub(super) fn of_new_cluster(bootstrap: &Bootstrap) -> Place {
+/// Returns the membership of the new cluster that the flags describe.
+pub(super) fn of_new_cluster(bootstrap: &Bootstrap) -> Membership {
     let members = bootstrap.members.iter();
-    Place {
+    Membership {
         identity: Identity {
             cluster_id: bootstrap.cluster_id,
             member_id: bootstrap.member_id,
@@ -50,36 +45,36 @@ pub(super) fn of_new_cluster(bootstrap: &Bootstrap) -> Place {
     }
 }
 
-/// Finds the place of a member that starts for the first time.
+/// Determines the membership of a member that starts for the first time.
 ///
-/// Whoever lost its disk, and may have been replaced by a new member with the same addresses, starts with the flags that it
-/// always had. So the others are asked even if these tell of a new cluster; and where they tell of nobody who could be asked,
-/// whoever calls is.
-pub(super) async fn place(
+/// A member that lost its disk restarts with its original flags, and may meanwhile have been replaced by a new member with the
+/// same URLs. So peers are queried even if the flags describe a new cluster. If the flags list no peers, any peer that dials in
+/// is queried.
+pub(super) async fn resolve(
     config: &Config,
     net: &GrpcNet,
     tls: Option<&Arc<Tls>>,
-) -> Result<Place, BootError> {
+) -> Result<Membership, BootError> {
     let bootstrap = discovery::bootstrap(config).await?;
-    let mut callers = None;
-    let place = find_place(config, net, tls, &bootstrap, &mut callers).await;
-    if let Some(callers) = callers {
-        callers.leave().await;
+    let mut listener = None;
+    let membership = find_membership(config, net, tls, &bootstrap, &mut listener).await;
+    if let Some(listener) = listener {
+        listener.leave().await;
     }
-    place
+    membership
 }
 
-async fn find_place(
+async fn find_membership(
     config: &Config,
     net: &GrpcNet,
     tls: Option<&Arc<Tls>>,
     bootstrap: &Bootstrap,
-    callers: &mut Option<Callers>,
-) -> Result<Place, BootError> {
+    listener: &mut Option<JoinListener>,
+) -> Result<Membership, BootError> {
     let joins = config.first_start.cluster_state == InitialClusterState::Existing;
     let is_alone = others(bootstrap).next().is_none() && !config.force_new_cluster;
     let own = config.advertised_peer_urls();
-    // Where all addresses have changed since its first start, no id comes from the flags any more.
+    // If all URLs changed since bootstrap, no ID can be derived from the flags.
     let is_its_own = |running: &MembersResponse| {
         let mut members = running.members.iter();
         is_of_flags(running, bootstrap) || members.any(|member| is_reached_at(member, &own))
@@ -89,21 +84,24 @@ async fn find_place(
     loop {
         let mut running = running_cluster(net, bootstrap).await;
         if running.is_none() && (joins || is_alone) {
-            let callers = match callers {
-                Some(callers) => callers,
-                None => callers.insert(Callers::listen(config, tls)?),
+            let listener = match listener {
+                Some(listener) => listener,
+                None => listener.insert(JoinListener::listen(config, tls)?),
             };
-            running = callers.running_cluster(bootstrap, is_its_own).await;
+            running = listener.running_cluster(bootstrap, is_its_own).await;
         }
-        let is_known = callers.as_ref().is_some_and(Callers::know_this_one);
+        let is_known = listener
+            .as_ref()
+            .is_some_and(JoinListener::is_known_to_peers);
         let waits_for = match running {
             Some(running) if !running.members.is_empty() && (joins || is_its_own(&running)) => {
-                let place = join(config, &running).await;
-                // One of the first members may be needed for the majority that would confirm it.
-                let is_first =
-                    |place: &Place| !joins && place.identity.member_id == bootstrap.member_id;
-                if !running.may_be_old || place.as_ref().is_ok_and(is_first) {
-                    return place.inspect(tell);
+                let membership = join(config, &running).await;
+                // A founding member may itself be needed for the quorum that would confirm the membership.
+                let is_first = |membership: &Membership| {
+                    !joins && membership.identity.member_id == bootstrap.member_id
+                };
+                if !running.may_be_old || membership.as_ref().is_ok_and(is_first) {
+                    return membership.inspect(log_join);
                 }
                 "only members without a majority answer, and who the members are may have changed; trying again until a \
                  majority runs. If it is lost for good, one member can go on alone with --force-new-cluster, and others be \
@@ -113,7 +111,7 @@ async fn find_place(
                 "--initial-cluster-state=existing, but no other member of --initial-cluster answers; trying again until one does"
             }
             Some(_) => return Ok(of_new_cluster(bootstrap)),
-            None if !is_known && !know_this_one(net, bootstrap).await => {
+            None if !is_known && !is_known_to_peers(net, bootstrap).await => {
                 return Ok(of_new_cluster(bootstrap));
             }
             None if known == KNOWN_MAX => return Err(data_lost(config, bootstrap.member_id)),
@@ -129,8 +127,8 @@ async fn find_place(
     }
 }
 
-/// Whether a running cluster is the one that the flags describe. Since its first start it may have been restored, and has another
-/// id then, or its members may have changed. But whoever is left has the id that comes from its addresses and the token.
+/// Whether a running cluster is the one that the flags describe. A restore changes the cluster ID and members come and go, but
+/// each remaining founder keeps the ID derived from its URLs and the token.
 fn is_of_flags(running: &MembersResponse, bootstrap: &Bootstrap) -> bool {
     let is_first = |id: u64| bootstrap.members.iter().any(|first| first.id == id);
     running.cluster_id == bootstrap.cluster_id || running.members.iter().any(|it| is_first(it.id))
@@ -141,15 +139,15 @@ fn is_reached_at(member: &pb::Member, own: &[String]) -> bool {
     urls.len() == own.len() && own.iter().all(|url| urls.contains(url))
 }
 
-fn tell(place: &Place) {
+fn log_join(membership: &Membership) {
     tracing::info!(
-        cluster = format!("{:x}", place.identity.cluster_id),
-        member = format!("{:x}", place.identity.member_id),
+        cluster = format!("{:x}", membership.identity.cluster_id),
+        member = format!("{:x}", membership.identity.member_id),
         "joining a running cluster"
     );
 }
 
-async fn join(config: &Config, running: &MembersResponse) -> Result<Place, BootError> {
+async fn join(config: &Config, running: &MembersResponse) -> Result<Membership, BootError> {
     let own = config.advertised_peer_urls();
     let Some(me) = find(config, &own, &running.members).await else {
         return Err(BootError::NotAdded {
@@ -162,7 +160,7 @@ async fn join(config: &Config, running: &MembersResponse) -> Result<Place, BootE
         return Err(data_lost(config, me.id));
     }
     let members = running.members.iter();
-    Ok(Place {
+    Ok(Membership {
         identity: Identity {
             cluster_id: running.cluster_id,
             member_id: me.id,
@@ -172,7 +170,7 @@ async fn join(config: &Config, running: &MembersResponse) -> Result<Place, BootE
     })
 }
 
-/// The member that is reached where this one is. Hosts are looked up only if no addresses are spelled alike.
+/// Finds the member with this member's peer URLs. Resolves host names only if no URLs match literally.
 async fn find<'a>(
     config: &Config,
     own: &[String],
@@ -201,28 +199,28 @@ fn others(bootstrap: &Bootstrap) -> impl Iterator<Item = &BootstrapMember> {
     members.filter(|member| member.id != bootstrap.member_id)
 }
 
-/// What another member tells of the cluster, which has no members yet where it is just being formed. `None` if nobody answers,
-/// or all are of a release that does not know the question.
+/// Queries the peers for the membership, which is empty while the cluster is forming. Returns `None` if no peer responds or
+/// supports the query.
 async fn running_cluster(net: &GrpcNet, bootstrap: &Bootstrap) -> Option<MembersResponse> {
     let asked = others(bootstrap).map(|member| async {
         let answer = async {
-            let opened = net.open(member.peer_urls.clone(), nobody()).await;
+            let opened = net.open(member.peer_urls.clone(), anonymous_hello()).await;
             ask_for_members(opened.ok()?).await
         };
-        tokio::time::timeout(ANSWER_TIME, answer).await.ok()?
+        tokio::time::timeout(QUERY_TIMEOUT, answer).await.ok()?
     });
     let answers = join_all(asked).await.into_iter().flatten();
     answers.max_by_key(|answer| (!answer.may_be_old, answer.members.len()))
 }
 
-/// Whether another member knows this one from an earlier life.
-async fn know_this_one(net: &GrpcNet, bootstrap: &Bootstrap) -> bool {
+/// Whether a peer remembers this member taking part in the cluster.
+async fn is_known_to_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> bool {
     let asked = others(bootstrap).map(|member| async {
         let hello = Hello {
             cluster_id: bootstrap.cluster_id,
             from: bootstrap.member_id,
             to: member.id,
-            ..nobody()
+            ..anonymous_hello()
         };
         let question = call::Question::TookPart(TookPartRequest {
             member_id: bootstrap.member_id,
@@ -231,39 +229,8 @@ async fn know_this_one(net: &GrpcNet, bootstrap: &Bootstrap) -> bool {
             let opened = net.open(member.peer_urls.clone(), hello).await;
             ask(opened.ok()?, question).await
         };
-        let answer = tokio::time::timeout(ANSWER_TIME, answer).await;
+        let answer = tokio::time::timeout(QUERY_TIMEOUT, answer).await;
         matches!(answer, Ok(Some(reply::Answer::TookPart(answer))) if answer.took_part)
     });
     join_all(asked).await.contains(&true)
-}
-
-/// How a member introduces itself that does not know its cluster yet.
-pub(super) fn nobody() -> Hello {
-    Hello {
-        purpose: Purpose::Calls.into(),
-        version_min: peer::PROTOCOL_VERSIONS.0,
-        version_max: peer::PROTOCOL_VERSIONS.1,
-        ..Hello::default()
-    }
-}
-
-/// `None` if there is no answer, or only that of a release that does not know the question.
-pub(super) async fn ask_for_members(stream: PeerStream) -> Option<MembersResponse> {
-    match ask(stream, call::Question::Members(MembersRequest {})).await? {
-        reply::Answer::Members(members) => Some(members),
-        _ => None,
-    }
-}
-
-async fn ask(mut stream: PeerStream, question: call::Question) -> Option<reply::Answer> {
-    let call = Call {
-        id: 1,
-        question: Some(question),
-    };
-    let kind = Some(frame::Kind::Call(call));
-    stream.tx.send(Frame { kind }).await.ok()?;
-    match stream.rx.next().await?.kind? {
-        frame::Kind::Reply(Reply { answer, .. }) => answer,
-        _ => None,
-    }
 }

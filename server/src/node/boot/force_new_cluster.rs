@@ -15,7 +15,7 @@ use crate::storage::restore::{append, command};
 use crate::storage::wal::{Log, Payload};
 
 /// The member that is starting.
-pub(super) struct Starting<'a> {
+pub(super) struct StartingMember<'a> {
     pub id: u64,
     /// Peer URLs by member ID, as far as they are known before the log is applied.
     pub members: &'a BTreeMap<u64, Vec<String>>,
@@ -31,7 +31,7 @@ pub(super) async fn apply_once(
     config: &Config,
     data_dir: &DataDir,
     log: &Log,
-    member: Starting<'_>,
+    member: StartingMember<'_>,
 ) -> io::Result<bool> {
     let safeguards = Safeguards {
         bump_revision: i64::try_from(config.force_new_cluster_bump).unwrap_or(i64::MAX),

@@ -1,7 +1,7 @@
-//! Who tries to reach a member that has no data yet.
+//! A temporary peer listener through which a member without data finds its cluster.
 //!
-//! Its flags may name nobody whom it could ask: those of the first member name only itself if the cluster grew later. But the
-//! others know its address, and keep trying to connect to it.
+//! The flags may name no peer to query: the first member of a cluster that grew later lists only itself. Its peers know its
+//! address, however, and keep dialing it.
 
 use std::io;
 use std::sync::Arc;
@@ -11,89 +11,73 @@ use baton_proto::peer::{Frame, Hello, MembersResponse, Purpose, frame};
 use futures_util::{FutureExt, StreamExt};
 use http::{Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
-use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::BootError;
-use super::first_start::{ANSWER_TIME, ask_for_members, nobody};
-use crate::api::grpc::{Guarded, Routes};
-use crate::api::http::{Handler, Paths};
-use crate::api::transport::{ConnectionLimits, Handlers, Protocols, Runtimes, Server, Slots, bind};
+use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, ask_for_members};
+use super::{BootError, peer_server};
+use crate::api::http::Handler;
+use crate::api::transport::{ConnectionLimiter, Server, bind};
 use crate::config::{Bootstrap, Config};
 use crate::peer::{self, Accept, PeerStream};
 use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
 
-/// Calls that wait to be looked at. Others are made again.
+/// Maximum number of queued peer streams. Peers retry rejected ones.
 const WAITING_MAX: usize = 64;
 
-/// Listens in place of the member, until that has found its cluster.
-pub(super) struct Callers {
+/// Occupies the peer port until the member has found its cluster.
+pub(super) struct JoinListener {
     calls: mpsc::Receiver<(Hello, PeerStream)>,
     server: Server,
-    /// How long to wait for the first.
-    patience: Duration,
-    /// Somebody wanted to reach just this member.
-    know_this_one: bool,
+    /// How long to wait for a peer to dial in.
+    wait_time: Duration,
+    /// A peer addressed this member by its ID.
+    is_known_to_peers: bool,
 }
 
-impl Callers {
-    /// Listens where other members are told to reach this one.
+impl JoinListener {
+    /// Binds the peer URLs.
     pub(super) fn listen(config: &Config, tls: Option<&Arc<Tls>>) -> Result<Self, BootError> {
         if let Some(tls) = tls {
             tls.make_certificate().map_err(BootError::Tls)?;
         }
         let (called, calls) = mpsc::channel(WAITING_MAX);
         let accept: Accept = Arc::new(move |hello, stream| {
-            // Only an offer can be used to ask something. Whoever asks itself has no data either.
+            // Only an offered stream can carry a query. A peer that addresses no member ID has no data either.
             let is_offer = hello.purpose() == Purpose::Offer;
             if hello.to != 0 && called.try_send((hello, stream)).is_ok() && is_offer {
                 return Ok(());
             }
             Err(io::Error::other("this member has only just started"))
         });
-        let slots = Slots::prepare(config.rpc_threads).map_err(io::Error::other);
-        let handlers = Handlers {
-            routes: Guarded::open(Routes::new(peer::NOT_FOR_CLIENTS).with(peer::serve(accept))),
-            calls: Calls::new(false),
-            http: unavailable(),
-            slow_call: None,
-            slots: slots.map_err(BootError::Listen)?,
-            tls: tls.cloned(),
-        };
+        let limiter = ConnectionLimiter::prepare(config.rpc_threads).map_err(io::Error::other);
+        let limiter = limiter.map_err(BootError::Listen)?;
         let listeners = bind(&config.addresses.listen_peers, false).map_err(BootError::Listen)?;
-        let listeners = listeners
-            .into_iter()
-            .map(|listener| (listener, Protocols::All(Paths::Peer)));
-        let server = Server::start(
-            listeners.collect(),
-            &handlers,
-            &ConnectionLimits::of_members(),
-            &Runtimes::one(Handle::current()),
-        );
+        let (http, metrics) = (unavailable(), Calls::new(false));
+        let server = peer_server::start(listeners, accept, http, metrics, limiter, tls.cloned());
         Ok(Self {
             calls,
             server: server.map_err(BootError::Listen)?,
-            patience: peer::called_within(&config.advertised_peer_urls(), config.election_timeout),
-            know_this_one: false,
+            wait_time: peer::called_within(&config.advertised_peer_urls(), config.election_timeout),
+            is_known_to_peers: false,
         })
     }
 
-    /// What somebody who calls tells of its cluster, if `is_meant` says that this member belongs there. `None` if nobody calls
-    /// within the time that a running cluster needs for it.
+    /// Returns the membership reported by a peer that dials in, if `is_meant` accepts it. Returns `None` if no peer dials
+    /// within a running cluster's retry interval.
     pub(super) async fn running_cluster(
         &mut self,
         bootstrap: &Bootstrap,
         is_meant: impl Fn(&MembersResponse) -> bool,
     ) -> Option<MembersResponse> {
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.wait_time;
         let mut old = None;
-        // Whoever was asked calls again at once.
+        // A queried peer redials immediately, so the deadline has to be checked here too.
         while Instant::now() < deadline
             && let Ok(Some((hello, stream))) = timeout_at(deadline, self.calls.recv()).await
         {
-            self.know_this_one |= hello.to == bootstrap.member_id;
+            self.is_known_to_peers |= hello.to == bootstrap.member_id;
             if hello.purpose() != Purpose::Offer {
                 continue;
             }
@@ -105,29 +89,29 @@ impl Callers {
         old
     }
 
-    /// Whether somebody wanted to reach the member that the flags describe.
-    pub(super) fn know_this_one(&self) -> bool {
-        self.know_this_one
+    /// Whether a peer addressed the member ID that the flags yield.
+    pub(super) fn is_known_to_peers(&self) -> bool {
+        self.is_known_to_peers
     }
 
-    /// Makes room for the member, which listens itself from now on.
+    /// Releases the peer port for the member's own server.
     pub(super) async fn leave(self) {
         drop(self.calls);
         self.server.stop().await;
     }
 }
 
-/// Over a stream that somebody offers, who takes it then for one that was opened from here.
+/// Queries the membership over an offered stream, which the peer then treats as an inbound one.
 async fn ask(mut offer: PeerStream) -> Option<MembersResponse> {
     let answer = async {
-        let kind = Some(frame::Kind::Hello(nobody()));
+        let kind = Some(frame::Kind::Hello(anonymous_hello()));
         offer.tx.send(Frame { kind }).await.ok()?;
         match offer.rx.next().await?.kind? {
             frame::Kind::Hello(_) => ask_for_members(offer).await,
             _ => None,
         }
     };
-    timeout(ANSWER_TIME, answer).await.ok()?
+    timeout(QUERY_TIMEOUT, answer).await.ok()?
 }
 
 fn unavailable() -> Handler {

@@ -1,9 +1,11 @@
-//! From a configuration to a running member: whose data this is, the log, the state, the peer port.
+//! Member startup: checks the data directory's identity, opens the WAL and the state store, and binds the peer port.
 
 mod discovery;
 mod first_start;
 mod force_new_cluster;
 mod join_listener;
+mod peer_query;
+mod peer_server;
 mod registry;
 
 use std::collections::BTreeMap;
@@ -15,17 +17,14 @@ use std::time::Duration;
 use baton_state_machine::{State, Table, ValuesKept};
 use tokio::runtime::Handle;
 
-use crate::api::grpc::{Guarded, Routes};
-use crate::api::http::{Handler, Paths};
-use crate::api::transport::{
-    ConnectionLimits, Handlers, Listener, Protocols, Runtimes, Server, Slots, bind,
-};
+use crate::api::http::Handler;
+use crate::api::transport::{ConnectionLimiter, Listener, Server, bind};
 use crate::apply::apply_thread::ApplyThread;
 use crate::base::feature_level;
 use crate::config::{self, Config};
 use crate::core::{Core, Identity};
 use crate::node::{Node, NodeOptions, Parts, recovery};
-use crate::peer::{self, GrpcNet};
+use crate::peer::GrpcNet;
 use crate::raft::RaftOptions;
 use crate::storage::restore::{self, RestoreError};
 use crate::storage::wal::{Driver, Log, LogOptions, OpenError};
@@ -35,7 +34,7 @@ use crate::storage::{
 };
 use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
-use first_start::Place;
+use first_start::Membership;
 
 /// What is refused by name, above the time an election may take.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
@@ -45,7 +44,7 @@ const REQUEST_TIME: Duration = Duration::from_secs(5);
 pub enum BootError {
     /// The configuration contradicts itself.
     #[error(transparent)]
-    Config(#[from] config::Refusal),
+    Config(#[from] config::ConfigError),
     /// The members of the cluster were not found.
     #[error("cannot find the members of the cluster: {0}")]
     NotFound(String),
@@ -131,26 +130,21 @@ impl Member {
     ///
     /// # Errors
     /// A listener cannot be registered with the runtime.
-    pub fn serve_peers(&mut self, http: Handler, calls: Calls, slots: Slots) -> io::Result<Server> {
-        let service = peer::serve(self.node.acceptor().clone().into_accept());
-        let handlers = Handlers {
-            routes: Guarded::open(Routes::new(peer::NOT_FOR_CLIENTS).with(service)),
-            calls,
-            http,
-            slow_call: None,
-            slots,
-            tls: self.peer_tls.clone(),
-        };
+    pub fn serve_peers(
+        &mut self,
+        http: Handler,
+        calls: Calls,
+        limiter: ConnectionLimiter,
+    ) -> io::Result<Server> {
+        let accept = self.node.acceptor().clone().into_accept();
         let listeners = std::mem::take(&mut self.peer_listeners);
-        let listeners = listeners
-            .into_iter()
-            .map(|listener| (listener, Protocols::All(Paths::Peer)));
-        let runtimes = Runtimes::one(Handle::current());
-        Server::start(
-            listeners.collect(),
-            &handlers,
-            &ConnectionLimits::of_members(),
-            &runtimes,
+        peer_server::start(
+            listeners,
+            accept,
+            http,
+            calls,
+            limiter,
+            self.peer_tls.clone(),
         )
     }
 
@@ -180,7 +174,7 @@ pub async fn start(
     restore::take_in(&config.data_dir, wal_dir).await?;
     // Before anything is written, so that a start that is refused leaves nothing behind.
     let first = match storage::read_identity(&config.data_dir)? {
-        None => Some(first_start::place(config, &net, peer_tls.as_ref()).await?),
+        None => Some(first_start::resolve(config, &net, peer_tls.as_ref()).await?),
         Some(_) => None,
     };
     let mut data_dir = DataDir::open(&config.data_dir)?;
@@ -192,14 +186,14 @@ pub async fn start(
         Some(wal_dir) => data_dir.keep_log_in(wal_dir)?,
         None => {}
     }
-    let Place {
+    let Membership {
         identity,
         mut members,
         has_joined,
     } = match (found, first) {
         (None, Some(first)) => first,
         (None, None) => first_start::of_new_cluster(&config.bootstrap()?),
-        (Some(identity), _) => Place {
+        (Some(identity), _) => Membership {
             identity,
             members: known_members(config, &data_dir, identity),
             has_joined: data_dir.has_joined(),
@@ -238,9 +232,9 @@ pub async fn start(
     })?;
     if found.is_some() && !has_joined && log.state().last.is_none() {
         // The first start was cut short before it formed a cluster, so the flags still count.
-        let place = first_start::of_new_cluster(&discovery::bootstrap(config).await?);
-        data_dir.check(place.identity)?;
-        members = place.members;
+        let membership = first_start::of_new_cluster(&discovery::bootstrap(config).await?);
+        data_dir.check(membership.identity)?;
+        members = membership.members;
     }
     let can_rebuild = members.len() > 1 || log.state().purged.is_none();
     let state = state.unwrap_or_else(|| Ok((data_dir.open_state()?, None)));
@@ -251,7 +245,7 @@ pub async fn start(
             storage::read_position(|key| store.get(Table::Meta, key)).map_err(BootError::Start)?;
         applied.ok_or(BootError::LogWithoutState)?;
     }
-    let starting = force_new_cluster::Starting {
+    let starting = force_new_cluster::StartingMember {
         id: identity.member_id,
         members: &members,
         has_joined,
@@ -375,7 +369,7 @@ fn known_members(
     }
     match config.bootstrap().as_ref().map(first_start::of_new_cluster) {
         // The id of a restored cluster is not made of the flags alone.
-        Ok(place) if place.identity.member_id == found.member_id => place.members,
+        Ok(membership) if membership.identity.member_id == found.member_id => membership.members,
         Ok(_) | Err(_) => BTreeMap::new(),
     }
 }

@@ -1,11 +1,11 @@
-//! A new cluster whose members find each other by keys in another one, where etcd keeps them:
+//! etcd's v3 discovery: the members of a new cluster register under keys in another cluster.
 //!
 //! ```text
-//! /_etcd/registry/<token>/_config/size       how many members there are to be
+//! /_etcd/registry/<token>/_config/size       expected number of members
 //! /_etcd/registry/<token>/members/<id>       name=url,name=url
 //! ```
 //!
-//! The members that registered first are the cluster.
+//! The first `size` members to register form the cluster.
 
 use std::time::Duration;
 
@@ -24,15 +24,15 @@ pub(super) async fn join(config: &Config, registry: &Registry) -> Result<Bootstr
     let token = &registry.token;
     let own = member_id(&config.advertised_peer_urls(), token, None);
     let prefix = format!("/_etcd/registry/{token}");
-    let place = Place {
+    let keys = RegistryClient {
         client,
         size_key: format!("{prefix}/_config/size"),
         members: format!("{prefix}/members/"),
         own: format!("{prefix}/members/{own:x}"),
     };
-    let size = place.size(registry).await?;
-    let refuse_if_full = |members: &[Registered]| {
-        let is_in = |member: &Registered| member.key == place.own.as_bytes();
+    let size = keys.size(registry).await?;
+    let refuse_if_full = |members: &[Registration]| {
+        let is_in = |member: &Registration| member.key == keys.own.as_bytes();
         if members.len() < size || members[..size].iter().any(is_in) {
             return Ok(());
         }
@@ -43,13 +43,13 @@ pub(super) async fn join(config: &Config, registry: &Registry) -> Result<Bootstr
             found.collect::<Vec<_>>().join(",")
         ))
     };
-    refuse_if_full(&place.registered().await?.0)?;
+    refuse_if_full(&keys.registered().await?.0)?;
     let urls = config.advertised_peer_urls();
     let urls = urls.iter().map(|url| format!("{}={url}", config.name));
-    let put = Put::new(&place.own, urls.collect::<Vec<_>>().join(","));
-    patiently(|| place.client.put(put.clone())).await?;
+    let put = Put::new(&keys.own, urls.collect::<Vec<_>>().join(","));
+    with_retries(|| keys.client.put(put.clone())).await?;
     let members = loop {
-        let (members, revision) = place.registered().await?;
+        let (members, revision) = keys.registered().await?;
         refuse_if_full(&members)?;
         if members.len() >= size {
             break members;
@@ -59,8 +59,8 @@ pub(super) async fn join(config: &Config, registry: &Registry) -> Result<Bootstr
             size,
             "waiting for other members to register"
         );
-        let next = Watch::prefix(&place.members).from(revision + 1);
-        let mut watcher = place
+        let next = Watch::prefix(&keys.members).from(revision + 1);
+        let mut watcher = keys
             .client
             .watch(next)
             .await
@@ -80,21 +80,21 @@ pub(super) async fn join(config: &Config, registry: &Registry) -> Result<Bootstr
     Ok(found)
 }
 
-struct Place {
+struct RegistryClient {
     client: Client,
     size_key: String,
     members: String,
     own: String,
 }
 
-struct Registered {
+struct Registration {
     key: Vec<u8>,
     urls: String,
 }
 
-impl Place {
+impl RegistryClient {
     async fn size(&self, registry: &Registry) -> Result<usize, String> {
-        let found = patiently(|| self.client.get(Get::key(&self.size_key))).await?;
+        let found = with_retries(|| self.client.get(Get::key(&self.size_key))).await?;
         let text = found
             .kvs
             .first()
@@ -111,13 +111,13 @@ impl Place {
         })
     }
 
-    /// Whoever has registered, the first one first, and the revision of that.
-    async fn registered(&self) -> Result<(Vec<Registered>, i64), String> {
-        let found = patiently(|| self.client.get(Get::prefix(&self.members))).await?;
+    /// Returns the registrations, oldest first, and the revision of the read.
+    async fn registered(&self) -> Result<(Vec<Registration>, i64), String> {
+        let found = with_retries(|| self.client.get(Get::prefix(&self.members))).await?;
         let mut members = found.kvs;
         members.retain(|kv| kv.value.contains(&b'='));
         members.sort_by_key(|kv| kv.create_revision);
-        let members = members.into_iter().map(|kv| Registered {
+        let members = members.into_iter().map(|kv| Registration {
             key: kv.key.to_vec(),
             urls: String::from_utf8_lossy(&kv.value).trim().to_owned(),
         });
@@ -126,8 +126,8 @@ impl Place {
     }
 }
 
-/// Repeats a request that may be repeated until somebody answers it.
-async fn patiently<T>(request: impl AsyncFn() -> Result<T, Error>) -> Result<T, String> {
+/// Retries an idempotent request until the registry responds.
+async fn with_retries<T>(request: impl AsyncFn() -> Result<T, Error>) -> Result<T, String> {
     loop {
         match request().await {
             Ok(answer) => return Ok(answer),

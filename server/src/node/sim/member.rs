@@ -1,5 +1,4 @@
-//! A simulated member: put together as `boot.rs` does it, on disks in memory and a simulated network, with tasks in place of
-//! threads.
+//! A simulated member, assembled as in [`boot`] but with in-memory disks, a simulated network and tasks instead of threads.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -50,13 +49,13 @@ pub struct Disks {
     pub log: SimDisk,
     /// The applied state.
     pub state: MemStore,
-    trouble: watch::Sender<Trouble>,
+    faults: watch::Sender<DiskFaults>,
     held_up: Arc<AtomicU64>,
     syncs: Arc<AtomicU64>,
 }
 
 #[derive(Clone, Copy, Default)]
-struct Trouble {
+struct DiskFaults {
     slower_by: Duration,
     hangs: bool,
     flusher_hangs: bool,
@@ -68,7 +67,7 @@ impl Disks {
         Self {
             log: SimDisk::new(seed),
             state: MemStore::new(),
-            trouble: watch::Sender::default(),
+            faults: watch::Sender::default(),
             held_up: Arc::default(),
             syncs: Arc::default(),
         }
@@ -76,17 +75,17 @@ impl Disks {
 
     /// From now on every sync of the log takes so much longer.
     pub fn slow_down(&self, by: Duration) {
-        self.trouble.send_modify(|trouble| trouble.slower_by = by);
+        self.faults.send_modify(|faults| faults.slower_by = by);
     }
 
     /// Nothing is synced or stored any more, or all of it again.
     pub fn hang(&self, hangs: bool) {
-        self.trouble.send_modify(|trouble| trouble.hangs = hangs);
+        self.faults.send_modify(|faults| faults.hangs = hangs);
     }
 
     /// Stops or resumes the flusher, which also applies heavy entries. The log keeps working.
     pub fn hang_flusher(&self, hangs: bool) {
-        self.trouble.send_modify(|t| t.flusher_hangs = hangs);
+        self.faults.send_modify(|t| t.flusher_hangs = hangs);
     }
 
     /// How many syncs of the log took longer for either.
@@ -124,24 +123,24 @@ impl Disks {
 
     async fn sync(self, takes: Duration) {
         self.syncs.fetch_add(1, Ordering::Relaxed);
-        let slower_by = self.trouble.borrow().slower_by;
+        let slower_by = self.faults.borrow().slower_by;
         tokio::time::sleep(takes + slower_by).await;
-        if !slower_by.is_zero() || self.trouble.borrow().hangs {
+        if !slower_by.is_zero() || self.faults.borrow().hangs {
             self.held_up.fetch_add(1, Ordering::Relaxed);
         }
         self.drive(std::future::ready(()), |t| t.hangs).await;
     }
 
     /// Does `work`, except while it `hangs`.
-    async fn drive(self, work: impl Future<Output = ()>, hangs: fn(&Trouble) -> bool) {
+    async fn drive(self, work: impl Future<Output = ()>, hangs: fn(&DiskFaults) -> bool) {
         let mut work = std::pin::pin!(work);
-        let mut trouble = self.trouble.subscribe();
+        let mut faults = self.faults.subscribe();
         loop {
             // The sender is `self`.
-            let _ = trouble.wait_for(|trouble| !hangs(trouble)).await;
+            let _ = faults.wait_for(|faults| !hangs(faults)).await;
             tokio::select! {
                 biased;
-                _ = trouble.changed() => {}
+                _ = faults.changed() => {}
                 () = &mut work => return,
             }
         }

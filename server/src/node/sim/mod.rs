@@ -1,11 +1,11 @@
-//! A network that exists only in memory, for clusters that run in one thread on paused time, and the [members](start) on it.
+//! Deterministic simulation: an in-memory network for single-threaded clusters on paused time, and [members](start) that run on
+//! it.
 //!
-//! Every frame is delayed by a time drawn from the seed; frames of one stream stay in order, as on TCP.
-//! A cut link stalls its streams, and breaks them if it lasts. [Mishaps] befall single frames, some of
-//! which TCP would never let happen: the protocol has to bear them all the same. Everything delivered
-//! goes into a [trace](SimNet::trace): two runs of one seed give the same.
+//! Each frame gets a seeded delay; frames of one stream stay in order, as on TCP. A partitioned link stalls its streams and
+//! eventually breaks them. [`Mishaps`] inject per-frame faults, including some that TCP rules out but the protocol must still
+//! tolerate. All deliveries feed a [trace](SimNet::trace), which is identical for two runs of one seed.
 //!
-//! The network lives in the runtime it was made in. Members may live in others.
+//! The network runs on the runtime that created it. Members may run on others.
 
 mod member;
 
@@ -134,8 +134,8 @@ struct Endpoint {
     accept: Option<Accept>,
 }
 
-/// What becomes of a frame that got through.
-enum Fate {
+/// How a frame is delivered.
+enum Delivery {
     Arrives,
     Breaks,
     Late(Duration),
@@ -365,11 +365,11 @@ impl SimNet {
         }
     }
 
-    fn fate(&self, from: u64, to: u64, frame: &Frame) -> Fate {
+    fn delivery(&self, from: u64, to: u64, frame: &Frame) -> Delivery {
         let mut inner = self.inner.lock();
         let mishaps = inner.mishaps;
         if mishaps == Mishaps::default() {
-            return Fate::Arrives;
+            return Delivery::Arrives;
         }
         let paired = matches!(
             frame.kind,
@@ -382,15 +382,15 @@ impl SimNet {
         };
         if inner.happens(mishaps.broken) {
             inner.counts.broken += 1;
-            return Fate::Breaks;
+            return Delivery::Breaks;
         }
         if paired && inner.happens(mishaps.late) {
             inner.counts.late += 1;
-            return Fate::Late(inner.rng.random_range(Duration::ZERO..=LATE_MAX));
+            return Delivery::Late(inner.rng.random_range(Duration::ZERO..=LATE_MAX));
         }
         if repeatable && inner.happens(mishaps.twice) {
             inner.counts.twice += 1;
-            return Fate::Twice;
+            return Delivery::Twice;
         }
         if let Some(frame::Kind::Call(call)) = &frame.kind
             && mishaps.replayed > 0.0
@@ -410,10 +410,10 @@ impl SimNet {
                 let mut call = inner.asked[&(from, to)][which].clone();
                 call.id |= ASKED_AGAIN;
                 inner.counts.replayed += 1;
-                return Fate::Behind(call);
+                return Delivery::Behind(call);
             }
         }
-        Fate::Arrives
+        Delivery::Arrives
     }
 
     /// The machines between which a stream runs.
@@ -443,7 +443,7 @@ impl SimNet {
     }
 
     /// Returns when a stream between these ends cannot go on.
-    async fn broken(&self, from: End, to: End) {
+    async fn broken(&self, from: Incarnation, to: Incarnation) {
         let mut changed = self.changed.subscribe();
         let resets = |inner: &Inner| {
             [from, to].map(|end| inner.resets.get(&end.member).copied().unwrap_or_default())
@@ -452,7 +452,7 @@ impl SimNet {
         loop {
             {
                 let mut inner = self.inner.lock();
-                let is_alive = |end: End| {
+                let is_alive = |end: Incarnation| {
                     let start = inner.members.get(&end.member).map(|m| m.start);
                     start == Some(end.start)
                 };
@@ -470,7 +470,7 @@ impl SimNet {
     }
 
     /// Whether one of the ends is gone and the other was not told.
-    fn is_silent(&self, from: End, to: End) -> bool {
+    fn is_silent(&self, from: Incarnation, to: Incarnation) -> bool {
         let inner = self.inner.lock();
         [from, to]
             .iter()
@@ -495,8 +495,8 @@ impl SimNet {
     /// One direction of a stream.
     fn pipe(
         &self,
-        from: End,
-        to: End,
+        from: Incarnation,
+        to: Incarnation,
         hello: Hello,
         input: mpsc::Receiver<Frame>,
     ) -> BoxStream<'static, Frame> {
@@ -518,8 +518,8 @@ impl SimNet {
 
     async fn carry(
         &self,
-        from: End,
-        to: End,
+        from: Incarnation,
+        to: Incarnation,
         hello: Hello,
         mut input: mpsc::Receiver<Frame>,
         output: &mpsc::Sender<Frame>,
@@ -578,20 +578,20 @@ impl SimNet {
             if hello.purpose() == Purpose::Snapshot && self.machine(hello.from) == from {
                 self.remember_snapshot(hello, &mut snapshot, &frame);
             }
-            match self.fate(from, to, &frame) {
-                Fate::Arrives => {}
-                Fate::Breaks => return,
-                Fate::Late(by) => {
+            match self.delivery(from, to, &frame) {
+                Delivery::Arrives => {}
+                Delivery::Breaks => return,
+                Delivery::Late(by) => {
                     self.deliver_late((from, to, acceptor), frame, by, output);
                     continue;
                 }
-                Fate::Twice => {
+                Delivery::Twice => {
                     self.delivered(from, to, &frame);
                     if output.send(frame.clone()).await.is_err() {
                         return;
                     }
                 }
-                Fate::Behind(call) => {
+                Delivery::Behind(call) => {
                     let kind = Some(frame::Kind::Call(call));
                     let again = Frame { kind };
                     self.delivered(from, to, &again);
@@ -656,11 +656,11 @@ impl SimNet {
         let endpoint = self.inner.lock().members.get(&to).cloned();
         let endpoint = endpoint.ok_or_else(refused)?;
         let accept = endpoint.accept.ok_or_else(refused)?;
-        let near = End {
+        let near = Incarnation {
             member: from,
             start,
         };
-        let far = End {
+        let far = Incarnation {
             member: to,
             start: endpoint.start,
         };
@@ -704,9 +704,9 @@ fn is_repeatable(call: &Call) -> bool {
     )
 }
 
-/// One end of a stream: a member in one of its starts.
+/// A stream endpoint: one run of a member's process.
 #[derive(Clone, Copy)]
-struct End {
+struct Incarnation {
     member: u64,
     start: u64,
 }

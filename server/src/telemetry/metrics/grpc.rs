@@ -1,4 +1,4 @@
-//! Calls counted by method and outcome.
+//! gRPC call metrics by method and status code.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
-//! Metrics under etcd's names, so that its dashboards and alerts work unchanged.
+//! Prometheus metrics under etcd's names, so that its dashboards and alerts work unchanged.
 //!
-//! Parts record through the `metrics` macros, by name and with labels in alphabetical order. Here
-//! is what a name means, how its buckets lie, and which series exist from the start: a dashboard
-//! that subtracts two series shows nothing while one of them is missing. What can be read off at
-//! any time (sizes, revisions, the leader) is written into its gauge when somebody asks.
+//! Components record through the `metrics` macros, with labels in alphabetical order. This module defines help texts, histogram
+//! buckets and the series that exist from startup, because a query that combines two series is empty while one is missing.
+//! Gauges of current state (sizes, revisions, the leader) are set at scrape time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -584,7 +583,7 @@ fn write_facts(facts: &Facts) {
 }
 
 /// A series for each feature that etcd has a gate for.
-pub fn tell_features(features: &[Feature]) {
+pub fn record_features(features: &[Feature]) {
     for feature in features {
         let labels = [("name", feature.name), ("stage", feature.stage)];
         metrics::gauge!("etcd_server_feature_enabled", &labels)

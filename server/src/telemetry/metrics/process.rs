@@ -1,4 +1,4 @@
-//! What the operating system says of this process. Zeros where there is no `/proc`.
+//! Process metrics from `/proc`; zero where it is unavailable.
 
 use std::fs;
 

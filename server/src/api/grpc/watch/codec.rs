@@ -1,4 +1,4 @@
-//! How watch responses become bytes: the events are bytes already.
+//! Encoding and fragmentation of watch responses, whose events are already serialized.
 
 use baton_proto::etcdserverpb::{WatchRequest, WatchResponse};
 use bytes::{BufMut, Bytes};
@@ -7,14 +7,50 @@ use tonic::Status;
 use tonic::codec::{Codec, EncodeBuf, Encoder};
 use tonic_prost::ProstDecoder;
 
-/// A watch response whose events are encoded: the fields of `head`, then the `events` fields. An event
-/// is encoded once for all watchers it goes to.
+/// A watch response with pre-encoded events, so that an event is encoded once for all its watchers.
 #[derive(Debug, Default)]
 pub struct Frame {
-    /// Everything but the events.
+    /// All fields except the events.
     pub head: WatchResponse,
-    /// Each with its field key and length.
+    /// Encoded events, each including its field tag and length.
     pub events: Vec<Bytes>,
+}
+
+impl Frame {
+    /// Creates a response without events.
+    pub fn new(head: WatchResponse) -> Self {
+        Self {
+            head,
+            events: Vec::new(),
+        }
+    }
+}
+
+/// Splits a response at event boundaries into fragments below `bytes_max`. An oversized event gets its own fragment.
+pub(super) fn fragments(head: &WatchResponse, events: Vec<Bytes>, bytes_max: usize) -> Vec<Frame> {
+    // Two bytes for the `fragment` field.
+    let head_bytes = head.encoded_len() + 2;
+    let mut frames: Vec<Frame> = Vec::new();
+    let mut bytes = 0;
+    for event in events {
+        match frames.last_mut() {
+            Some(last) if bytes + event.len() < bytes_max => {
+                bytes += event.len();
+                last.events.push(event);
+            }
+            _ => {
+                bytes = head_bytes + event.len();
+                let mut part = Frame::new(head.clone());
+                part.head.fragment = true;
+                part.events.push(event);
+                frames.push(part);
+            }
+        }
+    }
+    if let Some(last) = frames.last_mut() {
+        last.head.fragment = false;
+    }
+    frames
 }
 
 /// The codec of the watch stream.
@@ -100,5 +136,25 @@ mod tests {
                 ..head
             }
         );
+    }
+
+    #[test]
+    fn fragments_stay_below_the_limit_and_all_but_the_last_say_that_there_is_more() {
+        let events: Vec<Bytes> = (0..100_u8).map(|n| vec![n; 50].into()).collect();
+        let frames = fragments(&WatchResponse::default(), events.clone(), 120);
+        assert_eq!(frames.len(), 50);
+        for (index, frame) in frames.iter().enumerate() {
+            let bytes: usize = frame.events.iter().map(Bytes::len).sum();
+            assert!(bytes + frame.head.encoded_len() < 120);
+            assert_eq!(frame.head.fragment, index + 1 < frames.len());
+        }
+        let all: Vec<Bytes> = frames.into_iter().flat_map(|frame| frame.events).collect();
+        assert_eq!(all, events);
+    }
+
+    #[test]
+    fn an_event_over_the_limit_is_a_fragment_of_its_own() {
+        let events: Vec<Bytes> = vec![vec![0; 500].into(), vec![1; 5].into()];
+        assert_eq!(fragments(&WatchResponse::default(), events, 120).len(), 2);
     }
 }

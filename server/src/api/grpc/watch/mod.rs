@@ -1,6 +1,96 @@
-//! `etcdserverpb.Watch` handler.
+//! `etcdserverpb.Watch` handler. Implemented without tonic's generated server, because it needs its own [`codec`].
 
 mod codec;
 mod session;
 
-pub(super) use session::WatchServer;
+use std::convert::Infallible;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::task::{Context, Poll};
+
+use baton_proto::etcdserverpb::WatchRequest;
+use futures_util::{Stream, stream};
+use tonic::server::{Grpc, NamedService, StreamingService};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::rpc::{self, metadata};
+use codec::{Frame, WatchCodec};
+use session::Session;
+
+/// Number of distinct jitter offsets for progress notifications.
+const JITTER_STEPS: u32 = 16;
+
+/// The watch service.
+#[derive(Clone)]
+pub(super) struct WatchServer {
+    rpc: rpc::Context,
+    opened: Arc<AtomicU32>,
+    decode_max: usize,
+}
+
+impl WatchServer {
+    pub(super) fn new(rpc: &rpc::Context, decode_max: usize) -> Self {
+        Self {
+            rpc: rpc.clone(),
+            opened: Arc::default(),
+            decode_max,
+        }
+    }
+
+    fn open(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Frames>, Status> {
+        let core = &self.rpc.core;
+        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
+        let requires_leader = metadata::requires_leader(request.metadata());
+        // Jitter keeps streams that opened together from reporting progress at the same time.
+        let interval = self.rpc.limits.watch_progress_interval;
+        let step = self.opened.fetch_add(1, Ordering::Relaxed) % JITTER_STEPS;
+        let interval = interval + interval / 10 / JITTER_STEPS * step;
+        let end = metadata::stream_end(core.clone(), requires_leader);
+        let session = Session::new(&self.rpc, caller, request.into_inner(), end, interval);
+        // Boxed, because `unfold` moves its state for every message.
+        let frames = stream::unfold(Box::new(session), |mut session| async move {
+            let frame = session.next().await?;
+            Some((frame, session))
+        });
+        Ok(Response::new(Box::pin(frames)))
+    }
+}
+
+impl NamedService for WatchServer {
+    const NAME: &'static str = "etcdserverpb.Watch";
+}
+
+type Frames = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
+
+impl StreamingService<WatchRequest> for WatchServer {
+    type Response = Frame;
+    type ResponseStream = Frames;
+    type Future = std::future::Ready<Result<Response<Frames>, Status>>;
+
+    fn call(&mut self, request: Request<Streaming<WatchRequest>>) -> Self::Future {
+        std::future::ready(self.open(request))
+    }
+}
+
+impl tower::Service<http::Request<tonic::body::Body>> for WatchServer {
+    type Response = http::Response<tonic::body::Body>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<tonic::body::Body>) -> Self::Future {
+        let service = self.clone();
+        Box::pin(async move {
+            if request.uri().path() != "/etcdserverpb.Watch/Watch" {
+                return Ok(Status::unimplemented("").into_http());
+            }
+            let mut grpc = Grpc::new(WatchCodec)
+                .apply_max_message_size_config(Some(service.decode_max), Some(usize::MAX));
+            Ok(grpc.streaming(service, request).await)
+        })
+    }
+}

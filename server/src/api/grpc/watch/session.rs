@@ -1,17 +1,13 @@
-//! `etcdserverpb.Watch`: many watchers on one stream.
+//! The state of one watch stream, which multiplexes many watchers.
 //!
-//! A stream is a [`Session`] that is asked for one message after the other, as fast as the connection
-//! takes them; nothing is buffered for a client that does not read. In each round the session takes what
-//! the hub announced, hears what the client wants, lets one watcher that is behind read a batch, and,
-//! when none is, answers for progress or waits.
+//! The connection pulls responses from a [`Session`] one at a time, so nothing is buffered for a slow client. Each round
+//! collects the hub's announcements, handles client requests and lets one lagging watcher read a batch. When no watcher lags,
+//! the session reports progress or waits.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::convert::Infallible;
 use std::future::{Future, pending};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::watch_create_request::FilterType;
@@ -22,126 +18,29 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::log::Caller;
 use baton_state_machine::State;
-use bytes::Bytes;
-use futures_util::{FutureExt, Stream, stream};
+use futures_util::FutureExt;
 use metrics::{Counter, counter, gauge};
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::server::{Grpc, NamedService, StreamingService};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Status, Streaming};
 
-use super::codec::{Frame, WatchCodec};
+use super::codec::{Frame, fragments};
 use crate::base::chaos::{Mutant, Point, planted, reach, split_events};
 use crate::rpc;
 use crate::rpc::error::RpcError;
-use crate::rpc::{header, metadata};
+use crate::rpc::header;
 use crate::watch::{Batch, Cursor, Due, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 
-/// Stands for no watcher, or for all of a stream.
+/// The watch ID of responses that concern no watcher, or the whole stream.
 const NO_WATCH_ID: i64 = -1;
-/// Requests heard in a round before watchers get their turn.
+/// Maximum number of polls for input between two batches.
 const REQUESTS_PER_ROUND: usize = 64;
-/// Batches that are sent at most before the client is heard again.
-const UNHEARD_MAX: usize = 16;
-/// Steps into which the jitter of progress notifications is divided.
-const JITTER_STEPS: u32 = 16;
+/// Maximum number of batches sent before client requests are polled again.
+const BATCHES_PER_INPUT_MAX: usize = 16;
 
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
-
-/// Mounts the watch service with its own codec.
-#[derive(Clone)]
-pub struct WatchServer {
-    rpc: rpc::Context,
-    opened: Arc<AtomicU32>,
-    decode_max: usize,
-}
-
-impl WatchServer {
-    pub fn new(rpc: &rpc::Context, decode_max: usize) -> Self {
-        Self {
-            rpc: rpc.clone(),
-            opened: Arc::default(),
-            decode_max,
-        }
-    }
-
-    fn open(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Frames>, Status> {
-        let core = &self.rpc.core;
-        let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
-        let requires_leader = metadata::requires_leader(request.metadata());
-        // Streams that were opened together do not report progress together.
-        let interval = self.rpc.limits.watch_progress_interval;
-        let step = self.opened.fetch_add(1, Ordering::Relaxed) % JITTER_STEPS;
-        let interval = interval + interval / 10 / JITTER_STEPS * step;
-        let session = Session {
-            rpc: self.rpc.clone(),
-            caller,
-            users: self.rpc.auth.revision(),
-            requests: Some(request.into_inner()),
-            end: Box::pin(metadata::stream_end(core.clone(), requires_leader)),
-            mailbox: Mailbox::new(),
-            announced: Vec::new(),
-            watches: BTreeMap::new(),
-            ids: BTreeMap::new(),
-            next_id: 0,
-            behind: VecDeque::new(),
-            outbox: VecDeque::new(),
-            unheard: 0,
-            events: counter!("etcd_debugging_mvcc_events_total"),
-            progress_wanted: None,
-            progress_interval: interval,
-            progress_at: None,
-            over: false,
-        };
-        gauge!("etcd_debugging_mvcc_watch_stream_total").increment(1);
-        // Boxed, because it moves with every message.
-        let frames = stream::unfold(Box::new(session), |mut session| async move {
-            let frame = session.next().await?;
-            Some((frame, session))
-        });
-        Ok(Response::new(Box::pin(frames)))
-    }
-}
-
-impl NamedService for WatchServer {
-    const NAME: &'static str = "etcdserverpb.Watch";
-}
-
-type Frames = Pin<Box<dyn Stream<Item = Result<Frame, Status>> + Send>>;
-
-impl StreamingService<WatchRequest> for WatchServer {
-    type Response = Frame;
-    type ResponseStream = Frames;
-    type Future = std::future::Ready<Result<Response<Frames>, Status>>;
-
-    fn call(&mut self, request: Request<Streaming<WatchRequest>>) -> Self::Future {
-        std::future::ready(self.open(request))
-    }
-}
-
-impl tower::Service<http::Request<tonic::body::Body>> for WatchServer {
-    type Response = http::Response<tonic::body::Body>;
-    type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, request: http::Request<tonic::body::Body>) -> Self::Future {
-        let service = self.clone();
-        Box::pin(async move {
-            if request.uri().path() != "/etcdserverpb.Watch/Watch" {
-                return Ok(Status::unimplemented("").into_http());
-            }
-            let mut grpc = Grpc::new(WatchCodec)
-                .apply_max_message_size_config(Some(service.decode_max), Some(usize::MAX));
-            Ok(grpc.streaming(service, request).await)
-        })
-    }
-}
 
 /// A watcher of the stream.
 struct Watch {
@@ -149,53 +48,53 @@ struct Watch {
     cursor: Cursor,
     fragment: bool,
     progress_notify: bool,
-    /// As requested.
+    /// The start revision in the create request.
     start_revision: i64,
-    /// It was behind when it was created, and has not caught up since.
+    /// The watcher started in the past and has not caught up yet.
     is_replaying: bool,
-    /// It is in the queue of those behind.
+    /// The watcher is in [`Session::behind`].
     is_queued: bool,
-    /// It was sent events since the last progress notification was due.
+    /// Events were sent since the last progress tick.
     was_sent: bool,
 }
 
 impl Watch {
-    /// It has caught up, or ends before it could.
-    fn replayed(&mut self) {
+    /// Stops counting the watcher as slow, because it has caught up or is being removed.
+    fn end_replay(&mut self) {
         if std::mem::take(&mut self.is_replaying) {
             gauge!("etcd_debugging_mvcc_slow_watcher_total").decrement(1);
         }
     }
 }
 
-struct Session {
+pub(super) struct Session {
     rpc: rpc::Context,
-    /// Who may be told.
+    /// The user whose permissions apply.
     caller: Caller,
-    /// Changes when its rights may have.
-    users: watch::Receiver<u64>,
-    /// `None` once the client closed its side; the watchers go on.
+    /// Changes whenever the caller's permissions may have changed.
+    auth_revision: watch::Receiver<u64>,
+    /// `None` after the client half-closes the stream; its watchers continue.
     requests: Option<Streaming<WatchRequest>>,
     end: Pin<Box<dyn Future<Output = RpcError> + Send>>,
     mailbox: Arc<Mailbox>,
-    /// What was taken out of it, and its memory for the next time.
+    /// Buffer that is swapped with the mailbox, to reuse its allocation.
     announced: Vec<(u64, Due)>,
     watches: BTreeMap<i64, Watch>,
-    /// The watch id by what the hub calls the watcher.
+    /// Watch IDs by the hub's watcher ID.
     ids: BTreeMap<u64, i64>,
     next_id: i64,
-    /// Those that have something to read, each once.
+    /// Watchers with unread events, without duplicates.
     behind: VecDeque<i64>,
     outbox: VecDeque<Frame>,
     events: Counter,
-    /// Batches read since the client was last heard for certain.
-    unheard: usize,
-    /// A progress request, and the revision it has to be answered with at least.
+    /// Batches read since client requests were last polled.
+    batches_since_input: usize,
+    /// The minimum revision for the response to a pending progress request.
     progress_wanted: Option<i64>,
     progress_interval: Duration,
     /// When periodic progress is due; `None` while no watcher wants it.
     progress_at: Option<Instant>,
-    over: bool,
+    is_closed: bool,
 }
 
 impl Drop for Session {
@@ -203,14 +102,14 @@ impl Drop for Session {
         gauge!("etcd_debugging_mvcc_watch_stream_total").decrement(1);
         gauge!("etcd_debugging_mvcc_watcher_total").decrement(self.watches.len() as f64);
         for watch in self.watches.values_mut() {
-            watch.replayed();
+            watch.end_replay();
         }
-        // The hub lists the watchers of a key in the order they came; the last leaves it fastest.
+        // The hub keeps a key's watchers in creation order, so removing the newest first is cheapest.
         while self.watches.pop_last().is_some() {}
     }
 }
 
-enum Heard {
+enum Input {
     Request(Option<Result<WatchRequest, Status>>),
     Announced,
     ProgressDue,
@@ -218,17 +117,48 @@ enum Heard {
 }
 
 impl Session {
-    /// The next message, `None` after the last.
-    async fn next(&mut self) -> Option<Result<Frame, Status>> {
+    /// Opens a session. `end` resolves when the server has to close the stream.
+    pub(super) fn new(
+        rpc: &rpc::Context,
+        caller: Caller,
+        requests: Streaming<WatchRequest>,
+        end: impl Future<Output = RpcError> + Send + 'static,
+        progress_interval: Duration,
+    ) -> Self {
+        gauge!("etcd_debugging_mvcc_watch_stream_total").increment(1);
+        Self {
+            rpc: rpc.clone(),
+            caller,
+            auth_revision: rpc.auth.revision(),
+            requests: Some(requests),
+            end: Box::pin(end),
+            mailbox: Mailbox::new(),
+            announced: Vec::new(),
+            watches: BTreeMap::new(),
+            ids: BTreeMap::new(),
+            next_id: 0,
+            behind: VecDeque::new(),
+            outbox: VecDeque::new(),
+            batches_since_input: 0,
+            events: counter!("etcd_debugging_mvcc_events_total"),
+            progress_wanted: None,
+            progress_interval,
+            progress_at: None,
+            is_closed: false,
+        }
+    }
+
+    /// Returns the next response, or `None` at the end of the stream.
+    pub(super) async fn next(&mut self) -> Option<Result<Frame, Status>> {
         loop {
-            // Changes of users are told of before any event that follows them.
-            if self.users.has_changed().unwrap_or_default() {
-                self.end_forbidden();
+            // An auth change is signaled before any later event, so checking here leaks none.
+            if self.auth_revision.has_changed().unwrap_or_default() {
+                self.cancel_forbidden();
             }
             if let Some(frame) = self.outbox.pop_front() {
                 return Some(Ok(frame));
             }
-            if self.over {
+            if self.is_closed {
                 return None;
             }
             let published = self.take_announcements();
@@ -236,31 +166,31 @@ impl Session {
             if !self.outbox.is_empty() {
                 continue;
             }
-            let heard = match self.behind.pop_front() {
+            let input = match self.behind.pop_front() {
                 Some(id) => {
                     if let Err(error) = self.read(id).await {
-                        self.over = true;
+                        self.is_closed = true;
                         return Some(Err(error.into()));
                     }
-                    self.unheard += 1;
-                    // Soon enough when there is nothing more to send, but for one that is never done.
-                    if self.behind.is_empty() && self.unheard < UNHEARD_MAX {
+                    self.batches_since_input += 1;
+                    // Input is polled anyway once the session is idle; the limit covers a watcher that never catches up.
+                    if self.behind.is_empty() && self.batches_since_input < BATCHES_PER_INPUT_MAX {
                         continue;
                     }
-                    self.unheard = 0;
-                    self.hear_ready()
+                    self.batches_since_input = 0;
+                    self.ready_input()
                 }
-                None => Some(self.hear().await),
+                None => Some(self.next_input().await),
             };
-            if let Some(status) = heard.and_then(|heard| self.take_in(heard)) {
-                self.over = true;
+            if let Some(status) = input.and_then(|input| self.handle_input(input)) {
+                self.is_closed = true;
                 return Some(Err(status));
             }
         }
     }
 
-    /// Waits for something to do.
-    async fn hear(&mut self) -> Heard {
+    /// Waits for the next input.
+    async fn next_input(&mut self) -> Input {
         let progress_at = self.progress_at;
         let progress_due = async {
             match progress_at {
@@ -276,51 +206,50 @@ impl Session {
         };
         tokio::select! {
             biased;
-            // Nearly always, and the others take longer to ask.
-            () = self.mailbox.announced() => Heard::Announced,
-            error = &mut self.end => Heard::End(error),
-            request = request => Heard::Request(request),
-            Ok(()) = self.users.changed() => {
-                self.users.mark_changed();
-                Heard::Announced
+            // First, because it is the most common input and the cheapest to poll.
+            () = self.mailbox.announced() => Input::Announced,
+            error = &mut self.end => Input::End(error),
+            request = request => Input::Request(request),
+            Ok(()) = self.auth_revision.changed() => {
+                self.auth_revision.mark_changed();
+                Input::Announced
             }
-            () = progress_due => Heard::ProgressDue,
+            () = progress_due => Input::ProgressDue,
         }
     }
 
-    /// What there is to do at once, if anything: watchers that are behind do not keep the client from
-    /// being heard, nor the stream from ending.
-    fn hear_ready(&mut self) -> Option<Heard> {
+    /// Polls for input without waiting, so that lagging watchers delay neither client requests nor shutdown.
+    fn ready_input(&mut self) -> Option<Input> {
         for _ in 0..REQUESTS_PER_ROUND {
-            match self.hear().now_or_never()? {
-                Heard::Announced => {}
-                heard => return Some(heard),
+            match self.next_input().now_or_never()? {
+                Input::Announced => {}
+                input => return Some(input),
             }
         }
         None
     }
 
-    /// The error to end the stream with, if it is over.
-    fn take_in(&mut self, heard: Heard) -> Option<Status> {
-        match heard {
-            Heard::Announced => None,
-            Heard::ProgressDue => {
+    /// Handles an input. Returns the final status if the stream must end.
+    fn handle_input(&mut self, input: Input) -> Option<Status> {
+        match input {
+            Input::Announced => None,
+            Input::ProgressDue => {
                 self.notify_progress();
                 None
             }
-            Heard::End(error) => Some(error.into()),
-            Heard::Request(None) => {
+            Input::End(error) => Some(error.into()),
+            Input::Request(None) => {
                 self.requests = None;
                 None
             }
-            Heard::Request(Some(Err(status))) => {
+            Input::Request(Some(Err(status))) => {
                 if status.code() == tonic::Code::Cancelled || status.code() == tonic::Code::Unknown
                 {
                     return Some(RpcError::WatchCanceled.into());
                 }
                 Some(status)
             }
-            Heard::Request(Some(Ok(request))) => {
+            Input::Request(Some(Ok(request))) => {
                 match request.request_union {
                     Some(RequestUnion::CreateRequest(create)) => self.create(create),
                     Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel),
@@ -344,7 +273,7 @@ impl Session {
         let refusal = match &keys {
             None => Some(EMPTY_RANGE.to_owned()),
             Some(keys) if let Err(error) = self.may_watch(&core.state().read(), keys) => {
-                Some(go_text(error))
+                Some(go_error_text(error))
             }
             Some(_) if request.start_revision < 0 => Some(RpcError::Compacted.wire().1.to_owned()),
             Some(_) if self.watches.contains_key(&request.watch_id) && request.watch_id != 0 => {
@@ -353,7 +282,7 @@ impl Session {
             Some(_) => None,
         };
         let (Some(keys), None) = (keys, &refusal) else {
-            self.outbox.push_back(frame(WatchResponse {
+            self.outbox.push_back(Frame::new(WatchResponse {
                 header: Some(header::at(&core, seen)),
                 watch_id: NO_WATCH_ID,
                 created: true,
@@ -364,7 +293,7 @@ impl Session {
             return;
         };
         let watch_id = if request.watch_id == 0 {
-            self.draw_id()
+            self.next_free_id()
         } else {
             request.watch_id
         };
@@ -377,7 +306,7 @@ impl Session {
         };
         let watcher = core.hub().register(spec, seen, &self.mailbox);
         let registered = watcher.registered();
-        self.outbox.push_back(frame(WatchResponse {
+        self.outbox.push_back(Frame::new(WatchResponse {
             header: Some(header::at(&core, registered.revision)),
             watch_id,
             created: true,
@@ -424,9 +353,9 @@ impl Session {
         Ok(state.may_read(Some(&self.caller), &range)?)
     }
 
-    /// Ends the watches whose keys the caller may not read any more. What they had left to tell stays untold.
-    fn end_forbidden(&mut self) {
-        self.users.mark_unchanged();
+    /// Cancels the watchers whose keys the caller may no longer read, and drops their queued events.
+    fn cancel_forbidden(&mut self) {
+        self.auth_revision.mark_unchanged();
         if planted(Mutant::WatchOutlivesRight) {
             return;
         }
@@ -441,19 +370,19 @@ impl Session {
         for (watch_id, refusal) in forbidden {
             self.remove(watch_id);
             self.outbox
-                .retain(|told| told.head.watch_id != watch_id || told.events.is_empty());
-            self.outbox.push_back(frame(WatchResponse {
+                .retain(|queued| queued.head.watch_id != watch_id || queued.events.is_empty());
+            self.outbox.push_back(Frame::new(WatchResponse {
                 header: Some(header::now(&core)),
                 watch_id,
                 canceled: true,
-                cancel_reason: go_text(refusal),
+                cancel_reason: go_error_text(refusal),
                 ..WatchResponse::default()
             }));
         }
     }
 
-    /// The smallest id from a counter on that is not in use.
-    fn draw_id(&mut self) -> i64 {
+    /// Allocates the next unused watch ID.
+    fn next_free_id(&mut self) -> i64 {
         while self.watches.contains_key(&self.next_id) {
             self.next_id += 1;
         }
@@ -464,7 +393,7 @@ impl Session {
     fn cancel(&mut self, request: WatchCancelRequest) {
         let watch_id = request.watch_id;
         if self.remove(watch_id) {
-            self.outbox.push_back(frame(WatchResponse {
+            self.outbox.push_back(Frame::new(WatchResponse {
                 header: Some(header::now(&self.rpc.core)),
                 watch_id,
                 canceled: true,
@@ -477,7 +406,7 @@ impl Session {
         let Some(mut watch) = self.watches.remove(&watch_id) else {
             return false;
         };
-        watch.replayed();
+        watch.end_replay();
         self.ids.remove(&watch.watcher.id());
         if watch.is_queued {
             self.behind.retain(|id| *id != watch_id);
@@ -486,8 +415,8 @@ impl Session {
         true
     }
 
-    /// Hands what the hub announced to the cursors, and returns the revision up to which nothing more
-    /// will be announced. That revision is read first: what is announced after it is above it.
+    /// Passes the hub's announcements to the cursors and returns the revision up to which they are complete. That revision is
+    /// read first, so that all later announcements are above it.
     fn take_announcements(&mut self) -> i64 {
         let published = self.rpc.core.hub().published();
         self.mailbox.swap(&mut self.announced);
@@ -507,7 +436,7 @@ impl Session {
         published
     }
 
-    /// Lets a watcher that is behind read and send a batch.
+    /// Reads and queues one batch for a lagging watcher.
     async fn read(&mut self, watch_id: i64) -> Result<(), RpcError> {
         let core = &self.rpc.core;
         let Some(watch) = self.watches.get_mut(&watch_id) else {
@@ -525,7 +454,7 @@ impl Session {
             }
             Read::CaughtUp => {
                 watch.is_queued = false;
-                watch.replayed();
+                watch.end_replay();
             }
             Read::Compacted { compact_revision } => {
                 watch.is_queued = false;
@@ -544,7 +473,7 @@ impl Session {
             return;
         };
         watch.was_sent = true;
-        // What is replayed carries the current revision, what is live the revision of its events.
+        // Replayed events carry the current revision in the header; live events carry their own.
         let revision = if watch.is_replaying {
             core.hub().published().max(batch.last)
         } else {
@@ -552,7 +481,7 @@ impl Session {
         };
         if watch.cursor.is_caught_up() {
             watch.is_queued = false;
-            watch.replayed();
+            watch.end_replay();
         } else {
             self.behind.push_back(watch_id);
         }
@@ -576,7 +505,7 @@ impl Session {
         }
     }
 
-    /// The revision up to which every event of every watcher was sent.
+    /// Returns the revision up to which all watchers have been sent their events.
     fn sent_to(&self, published: i64) -> i64 {
         let behind = self.behind.iter().filter_map(|id| self.watches.get(id));
         behind
@@ -584,8 +513,8 @@ impl Session {
             .fold(published, i64::min)
     }
 
-    /// Answers a progress request once everything that was published when it came is sent. It is
-    /// dropped where a watcher waits for a revision beyond that.
+    /// Responds to a progress request once all events published before it are sent. The request is dropped if a watcher starts
+    /// at a later revision.
     fn answer_progress(&mut self, published: i64) {
         let Some(wanted) = self.progress_wanted else {
             return;
@@ -605,7 +534,7 @@ impl Session {
         }
     }
 
-    /// Periodic progress, for watchers that were sent nothing meanwhile and have all there is.
+    /// Sends periodic progress to idle watchers that are caught up.
     fn notify_progress(&mut self) {
         let revision = self.take_announcements();
         let mut wants_more = false;
@@ -630,7 +559,7 @@ impl Session {
     }
 
     fn progress(&self, watch_id: i64, revision: i64) -> Frame {
-        frame(WatchResponse {
+        Frame::new(WatchResponse {
             header: Some(header::at(&self.rpc.core, revision)),
             watch_id,
             ..WatchResponse::default()
@@ -638,80 +567,21 @@ impl Session {
     }
 }
 
-/// An error as Go writes it: clients compare it with that.
-fn go_text(error: RpcError) -> String {
+/// Formats an error as grpc-go does, because clients compare the text.
+fn go_error_text(error: RpcError) -> String {
     let (code, text) = error.wire();
     format!("rpc error: code = {code:?} desc = {text}")
 }
 
-fn frame(head: WatchResponse) -> Frame {
-    Frame {
-        head,
-        events: Vec::new(),
-    }
-}
-
-/// Ends a watch whose next event was compacted away. Clients know it by the compact revision; there is
-/// no reason given, and no revision in the header.
+/// Cancels a watcher whose next event was compacted. Clients detect this by `compact_revision`; the response has no cancel
+/// reason and no header revision.
 fn compacted(core: &crate::core::Core, watch_id: i64, compact_revision: i64) -> Frame {
     let header: ResponseHeader = header::at(core, 0);
-    frame(WatchResponse {
+    Frame::new(WatchResponse {
         header: Some(header),
         watch_id,
         canceled: true,
         compact_revision,
         ..WatchResponse::default()
     })
-}
-
-/// Splits a response between events so that its parts stay below `bytes_max`, a single event aside.
-fn fragments(head: &WatchResponse, events: Vec<Bytes>, bytes_max: usize) -> Vec<Frame> {
-    // With the field that tells that there is more.
-    let head_bytes = head.encoded_len() + 2;
-    let mut frames: Vec<Frame> = Vec::new();
-    let mut bytes = 0;
-    for event in events {
-        match frames.last_mut() {
-            Some(last) if bytes + event.len() < bytes_max => {
-                bytes += event.len();
-                last.events.push(event);
-            }
-            _ => {
-                bytes = head_bytes + event.len();
-                let mut part = frame(head.clone());
-                part.head.fragment = true;
-                part.events.push(event);
-                frames.push(part);
-            }
-        }
-    }
-    if let Some(last) = frames.last_mut() {
-        last.head.fragment = false;
-    }
-    frames
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn fragments_stay_below_the_limit_and_all_but_the_last_say_that_there_is_more() {
-        let events: Vec<Bytes> = (0..100_u8).map(|n| vec![n; 50].into()).collect();
-        let frames = fragments(&WatchResponse::default(), events.clone(), 120);
-        assert_eq!(frames.len(), 50);
-        for (index, frame) in frames.iter().enumerate() {
-            let bytes: usize = frame.events.iter().map(Bytes::len).sum();
-            assert!(bytes + frame.head.encoded_len() < 120);
-            assert_eq!(frame.head.fragment, index + 1 < frames.len());
-        }
-        let all: Vec<Bytes> = frames.into_iter().flat_map(|frame| frame.events).collect();
-        assert_eq!(all, events);
-    }
-
-    #[test]
-    fn an_event_over_the_limit_is_a_fragment_of_its_own() {
-        let events: Vec<Bytes> = vec![vec![0; 500].into(), vec![1; 5].into()];
-        assert_eq!(fragments(&WatchResponse::default(), events, 120).len(), 2);
-    }
 }

@@ -1,9 +1,10 @@
-//! What holds whatever a client sends. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
+//! Fuzz invariants of the `:authority` repair, checked by unit tests on a few inputs and by the targets in `tools/fuzz/` on
+//! many.
 
 use bytes::BytesMut;
 use http::uri::Authority;
 
-use super::{Mender, mend_authority};
+use super::{Repairer, repair_authority};
 
 /// A connection is mended alike however its bytes are cut, and once is enough.
 pub fn connection(input: &[u8]) {
@@ -16,7 +17,7 @@ pub fn connection(input: &[u8]) {
 
 /// What is put in place of an authority is one, of the same length.
 pub fn authority(given: &[u8]) {
-    if let Some(mended) = mend_authority(given) {
+    if let Some(mended) = repair_authority(given) {
         assert_eq!(mended.len(), given.len());
         assert!(Authority::try_from(&mended[..]).is_ok(), "{mended:?}");
     }
@@ -24,7 +25,7 @@ pub fn authority(given: &[u8]) {
 
 /// Feeds `input` in pieces of the sizes that `size` returns, and ends.
 pub(super) fn mended(input: &[u8], mut size: impl FnMut() -> usize) -> Vec<u8> {
-    let mut mender = Mender::default();
+    let mut mender = Repairer::default();
     let mut output = BytesMut::new();
     let mut rest = input;
     while !rest.is_empty() {

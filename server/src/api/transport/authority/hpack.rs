@@ -1,4 +1,4 @@
-//! Integers and strings of HPACK (RFC 7541), as far as a walk over fields needs them.
+//! Minimal HPACK (RFC 7541) decoding: the integers and strings needed to walk a header block.
 
 /// Characters by the length of their code in HPACK's Huffman code, in the order of their codes.
 /// Longer codes belong to nothing that is typed as an endpoint.

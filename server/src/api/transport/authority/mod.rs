@@ -1,18 +1,15 @@
-//! Requests whose `:authority` is no authority.
+//! Repairs malformed `:authority` pseudo-headers in HTTP/2 requests.
 //!
-//! Clients made with older grpc-go send an endpoint just as it was typed: `http://host:2379`, or the
-//! path of a socket. A server in Go ignores the field, whereas the `h2` library resets every stream
-//! that has it malformed, before anybody here gets to see the request.
+//! Older grpc-go clients send the endpoint as typed: `http://host:2379`, or a socket path. Go servers ignore the field, but
+//! `h2` resets such streams before the server sees the request, so the value is rewritten between the socket and `h2`.
 //!
-//! So the field is mended between the socket and that library. A mended value is as long as the
-//! value it replaces: that keeps the two sides' HPACK tables alike, and thus all other fields, and
-//! all blocks that refer to the tables, pass untouched and without being decoded. The room that the
-//! scheme leaves is filled with user information: `http://host:2379` becomes `------@host:2379`.
+//! The replacement has the same length as the original. Both HPACK dynamic tables therefore stay in sync, and all other fields
+//! and blocks pass through without being decoded. Userinfo pads the space left by the scheme: `http://host:2379` becomes
+//! `------@host:2379`.
 //!
-//! One connection has one authority: a connection whose first request has a good one is only copied
-//! from then on. So is one that carries what is not understood here; judging it is left to the
-//! library. A value behind the first 16 KiB of its request's fields is not found, nor one whose name
-//! refers to a name the client defined before.
+//! A connection has one authority, so it becomes a plain pass-through if its first request is valid. The same happens on input
+//! that this module does not understand, which `h2` then judges. A value is not found beyond the first 16 KiB of a header
+//! block, or if its name refers to the dynamic table.
 
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
@@ -43,24 +40,24 @@ const PRIORITY_BYTES: usize = 5;
 const AUTHORITY_INDEX: usize = 1;
 
 /// A connection of which the server reads mended requests.
-pub(super) struct Mended<S> {
+pub(super) struct Repaired<S> {
     stream: S,
-    mender: Mender,
+    mender: Repairer,
     /// What has passed the mender and was not read yet.
     passed: BytesMut,
 }
 
-impl<S> Mended<S> {
+impl<S> Repaired<S> {
     pub(super) fn new(stream: S) -> Self {
         Self {
             stream,
-            mender: Mender::default(),
+            mender: Repairer::default(),
             passed: BytesMut::new(),
         }
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Mended<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for Repaired<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -91,7 +88,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Mended<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Mended<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for Repaired<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -110,7 +107,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Mended<S> {
 }
 
 #[derive(Default)]
-struct Mender {
+struct Repairer {
     stage: Stage,
     /// The beginning of a frame, kept until it is known what to do with it: at most one frame of
     /// the largest size.
@@ -132,7 +129,7 @@ impl Default for Stage {
     }
 }
 
-impl Mender {
+impl Repairer {
     fn pass(&mut self, mut input: &[u8], output: &mut BytesMut) {
         while !input.is_empty() {
             match &mut self.stage {
@@ -269,7 +266,7 @@ fn mend_fields(fields: &[u8]) -> Option<Vec<u8>> {
         let value_at = fields.len() - rest.len();
         let value = string(&mut rest)?;
         if is_authority {
-            let value = mend_authority(&value.text()?)?;
+            let value = repair_authority(&value.text()?)?;
             let mut mended = fields[..value_at].to_vec();
             put_length(value.len(), &mut mended);
             mended.extend_from_slice(&value);
@@ -281,7 +278,7 @@ fn mend_fields(fields: &[u8]) -> Option<Vec<u8>> {
 
 /// An authority as long as `given`, naming the same host if there is one in it; `None` if `given` is
 /// good.
-fn mend_authority(given: &[u8]) -> Option<Vec<u8>> {
+fn repair_authority(given: &[u8]) -> Option<Vec<u8>> {
     let is_good = |text: &[u8]| Authority::try_from(text).is_ok();
     if given.is_empty() || is_good(given) {
         return None;

@@ -1,3 +1,5 @@
+//! Tests of the `:authority` repair.
+
 use baton_test_cluster::inputs::inputs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -39,7 +41,7 @@ fn mended_at_once(input: &[u8]) -> Vec<u8> {
 }
 
 fn authority(given: &str) -> Option<String> {
-    mend_authority(given.as_bytes()).map(|text| String::from_utf8(text).unwrap())
+    repair_authority(given.as_bytes()).map(|text| String::from_utf8(text).unwrap())
 }
 
 #[test]
@@ -251,7 +253,7 @@ async fn a_reader_gets_all_of_it_through_a_buffer_of_any_size() {
         let sent = input.clone();
         let writer = tokio::spawn(async move { client.write_all(&sent).await });
         let mut output = Vec::new();
-        let mut reader = Mended::new(server).take(u64::MAX);
+        let mut reader = Repaired::new(server).take(u64::MAX);
         reader.read_to_end(&mut output).await.unwrap();
         writer.await.unwrap().unwrap();
         assert_eq!(output, expected);

@@ -1,4 +1,4 @@
-//! HTTP/2 as it was spoken to other servers, to their harm.
+//! Regression tests for HTTP/2 denial-of-service advisories published against other servers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -25,8 +25,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 /// The error that the server ends a connection with on which all of this is said at once, if it does, and whether any request
 /// was heard.
 async fn say(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
-    let slots = Slots::within(u64::MAX);
-    let (mut handlers, _) = handlers(slots.clone()).await;
+    let limiter = ConnectionLimiter::within(u64::MAX);
+    let (mut handlers, _) = handlers(limiter.clone()).await;
     let is_heard = Arc::new(AtomicBool::new(false));
     let heard = Arc::clone(&is_heard);
     handlers.http = Arc::new(move |_, _| {
@@ -42,7 +42,12 @@ async fn say(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
     let mut answer = Vec::new();
     // A connection that stays is closed in the end, for nobody answers its pings.
     let (_, read) = tokio::join!(
-        serve(opened(stream), door, slots.take(10, true).unwrap(), seat()),
+        serve(
+            opened(stream),
+            door,
+            limiter.take(10, true).unwrap(),
+            placement()
+        ),
         client.read_to_end(&mut answer)
     );
     read.unwrap();

@@ -1,4 +1,4 @@
-//! Plain HTTP with bodies and streams, over both versions of the protocol.
+//! Tests of plain HTTP request bodies and streaming responses, over HTTP/1.1 and HTTP/2.
 
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -56,15 +56,15 @@ impl Client {
 
 /// A connection to a server that answers with `handler`.
 async fn connect(handler: Handler) -> DuplexStream {
-    let slots = Slots::within(u64::MAX);
-    let (mut handlers, _) = handlers(slots.clone()).await;
+    let limiter = ConnectionLimiter::within(u64::MAX);
+    let (mut handlers, _) = handlers(limiter.clone()).await;
     handlers.http = handler;
     let (stop, closing) = watch::channel(false);
     let door = door(handlers, closing);
-    let slot = slots.take(10, true).unwrap();
+    let slot = limiter.take(10, true).unwrap();
     let (client, stream) = tokio::io::duplex(4096);
     tokio::spawn(async move {
-        let _ = serve(opened(stream), door, slot, seat()).await;
+        let _ = serve(opened(stream), door, slot, placement()).await;
         drop(stop);
     });
     client

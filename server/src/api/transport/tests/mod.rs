@@ -1,3 +1,5 @@
+//! Tests of listeners, protocol selection, call metrics and shutdown.
+
 mod advisories;
 mod bodies;
 mod tls;
@@ -41,7 +43,7 @@ fn probe() -> Probe {
     }
 }
 
-async fn handlers(slots: Slots) -> (Handlers, Metrics) {
+async fn handlers(limiter: ConnectionLimiter) -> (Handlers, Metrics) {
     let (reporter, health) = tonic_health::server::health_reporter();
     reporter
         .set_service_status("", ServingStatus::Serving)
@@ -49,20 +51,20 @@ async fn handlers(slots: Slots) -> (Handlers, Metrics) {
     let (recorder, metrics) = Metrics::local();
     let calls = ::metrics::with_local_recorder(&recorder, || Calls::new(false));
     let handlers = Handlers {
-        routes: Guarded::open(Routes::default().with(health)),
+        routes: AuthInterceptor::bypass(Routes::default().with(health)),
         calls,
         http: Http::new(probe(), metrics.clone(), Vec::new(), Vec::new()).into_handler(),
         slow_call: None,
-        slots,
+        limiter,
         tls: None,
     };
     (handlers, metrics)
 }
 
 /// To a connection that no listener accepted.
-fn door(handlers: Handlers, closing: watch::Receiver<bool>) -> Door {
+fn door(handlers: Handlers, closing: watch::Receiver<bool>) -> ListenerContext {
     let (alive, _) = mpsc::channel(1);
-    Door {
+    ListenerContext {
         protocols: Protocols::All(Paths::Client),
         is_plain: true,
         is_encrypted: false,
@@ -74,8 +76,8 @@ fn door(handlers: Handlers, closing: watch::Receiver<bool>) -> Door {
 }
 
 /// On this thread.
-fn seat() -> Arc<Seat> {
-    Seat::new(&Runtimes::one(tokio::runtime::Handle::current()))
+fn placement() -> Arc<Placement> {
+    Placement::new(&Runtimes::one(tokio::runtime::Handle::current()))
 }
 
 fn opened<S>(stream: S) -> Opened<S> {
@@ -88,7 +90,7 @@ fn opened<S>(stream: S) -> Opened<S> {
 }
 
 async fn start(urls: &str, protocols: Protocols) -> Running {
-    let (handlers, metrics) = handlers(Slots::within(u64::MAX)).await;
+    let (handlers, metrics) = handlers(ConnectionLimiter::within(u64::MAX)).await;
     start_with(urls, protocols, handlers, metrics)
 }
 
@@ -273,16 +275,16 @@ async fn a_stopped_server_accepts_nobody_and_lets_go_of_idle_clients() {
 
 #[tokio::test(start_paused = true)]
 async fn an_idle_client_makes_room_when_descriptors_run_short() {
-    let slots = Slots::within(400);
-    let (handlers, _) = handlers(slots.clone()).await;
+    let limiter = ConnectionLimiter::within(400);
+    let (handlers, _) = handlers(limiter.clone()).await;
     let (_stop, closing) = watch::channel(false);
     let door = door(handlers, closing);
     let (mut client, stream) = tokio::io::duplex(1024);
-    let slot = slots.take(10, true).unwrap();
-    tokio::spawn(async move { serve(opened(stream), door, slot, seat()).await.is_ok() });
+    let slot = limiter.take(10, true).unwrap();
+    tokio::spawn(async move { serve(opened(stream), door, slot, placement()).await.is_ok() });
     let minute = Duration::from_secs(60);
     tokio::time::sleep(minute).await;
-    let _newcomer = slots.take(199, true).unwrap();
+    let _newcomer = limiter.take(199, true).unwrap();
     let end = tokio::time::timeout(minute, client.read_u8()).await;
     end.expect("the connection is closed").unwrap_err();
 }
@@ -323,7 +325,7 @@ async fn a_call_that_crossed_the_word_to_go_elsewhere_is_refused_undone() {
     let begin = [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &settings].concat();
     stream.write_all(&begin).await.unwrap();
     next_frame(&mut stream, 4).await;
-    running.server.turn_away();
+    running.server.begin_shutdown();
     next_frame(&mut stream, GOAWAY).await;
 
     // POST, http, `:path`, `content-type`.

@@ -1,4 +1,4 @@
-//! Encrypted listeners.
+//! Tests of TLS listeners.
 
 use baton_test_cluster::certificates::Authority;
 use baton_test_cluster::process::free_port;
@@ -26,7 +26,7 @@ async fn one_address_takes_plain_and_encrypted_connections() {
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
     let alice = authority.certify("alice", &[]).unwrap();
     let alice = caller(&authority, &alice);
-    let (mut handlers, metrics) = handlers(Slots::within(u64::MAX)).await;
+    let (mut handlers, metrics) = handlers(ConnectionLimiter::within(u64::MAX)).await;
     handlers.http = tell_origin();
     handlers.tls = Some(server(&authority, &identity, &[]));
     let directory = tempfile::tempdir().unwrap();
@@ -59,12 +59,15 @@ async fn one_address_takes_plain_and_encrypted_connections() {
 }
 
 /// To a connection that has to be encrypted.
-async fn encrypted_door(slots: Slots, closing: watch::Receiver<bool>) -> Door {
+async fn encrypted_door(
+    limiter: ConnectionLimiter,
+    closing: watch::Receiver<bool>,
+) -> ListenerContext {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
-    let (mut handlers, _) = handlers(slots).await;
+    let (mut handlers, _) = handlers(limiter).await;
     handlers.tls = Some(server(&authority, &identity, &[]));
-    Door {
+    ListenerContext {
         is_plain: false,
         is_encrypted: true,
         ..door(handlers, closing)
@@ -83,7 +86,7 @@ fn connection(said: &[u8]) -> (UnixStream, Socket) {
 #[tokio::test(start_paused = true)]
 async fn a_connection_without_a_handshake_is_closed() {
     let (_stop, closing) = watch::channel(false);
-    let door = encrypted_door(Slots::within(u64::MAX), closing).await;
+    let door = encrypted_door(ConnectionLimiter::within(u64::MAX), closing).await;
     // Half of a handshake is none, and for another protocol there is nothing to wait for.
     for (said, seconds) in [
         (&b""[..], 10),
@@ -92,21 +95,21 @@ async fn a_connection_without_a_handshake_is_closed() {
     ] {
         let begun = tokio::time::Instant::now();
         let (_client, socket) = connection(said);
-        assert!(open(socket, &door, &seat()).await.is_none());
+        assert!(open(socket, &door, &placement()).await.is_none());
         assert_eq!(begun.elapsed().as_secs(), seconds);
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_silent_connection_makes_room_at_once_when_descriptors_run_short() {
-    let slots = Slots::within(400);
+    let limiter = ConnectionLimiter::within(400);
     let (_stop, closing) = watch::channel(false);
-    let door = encrypted_door(slots.clone(), closing).await;
-    let slot = slots.take(10, true).unwrap();
+    let door = encrypted_door(limiter.clone(), closing).await;
+    let slot = limiter.take(10, true).unwrap();
     slot.begin_handshake();
     let (_client, socket) = connection(b"");
     let begun = tokio::time::Instant::now();
-    let _newcomer = slots.take(199, true).unwrap();
-    welcome(socket, door, slot, seat()).await;
+    let _newcomer = limiter.take(199, true).unwrap();
+    handle_connection(socket, door, slot, placement()).await;
     assert!(begun.elapsed().is_zero());
 }

@@ -1,8 +1,8 @@
-//! Which thread serves a connection.
+//! Adaptive placement of connections on threads.
 //!
-//! What goes from one thread to another has to wake it, and that takes longer than most calls do. So connections are on as few
-//! threads as have the time: on the core's own while they make nothing but brief calls and there are few of them, else on one
-//! that only serves connections, and on twice as many whenever one of these is full. They move there with their calls.
+//! A cross-thread handoff needs a wakeup, which costs more than most calls. So connections use as few threads as the load
+//! allows: the core thread while they are few and make only brief calls, otherwise one RPC thread, doubling whenever a thread
+//! is saturated. A connection migrates together with its calls.
 
 pub(super) mod offload;
 
@@ -16,29 +16,29 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::wake_batch::roused;
+use super::wake_batch::batched;
 use crate::base::clock;
 use crate::base::core_thread::{self, Thread};
 
-/// Brief calls in a row that a connection makes before it is served on the core's thread.
+/// Consecutive brief calls after which a connection may run on the core thread.
 const BRIEF_CALLS: isize = 4;
-/// How long a call may be at work there without a pause,
+/// Maximum duration of a single poll on the core thread.
 const BRIEF_TIME: Duration = Duration::from_millis(10);
-/// or else its connection has to make this many more.
+/// Additional brief calls required after a poll exceeded [`BRIEF_TIME`].
 const PENALTY: isize = 1000;
-/// Connections and calls that are there at most. They may all have something to do at once, and then consensus waits for them.
-const GUESTS_MAX: usize = 256;
-/// How busy a thread is at which others take over half of its connections, in thousandths.
-const FULL: u64 = 750;
-/// The same where other processes take the processors away from it: it had no moment's rest.
-const RESTLESS: u64 = 990;
-/// How busy the whole process may be for each of half as many threads, so that these are enough.
-const ENOUGH: u64 = 600;
-/// How busy a thread is counts over this time, at least.
+/// Maximum number of connections and calls on the core thread. All may be runnable at once, which delays Raft.
+const CORE_TASKS_MAX: usize = 256;
+/// CPU utilization, in thousandths, above which a thread is saturated.
+const CPU_SATURATED: u64 = 750;
+/// Share of non-idle wall time above which a thread is saturated. Covers threads that other processes starve of CPU.
+const BUSY_SATURATED: u64 = 990;
+/// Process CPU utilization per remaining thread, in thousandths, below which the thread count is halved.
+const SCALE_DOWN_BELOW: u64 = 600;
+/// Minimum sampling window for utilization.
 const WINDOW: Duration = Duration::from_millis(50);
-/// How often tasks are polled before anybody looks at the clock.
-const POLLS: u32 = 64;
-/// Connections stay spread for so long after a thread was full.
+/// Number of polls between clock reads.
+const POLLS_PER_SAMPLE: u32 = 64;
+/// Cooldown after a saturation before scaling down.
 const SPREAD_TIME: Duration = Duration::from_secs(1);
 
 /// Runtimes that serve connections. Cheap to clone.
@@ -47,24 +47,24 @@ pub struct Runtimes(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
-    /// The core's, if connections may be served there.
+    /// The core runtime, if it may serve connections.
     core: Option<Handle>,
     threads: Vec<Handle>,
     next: AtomicUsize,
-    /// How many threads connections are on. 0 is the core's alone.
+    /// Number of RPC threads in use. 0 means that eligible connections run on the core thread.
     spread: AtomicUsize,
     began: Instant,
-    /// When a thread was last full, in milliseconds since `began`.
+    /// Time of the last saturation, in milliseconds since `began`.
     full_at: AtomicU64,
     /// Connections and calls on the core's thread.
-    guests: AtomicUsize,
+    core_tasks: AtomicUsize,
 }
 
-/// Where something is served: on the core's thread, or that with the number before.
+/// A serving thread: 0 is the core thread, and `n` is RPC thread `n - 1`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place(usize);
+struct ThreadId(usize);
 
-const CORE: Place = Place(0);
+const CORE: ThreadId = ThreadId(0);
 
 impl Runtimes {
     pub(super) fn new(threads: Vec<Handle>) -> Self {
@@ -79,11 +79,11 @@ impl Runtimes {
             next: AtomicUsize::new(0),
             began: Instant::now(),
             full_at: AtomicU64::new(0),
-            guests: AtomicUsize::new(0),
+            core_tasks: AtomicUsize::new(0),
         }))
     }
 
-    /// Just this one.
+    /// Serves everything on a single runtime.
     pub fn one(handle: Handle) -> Self {
         Self::new(vec![handle])
     }
@@ -92,28 +92,27 @@ impl Runtimes {
         self.0.core.is_none() && self.0.threads.len() == 1
     }
 
-    /// The same threads, and that of `core` for brief calls.
+    /// Returns the same RPC threads, plus `core` for brief calls.
     #[must_use]
     pub fn and_core(&self, core: Handle) -> Self {
         Self::with(Some(core), self.0.threads.clone())
     }
 
-    /// The one whose turn it is.
+    /// Returns the next RPC runtime, round-robin.
     pub fn next(&self) -> &Handle {
         let turn = self.0.next.fetch_add(1, Ordering::Relaxed);
         &self.0.threads[turn % self.0.threads.len()]
     }
 
-    fn at(&self, Place(place): Place) -> &Handle {
+    fn at(&self, ThreadId(place): ThreadId) -> &Handle {
         match place.checked_sub(1) {
             Some(thread) => &self.0.threads[thread],
             None => self.0.core.as_ref().expect("nothing is there without it"),
         }
     }
 
-    /// Spreads connections over more threads or fewer, by whether the thread of `place` is full, and how busy the whole
-    /// process is.
-    fn adapt(&self, place: Place, is_full: bool, process: u64) {
+    /// Adjusts the number of threads in use, given whether thread `place` is saturated and the process's CPU utilization.
+    fn rescale(&self, place: ThreadId, is_full: bool, process: u64) {
         let Inner { core, threads, .. } = &*self.0;
         let before = self.0.spread.load(Ordering::Relaxed);
         let now = self.0.began.elapsed().as_millis() as u64;
@@ -122,30 +121,32 @@ impl Runtimes {
             self.0.full_at.store(now, Ordering::Relaxed);
             match place {
                 CORE => before.max(1),
-                Place(_) if threads.len() > before.max(1) => threads.len().min(before.max(1) * 2),
-                Place(_) => return,
+                ThreadId(_) if threads.len() > before.max(1) => {
+                    threads.len().min(before.max(1) * 2)
+                }
+                ThreadId(_) => return,
             }
         } else if now >= self.0.full_at.load(Ordering::Relaxed) + SPREAD_TIME.as_millis() as u64
-            && process < ENOUGH * fewer.max(1) as u64
+            && process < SCALE_DOWN_BELOW * fewer.max(1) as u64
         {
             fewer
         } else {
             return;
         };
         let spread = &self.0.spread;
-        // If another thread was faster, it knows as much.
+        // Losing the race is fine: the winner's sample is as recent.
         let _ = spread.compare_exchange(before, wanted, Ordering::Relaxed, Ordering::Relaxed);
     }
 }
 
-/// What a thread and the whole process have done up to a moment.
+/// A sample of cumulative thread and process CPU time.
 #[derive(Clone, Copy)]
 struct Usage {
     at: Instant,
     thread: Duration,
     process: Duration,
-    /// How long the thread had something to do.
-    restless: Duration,
+    /// Wall time during which the thread was not idle.
+    busy: Duration,
 }
 
 impl Usage {
@@ -154,7 +155,7 @@ impl Usage {
             at: Instant::now(),
             thread: clock::thread_time(),
             process: clock::process_time(),
-            restless: runtime.metrics().worker_total_busy_duration(0),
+            busy: runtime.metrics().worker_total_busy_duration(0),
         }
     }
 }
@@ -164,14 +165,14 @@ thread_local! {
     static SINCE: Cell<Option<Usage>> = const { Cell::new(None) };
 }
 
-/// Notes that a task was polled here.
-fn count(runtimes: &Runtimes, place: Place) {
-    // Connections of members have no other place. They would take the samples from those of clients on the same thread.
+/// Counts a poll, and periodically samples this thread's load to rescale.
+fn sample_load(runtimes: &Runtimes, place: ThreadId) {
+    // Peer connections cannot migrate, and would consume the samples of client connections on the same thread.
     if runtimes.is_one() {
         return;
     }
     POLLED.set(POLLED.get() + 1);
-    if POLLED.get() < POLLS {
+    if POLLED.get() < POLLS_PER_SAMPLE {
         return;
     }
     POLLED.set(0);
@@ -185,28 +186,28 @@ fn count(runtimes: &Runtimes, place: Place) {
         let window = (now.at - since.at).as_micros();
         let share =
             |now: Duration, since| (now.saturating_sub(since).as_micros() * 1000 / window) as u64;
-        let is_full = share(now.thread, since.thread) > FULL
-            || share(now.restless, since.restless) > RESTLESS;
-        runtimes.adapt(place, is_full, share(now.process, since.process));
+        let is_full = share(now.thread, since.thread) > CPU_SATURATED
+            || share(now.busy, since.busy) > BUSY_SATURATED;
+        runtimes.rescale(place, is_full, share(now.process, since.process));
     }
 }
 
-/// A connection's claim to be served.
+/// Per-connection state that decides on which thread the connection and its calls run.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct Placement {
     runtimes: Runtimes,
     number: usize,
-    /// How often the connection has moved.
+    /// Number of migrations.
     moves: AtomicUsize,
-    /// Brief calls since the last other one; below 0 after one that held up the core's thread.
+    /// Consecutive brief calls; negative after a call stalled the core thread.
     brief_calls: AtomicIsize,
-    /// Other calls that are in progress.
+    /// Long calls in progress.
     long_calls: AtomicUsize,
-    /// Whether the call that comes next is brief.
+    /// Whether the next call is brief.
     is_next_brief: AtomicBool,
 }
 
-impl Seat {
+impl Placement {
     pub fn new(runtimes: &Runtimes) -> Arc<Self> {
         Arc::new(Self {
             runtimes: runtimes.clone(),
@@ -222,7 +223,7 @@ impl Seat {
         self.moves.load(Ordering::Relaxed)
     }
 
-    /// Says of a call that is about to [begin](Self::begin) whether it is brief.
+    /// Declares whether the call that is about to [begin](Self::begin) is brief.
     pub fn expect(&self, is_brief: bool) {
         self.is_next_brief.store(is_brief, Ordering::Relaxed);
         if is_brief {
@@ -232,32 +233,34 @@ impl Seat {
         }
     }
 
-    /// Where it is to be served, `from` which place on.
-    fn place(&self, from: Option<Place>, is_brief: bool) -> Place {
-        let Inner { spread, guests, .. } = &*self.runtimes.0;
+    /// Returns the thread for a task that currently runs on `from`.
+    fn place(&self, from: Option<ThreadId>, is_brief: bool) -> ThreadId {
+        let Inner {
+            spread, core_tasks, ..
+        } = &*self.runtimes.0;
         let spread = spread.load(Ordering::Relaxed);
         let is_for_core = spread == 0
             && is_brief
-            && (from == Some(CORE) || guests.load(Ordering::Relaxed) < GUESTS_MAX)
+            && (from == Some(CORE) || core_tasks.load(Ordering::Relaxed) < CORE_TASKS_MAX)
             && self.brief_calls.load(Ordering::Relaxed) >= BRIEF_CALLS
             && self.long_calls.load(Ordering::Relaxed) == 0;
         match is_for_core {
             true => CORE,
-            false => Place(1 + self.number % spread.max(1)),
+            false => ThreadId(1 + self.number % spread.max(1)),
         }
     }
 
-    /// Serves the connection.
+    /// Spawns the connection's task.
     pub fn serve(self: &Arc<Self>, connection: impl Future<Output = ()> + Send + 'static) {
-        self.host(connection, true, true);
+        self.spawn(connection, true, true);
     }
 
-    /// Serves a call of the connection.
+    /// Spawns the task of one call.
     pub fn begin(self: &Arc<Self>, call: impl Future<Output = ()> + Send + 'static) {
-        self.host(call, false, self.is_next_brief.load(Ordering::Relaxed));
+        self.spawn(call, false, self.is_next_brief.load(Ordering::Relaxed));
     }
 
-    fn host(
+    fn spawn(
         self: &Arc<Self>,
         work: impl Future<Output = ()> + Send + 'static,
         is_connection: bool,
@@ -265,27 +268,27 @@ impl Seat {
     ) {
         let place = self.place(None, is_brief);
         if place != CORE {
-            // Where there is no room for the calls, the connection doesn't stay behind.
+            // If the core thread is full for its calls, the connection leaves too.
             self.brief_calls
                 .fetch_min(BRIEF_CALLS - 1, Ordering::Relaxed);
         }
-        let long = (!is_brief).then(|| Long::new(self));
-        let guest = Guest::new(Box::pin(work), self, place, is_connection, long);
-        self.runtimes.at(place).spawn(roused(guest));
+        let long = (!is_brief).then(|| LongCall::new(self));
+        let task = PlacedTask::new(Box::pin(work), self, place, is_connection, long);
+        self.runtimes.at(place).spawn(batched(task));
     }
 }
 
-/// A call in progress that isn't brief.
-struct Long(Arc<Seat>);
+/// RAII guard that counts a long call.
+struct LongCall(Arc<Placement>);
 
-impl Long {
-    fn new(seat: &Arc<Seat>) -> Self {
-        seat.long_calls.fetch_add(1, Ordering::Relaxed);
-        Self(Arc::clone(seat))
+impl LongCall {
+    fn new(placement: &Arc<Placement>) -> Self {
+        placement.long_calls.fetch_add(1, Ordering::Relaxed);
+        Self(Arc::clone(placement))
     }
 }
 
-impl Drop for Long {
+impl Drop for LongCall {
     fn drop(&mut self) {
         self.0.long_calls.fetch_sub(1, Ordering::Relaxed);
     }
@@ -293,49 +296,53 @@ impl Drop for Long {
 
 type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// A connection or a call, on the thread where it is now.
-struct Guest {
-    /// `None` once it has moved.
+/// The task of a connection or call, which respawns itself when its placement changes.
+struct PlacedTask {
+    /// `None` after the future has migrated.
     work: Option<Work>,
-    seat: Arc<Seat>,
-    place: Place,
+    placement: Arc<Placement>,
+    place: ThreadId,
     is_connection: bool,
-    long: Option<Long>,
+    long: Option<LongCall>,
 }
 
-impl Guest {
+impl PlacedTask {
     fn new(
         work: Work,
-        seat: &Arc<Seat>,
-        place: Place,
+        placement: &Arc<Placement>,
+        place: ThreadId,
         is_connection: bool,
-        long: Option<Long>,
+        long: Option<LongCall>,
     ) -> Self {
         if place == CORE {
-            seat.runtimes.0.guests.fetch_add(1, Ordering::Relaxed);
+            placement
+                .runtimes
+                .0
+                .core_tasks
+                .fetch_add(1, Ordering::Relaxed);
         }
         Self {
             work: Some(work),
-            seat: Arc::clone(seat),
+            placement: Arc::clone(placement),
             place,
             is_connection,
             long,
         }
     }
 
-    /// Goes on at another place, if it is to be served there.
-    fn has_moved(&mut self) -> bool {
-        let place = self.seat.place(Some(self.place), self.long.is_none());
+    /// Respawns the future on another thread if its placement has changed, and returns whether it did.
+    fn try_migrate(&mut self) -> bool {
+        let place = self.placement.place(Some(self.place), self.long.is_none());
         if place == self.place {
             return false;
         }
         if let Some(work) = self.work.take() {
             if self.is_connection {
-                self.seat.moves.fetch_add(1, Ordering::Relaxed);
+                self.placement.moves.fetch_add(1, Ordering::Relaxed);
             }
             let long = self.long.take();
-            let guest = Self::new(work, &self.seat, place, self.is_connection, long);
-            self.seat.runtimes.at(place).spawn(roused(guest));
+            let task = Self::new(work, &self.placement, place, self.is_connection, long);
+            self.placement.runtimes.at(place).spawn(batched(task));
         }
         true
     }
@@ -345,31 +352,41 @@ impl Guest {
         let Some(work) = self.work.take() else {
             return;
         };
-        let (seat, long) = (Arc::clone(&self.seat), self.long.take());
+        let (placement, long) = (Arc::clone(&self.placement), self.long.take());
         let (place, is_connection) = (self.place, self.is_connection);
         tokio::spawn(async move {
             if let Some(work) = offload::poll_once(work).await {
-                tokio::spawn(roused(Self::new(work, &seat, place, is_connection, long)));
+                tokio::spawn(batched(Self::new(
+                    work,
+                    &placement,
+                    place,
+                    is_connection,
+                    long,
+                )));
             }
         });
     }
 }
 
-impl Drop for Guest {
+impl Drop for PlacedTask {
     fn drop(&mut self) {
         if self.place == CORE {
-            self.seat.runtimes.0.guests.fetch_sub(1, Ordering::Relaxed);
+            self.placement
+                .runtimes
+                .0
+                .core_tasks
+                .fetch_sub(1, Ordering::Relaxed);
         }
     }
 }
 
-impl Future for Guest {
+impl Future for PlacedTask {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        count(&this.seat.runtimes, this.place);
-        if this.has_moved() {
+        sample_load(&this.placement.runtimes, this.place);
+        if this.try_migrate() {
             return Poll::Ready(());
         }
         let Some(work) = &mut this.work else {
@@ -383,14 +400,16 @@ impl Future for Guest {
         let begun = is_on_core.then(Instant::now);
         let (done, requests) = core_thread::visit(thread, || work.as_mut().poll(context));
         if begun.is_some_and(|begun| begun.elapsed() > BRIEF_TIME) {
-            this.seat.brief_calls.store(-PENALTY, Ordering::Relaxed);
+            this.placement
+                .brief_calls
+                .store(-PENALTY, Ordering::Relaxed);
         }
         if requests.takes_long {
-            this.seat.brief_calls.fetch_min(0, Ordering::Relaxed);
+            this.placement.brief_calls.fetch_min(0, Ordering::Relaxed);
             if !this.is_connection && this.long.is_none() {
-                this.long = Some(Long::new(&this.seat));
+                this.long = Some(LongCall::new(&this.placement));
             }
-            if done.is_pending() && this.has_moved() {
+            if done.is_pending() && this.try_migrate() {
                 return Poll::Ready(());
             }
         }
@@ -424,7 +443,7 @@ mod tests {
         }
     }
 
-    /// Two threads, and that of the test as the core's.
+    /// Starts two RPC threads, with the test's thread as the core thread.
     fn runtimes() -> (Threads, Runtimes) {
         let threads = Threads::start(2).unwrap();
         let runtimes = threads.runtimes().and_core(Handle::current());
@@ -435,78 +454,78 @@ mod tests {
     async fn a_connection_goes_on_with_its_socket_on_whichever_thread_it_moves_to() {
         let (threads, runtimes) = runtimes();
         let core = here();
-        let seat = Seat::new(&runtimes);
+        let placement = Placement::new(&runtimes);
         let (client, socket) = UnixStream::pair().unwrap();
         client.set_nonblocking(true).unwrap();
         socket.set_nonblocking(true).unwrap();
-        let (tell, mut told) = mpsc::unbounded_channel();
-        let its = Arc::clone(&seat);
-        seat.serve(async move {
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        let its = Arc::clone(&placement);
+        placement.serve(async move {
             let mut stream = Socket::Unix(socket).into_stream(its).unwrap();
             while let Ok(byte) = stream.read_u8().await {
-                tell.send(here()).unwrap();
+                sender.send(here()).unwrap();
                 stream.write_u8(byte).await.unwrap();
             }
         });
         let mut client = tokio::net::UnixStream::from_std(client).unwrap();
         for (spread, expected) in [(1, "rpc-0"), (0, &core), (2, "rpc-0"), (0, &core)] {
             runtimes.spread_over(spread);
-            (0..BRIEF_CALLS).for_each(|_| seat.expect(true));
-            // It moves when it is next woken, and until then may be at work where it was.
+            (0..BRIEF_CALLS).for_each(|_| placement.expect(true));
+            // The task migrates at its next wakeup, and may serve a request on its old thread until then.
             let mut place = None;
             while place.as_deref() != Some(expected) {
                 client.write_u8(spread as u8).await.unwrap();
                 assert_eq!(client.read_u8().await.unwrap(), spread as u8);
-                place = told.recv().await;
+                place = receiver.recv().await;
             }
         }
         drop(client);
-        assert_eq!(told.recv().await, None);
+        assert_eq!(receiver.recv().await, None);
         threads.stop();
     }
 
     #[tokio::test]
-    async fn what_is_not_brief_after_all_leaves_the_core_and_takes_its_connection_along() {
+    async fn a_call_that_turns_out_long_moves_off_the_core_thread_with_its_connection() {
         let (threads, runtimes) = runtimes();
         runtimes.spread_over(0);
         let core = here();
-        let seat = Seat::new(&runtimes);
-        (0..BRIEF_CALLS).for_each(|_| seat.expect(true));
-        assert_eq!(seat.place(None, true), CORE);
-        let (tell, mut told) = mpsc::unbounded_channel();
+        let placement = Placement::new(&runtimes);
+        (0..BRIEF_CALLS).for_each(|_| placement.expect(true));
+        assert_eq!(placement.place(None, true), CORE);
+        let (sender, mut receiver) = mpsc::unbounded_channel();
         let (end, ended) = tokio::sync::oneshot::channel::<()>();
-        seat.begin(async move {
-            tell.send(here()).unwrap();
+        placement.begin(async move {
+            sender.send(here()).unwrap();
             core_thread::leave().await;
-            tell.send(here()).unwrap();
+            sender.send(here()).unwrap();
             let _ = ended.await;
         });
-        assert_eq!(told.recv().await.unwrap(), core);
-        assert_eq!(told.recv().await.unwrap(), "rpc-0");
-        (0..BRIEF_CALLS).for_each(|_| seat.expect(true));
-        assert_ne!(seat.place(None, true), CORE, "it has a long call");
+        assert_eq!(receiver.recv().await.unwrap(), core);
+        assert_eq!(receiver.recv().await.unwrap(), "rpc-0");
+        (0..BRIEF_CALLS).for_each(|_| placement.expect(true));
+        assert_ne!(placement.place(None, true), CORE, "it has a long call");
         end.send(()).unwrap();
-        assert_eq!(told.recv().await, None);
+        assert_eq!(receiver.recv().await, None);
         threads.stop();
     }
 
     #[tokio::test]
     async fn an_offloaded_call_does_not_block_its_thread_and_returns_to_it() {
         let threads = Threads::start(1).unwrap();
-        let seat = Seat::new(threads.runtimes());
-        let (tell, mut told) = mpsc::unbounded_channel();
+        let placement = Placement::new(threads.runtimes());
+        let (sender, mut receiver) = mpsc::unbounded_channel();
         let (unblock, blocked) = std::sync::mpsc::channel::<()>();
-        seat.begin(async move {
+        placement.begin(async move {
             core_thread::offload().await;
-            tell.send(here()).unwrap();
+            sender.send(here()).unwrap();
             let _ = blocked.recv();
             tokio::task::yield_now().await;
-            tell.send(here()).unwrap();
+            sender.send(here()).unwrap();
         });
-        assert_ne!(told.recv().await.unwrap(), "rpc-0");
+        assert_ne!(receiver.recv().await.unwrap(), "rpc-0");
         core_thread::drain().await;
         drop(unblock);
-        assert_eq!(told.recv().await.unwrap(), "rpc-0");
+        assert_eq!(receiver.recv().await.unwrap(), "rpc-0");
         threads.stop();
     }
 
@@ -524,11 +543,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn connections_are_on_as_few_threads_as_have_time() {
+    async fn the_thread_count_follows_the_load() {
         let threads: Vec<_> = (0..8).map(|_| Handle::current()).collect();
         let runtimes = Runtimes::new(threads).and_core(Handle::current());
         let spread = |place, is_full, process| {
-            runtimes.adapt(Place(place), is_full, process);
+            runtimes.rescale(ThreadId(place), is_full, process);
             runtimes.0.spread.load(Ordering::Relaxed)
         };
         assert_eq!(spread(0, false, 900), 0);
@@ -546,27 +565,31 @@ mod tests {
         assert_eq!(spread(2, false, 500), 1);
         assert_eq!(spread(1, false, 500), 0);
         let alone = Runtimes::one(Handle::current());
-        alone.adapt(Place(1), true, 900);
-        alone.adapt(Place(1), false, 100);
+        alone.rescale(ThreadId(1), true, 900);
+        alone.rescale(ThreadId(1), false, 100);
         assert_eq!(alone.0.spread.load(Ordering::Relaxed), 1);
     }
 
     #[tokio::test]
-    async fn the_core_has_no_more_guests_than_it_can_bear() {
+    async fn the_core_thread_runs_a_bounded_number_of_tasks() {
         let (threads, runtimes) = runtimes();
-        let seat = Seat::new(&runtimes);
-        (0..BRIEF_CALLS).for_each(|_| seat.expect(true));
-        let ends: Vec<_> = (0..GUESTS_MAX)
+        let placement = Placement::new(&runtimes);
+        (0..BRIEF_CALLS).for_each(|_| placement.expect(true));
+        let ends: Vec<_> = (0..CORE_TASKS_MAX)
             .map(|_| {
                 let (end, ended) = tokio::sync::oneshot::channel::<()>();
-                seat.begin(async { drop(ended.await) });
+                placement.begin(async { drop(ended.await) });
                 end
             })
             .collect();
-        assert_ne!(seat.place(None, true), CORE);
-        assert_eq!(seat.place(Some(CORE), true), CORE, "who is there stays");
+        assert_ne!(placement.place(None, true), CORE);
+        assert_eq!(
+            placement.place(Some(CORE), true),
+            CORE,
+            "who is there stays"
+        );
         drop(ends);
-        while seat.place(None, true) != CORE {
+        while placement.place(None, true) != CORE {
             tokio::task::yield_now().await;
         }
         threads.stop();

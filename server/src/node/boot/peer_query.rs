@@ -1,0 +1,44 @@
+//! One-off queries to peers by a member that has not started yet.
+
+use std::time::Duration;
+
+use baton_proto::peer::{
+    Call, Frame, Hello, MembersRequest, MembersResponse, Purpose, Reply, call, frame, reply,
+};
+use futures_util::StreamExt;
+
+use crate::peer::{self, PeerStream};
+
+/// Timeout of one query.
+pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the `Hello` of a member that does not know its cluster yet.
+pub(super) fn anonymous_hello() -> Hello {
+    Hello {
+        purpose: Purpose::Calls.into(),
+        version_min: peer::PROTOCOL_VERSIONS.0,
+        version_max: peer::PROTOCOL_VERSIONS.1,
+        ..Hello::default()
+    }
+}
+
+/// Queries the membership. Returns `None` if the peer does not respond or does not support the query.
+pub(super) async fn ask_for_members(stream: PeerStream) -> Option<MembersResponse> {
+    match ask(stream, call::Question::Members(MembersRequest {})).await? {
+        reply::Answer::Members(members) => Some(members),
+        _ => None,
+    }
+}
+
+pub(super) async fn ask(mut stream: PeerStream, question: call::Question) -> Option<reply::Answer> {
+    let call = Call {
+        id: 1,
+        question: Some(question),
+    };
+    let kind = Some(frame::Kind::Call(call));
+    stream.tx.send(Frame { kind }).await.ok()?;
+    match stream.rx.next().await?.kind? {
+        frame::Kind::Reply(Reply { answer, .. }) => answer,
+        _ => None,
+    }
+}
