@@ -1,10 +1,10 @@
-//! Many runs one after another: which, and what they amount to.
+//! The plans of the quick and soak campaigns, and the coverage gates that they must meet.
 
 use rand::Rng;
 use rand::rngs::SmallRng;
 
 use crate::fault;
-use crate::generate::{self, Wish};
+use crate::generate::{self, PlanSpec};
 use crate::plan::Target::{All, Follower, Leader, Majority};
 use crate::plan::{
     DiskKind, Fault, FileKind, Gate, Load, Plan, PlannedFault, Server, Target, Workload, in_turn,
@@ -21,7 +21,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
         Roles, Watch as Watching,
     };
     let runs = [
-        Aim {
+        Scenario {
             name: "leaders-die",
             members: 3,
             workloads: &[Register, Watching, Roles],
@@ -41,7 +41,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
                 ("roles/watches ended by the server", 1),
             ],
         },
-        Aim {
+        Scenario {
             name: "leaders-are-cut-off",
             members: 3,
             workloads: &[Register, Lock],
@@ -60,7 +60,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             gates: &[("leaders/changes", 2), ("faults/one_way proved", 2)],
         },
         // Now and then, the leader is the only member. Cutting it off changes nothing then: no change of leader is wanted.
-        Aim {
+        Scenario {
             name: "members-come-and-go",
             members: 3,
             workloads: &[Register, Members],
@@ -72,7 +72,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             hold_ms: 2000,
             gates: &[("members/changes", 5)],
         },
-        Aim {
+        Scenario {
             name: "leaders-stand-still",
             members: 3,
             workloads: &[Register, Lease, Recipes],
@@ -89,7 +89,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
                 ("lease/ends judged for being late", 1),
             ],
         },
-        Aim {
+        Scenario {
             name: "power-fails-alone",
             members: 1,
             workloads: &[Register, Append],
@@ -97,7 +97,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             hold_ms: 1000,
             gates: &[("faults/power_cut proved", 3)],
         },
-        Aim {
+        Scenario {
             name: "power-fails-everywhere",
             members: 3,
             workloads: &[Register, Queue],
@@ -109,7 +109,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             hold_ms: 2000,
             gates: &[("faults/power_cut proved", 3), ("queue/claims", 20)],
         },
-        Aim {
+        Scenario {
             name: "history-is-compacted",
             members: 3,
             workloads: &[Register, Watching, Maintenance],
@@ -127,7 +127,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
                 ("old revisions/compacted revisions refused", 1),
             ],
         },
-        Aim {
+        Scenario {
             name: "disks-fail",
             members: 3,
             workloads: &[Register, Append],
@@ -147,7 +147,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
                 ("faults/disk_hang proved", 1),
             ],
         },
-        Aim {
+        Scenario {
             name: "links-are-bad",
             members: 5,
             workloads: &[Register, Election, Barrier],
@@ -251,7 +251,7 @@ pub fn noisy(seed: u64, turn: u64, duration_ms: u64) -> Plan {
 const WITH_TLS: &str = "leaders-die";
 
 /// A run that is told in a few words.
-struct Aim {
+struct Scenario {
     name: &'static str,
     members: u64,
     workloads: &'static [Workload],
@@ -263,7 +263,7 @@ struct Aim {
     gates: &'static [(&'static str, u64)],
 }
 
-impl Aim {
+impl Scenario {
     fn plan(self, seed: u64) -> Plan {
         const GAP_MS: u64 = 1500;
         // No sooner can anybody say that the end of a lease is late.
@@ -331,11 +331,11 @@ pub fn soak(seed: u64, number: u64) -> Plan {
         return long(seed, number);
     }
     let seconds = seed::stream(seed, "length").random_range(60..=180);
-    let wish = Wish {
+    let spec = PlanSpec {
         seconds: Some(seconds),
-        ..Wish::default()
+        ..PlanSpec::default()
     };
-    with_gates(generate::plan(seed, &wish))
+    with_gates(generate::plan(seed, &spec))
 }
 
 /// Further points of the code, at which simulation does not aim.
@@ -353,7 +353,7 @@ pub fn points(seed: u64, turn: u64) -> Plan {
     // Long enough for the code to come there, and for whoever crashed to be back.
     const STEP_MS: u64 = 11_000;
     let name = format!("points {turn}");
-    let mut chance = seed::stream(seed, &name);
+    let mut rng = seed::stream(seed, &name);
     let all = [fault::POINTS, POINTS_OF_PROCESSES].concat();
     let mut faults = Vec::new();
     for number in 0..AIMED_AT {
@@ -367,10 +367,10 @@ pub fn points(seed: u64, turn: u64) -> Plan {
                 // Who comes there after a cause is not known before.
                 target: match cause {
                     Some(_) => Target::All,
-                    None => who_comes_to(point, &mut chance),
+                    None => who_comes_to(point, &mut rng),
                 },
                 point: point.to_owned(),
-                action: fault::point_action(&mut chance),
+                action: fault::point_action(&mut rng),
             },
         });
         faults.extend(cause.map(|fault| PlannedFault {
@@ -399,11 +399,11 @@ pub fn points(seed: u64, turn: u64) -> Plan {
 }
 
 /// Members that come to a point: to some only the leader does, to some only those who ask it.
-fn who_comes_to(point: &str, chance: &mut SmallRng) -> Target {
+fn who_comes_to(point: &str, rng: &mut SmallRng) -> Target {
     match point {
         "lease.expire" | "lease.renew" | "read_index.answer" | "forward.receive" => Target::Leader,
         "read_index.send" | "read_index.receive" | "forward.send" => Target::Follower,
-        _ => fault::someone(chance),
+        _ => fault::someone(rng),
     }
 }
 
@@ -436,14 +436,14 @@ fn long(seed: u64, number: u64) -> Plan {
         "defragment",
         "move_leader",
     ];
-    let wish = Wish {
+    let spec = PlanSpec {
         members: Some(MEMBERS),
         seconds: Some(660),
         faults: faults.map(str::to_owned).to_vec(),
         disk: Some(DiskKind::Ext4),
-        ..Wish::default()
+        ..PlanSpec::default()
     };
-    let mut plan = generate::plan(seed, &wish);
+    let mut plan = generate::plan(seed, &spec);
     plan.name = format!("long {number}");
     plan.server = Server {
         disk: DiskKind::Ext4,
@@ -607,13 +607,13 @@ mod tests {
     #[test]
     fn a_cluster_of_one_is_not_asked_for_what_takes_two() {
         let gates = |members| {
-            let mut wish = Wish {
+            let mut spec = PlanSpec {
                 members: Some(members),
                 workloads: vec![Workload::Maintenance],
-                ..Wish::default()
+                ..PlanSpec::default()
             };
-            wish.faults.push("kill".to_owned());
-            let plan = with_gates(generate::plan(1, &wish));
+            spec.faults.push("kill".to_owned());
+            let plan = with_gates(generate::plan(1, &spec));
             let facts = plan.gates.iter().map(|gate| gate.fact.clone());
             facts.collect::<BTreeSet<String>>()
         };

@@ -1,6 +1,6 @@
-//! One client process at one member: no retry, no failover, every call in the history.
+//! A Jepsen client: one logical process bound to one member, without retries or failover. It records every call in the history.
 //!
-//! What a failed call means is decided in one place, [`certainly_not_done`].
+//! [`certainly_not_done`] alone decides whether an error is definite or indeterminate.
 
 mod dial;
 
@@ -17,7 +17,7 @@ use pb::maintenance_client::MaintenanceClient;
 use pb::watch_client::WatchClient;
 use tonic::{Code, Status};
 
-pub use self::dial::{Dial, Line, Stream, Tokens, Users, tcp};
+pub use self::dial::{Connection, Dial, Stream, Tokens, Users, tcp};
 use crate::history::{Answer, Error, Member, Operation, Outcome, Record, Recorder, Request, Who};
 
 /// What is said of a call that was given up.
@@ -32,7 +32,7 @@ pub struct Client {
     user: String,
     member: Member,
     number: u32,
-    channel: Line,
+    channel: Connection,
     patience: Duration,
 }
 
@@ -86,12 +86,12 @@ impl Client {
     }
 
     /// A watch client on this client's connection.
-    pub fn watch(&self) -> WatchClient<Line> {
+    pub fn watch(&self) -> WatchClient<Connection> {
         WatchClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX)
     }
 
     /// An election client on this client's connection, to observe with.
-    pub fn election(&self) -> ElectionClient<Line> {
+    pub fn election(&self) -> ElectionClient<Connection> {
         ElectionClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX)
     }
 
@@ -237,7 +237,7 @@ fn refused_before_it_was_sent(status: &Status) -> bool {
     false
 }
 
-async fn answer(channel: Line, request: Request) -> Result<Answer, Status> {
+async fn answer(channel: Connection, request: Request) -> Result<Answer, Status> {
     macro_rules! unary {
         ($client:ident.$method:ident($request:expr) as $answer:ident) => {
             $client::new(channel)
@@ -294,7 +294,7 @@ async fn answer(channel: Line, request: Request) -> Result<Answer, Status> {
 }
 
 async fn keep_alive(
-    channel: Line,
+    channel: Connection,
     request: pb::LeaseKeepAliveRequest,
 ) -> Result<pb::LeaseKeepAliveResponse, Status> {
     let requests = tokio_stream::once(request);

@@ -1,5 +1,5 @@
-//! Every fault there is, each described once: what it is, how reports group it, and how plans are drawn with it. What makes
-//! it is in `real/nemesis/`, and in the nemesis of the simulation.
+//! The table of all faults: their parameters, their families in reports, and how the plan generators choose them. The nemeses
+//! that inject them are in `real/nemesis/` and in the simulator.
 
 use std::any::Any;
 use std::ops::RangeInclusive;
@@ -591,32 +591,32 @@ impl Fault {
 }
 
 /// One of these.
-fn any<T: Copy, const N: usize>(chance: &mut SmallRng, choices: [T; N]) -> T {
-    *choices.choose(chance).unwrap_or(&choices[0])
+fn any<T: Copy, const N: usize>(rng: &mut SmallRng, choices: [T; N]) -> T {
+    *choices.choose(rng).unwrap_or(&choices[0])
 }
 
 /// Somebody, more often the leader than chance would have it.
-pub fn someone(chance: &mut SmallRng) -> Target {
+pub fn someone(rng: &mut SmallRng) -> Target {
     use Target::{Any, Follower, Leader, Minority};
-    any(chance, [Leader, Leader, Follower, Any, Minority])
+    any(rng, [Leader, Leader, Follower, Any, Minority])
 }
 
 /// The same, or, in two cases of so many, so many that nothing can be agreed on.
-fn some(chance: &mut SmallRng, cases: i32) -> Target {
-    match chance.random_range(0..cases) {
+fn some(rng: &mut SmallRng, cases: i32) -> Target {
+    match rng.random_range(0..cases) {
         0 => Target::All,
         1 => Target::Majority,
-        _ => someone(chance),
+        _ => someone(rng),
     }
 }
 
 /// One member, whose data may be damaged without anything being lost.
-fn one(chance: &mut SmallRng) -> Target {
-    any(chance, [Target::Leader, Target::Follower, Target::Any])
+fn one(rng: &mut SmallRng) -> Target {
+    any(rng, [Target::Leader, Target::Follower, Target::Any])
 }
 
-fn file(chance: &mut SmallRng) -> FileKind {
-    any(chance, [FileKind::Log, FileKind::State, FileKind::Meta])
+fn file(rng: &mut SmallRng) -> FileKind {
+    any(rng, [FileKind::Log, FileKind::State, FileKind::Meta])
 }
 
 /// Points of the code at which it is worth to crash or to stall, by their names in the server.
@@ -658,15 +658,15 @@ pub const POINTS: &[&str] = &[
 ];
 
 /// What happens there: mostly a crash.
-pub fn point_action(chance: &mut SmallRng) -> PointAction {
-    match chance.random_range(0..4) {
-        0 => PointAction::Stall(chance.random_range(10..1500)),
+pub fn point_action(rng: &mut SmallRng) -> PointAction {
+    match rng.random_range(0..4) {
+        0 => PointAction::Stall(rng.random_range(10..1500)),
         _ => PointAction::Crash,
     }
 }
 
-fn point(chance: &mut SmallRng) -> String {
-    (*POINTS.choose(chance).unwrap_or(&POINTS[0])).to_owned()
+fn point(rng: &mut SmallRng) -> String {
+    (*POINTS.choose(rng).unwrap_or(&POINTS[0])).to_owned()
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! From a seed to a plan.
+//! Generates a plan for real processes from a seed.
 //!
-//! Every plan draws a subset of the workloads and of the faults, with weights of its own: a run that does everything a little
-//! finds less than many runs that each do a few things a lot (swarm testing; Groce et al., ISSTA 2012).
+//! Each plan uses a weighted subset of the workloads and faults. Many runs that each stress a few features find more bugs than
+//! runs that use every feature a little (swarm testing; Groce et al., ISSTA 2012).
 
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -15,7 +15,7 @@ use crate::workload::members::HURRY;
 
 /// What the plan must look like; everything left open is drawn.
 #[derive(Debug, Clone, Default)]
-pub struct Wish {
+pub struct PlanSpec {
     /// Members of the cluster.
     pub members: Option<u64>,
     /// How long load and faults go on.
@@ -73,18 +73,18 @@ fn goes_beside(fault: &Fault, before: &Fault, members: u64) -> bool {
 const WARM_UP_MS: u64 = 2000;
 
 /// The plan of `seed` under a wish.
-pub fn plan(seed: u64, wish: &Wish) -> Plan {
-    let mut chance = seed::stream(seed, "plan");
-    let members = wish
+pub fn plan(seed: u64, spec: &PlanSpec) -> Plan {
+    let mut rng = seed::stream(seed, "plan");
+    let members = spec
         .members
-        .unwrap_or_else(|| *[1, 3, 3, 3, 5].choose(&mut chance).unwrap_or(&3));
-    let duration_ms = wish
+        .unwrap_or_else(|| *[1, 3, 3, 3, 5].choose(&mut rng).unwrap_or(&3));
+    let duration_ms = spec
         .seconds
-        .unwrap_or_else(|| chance.random_range(20..60))
+        .unwrap_or_else(|| rng.random_range(20..60))
         .saturating_mul(1000);
-    let server = server(wish, &mut chance);
-    let workloads = workloads(wish, &mut chance);
-    let faults = faults(wish, members, duration_ms, &mut chance);
+    let server = server(spec, &mut rng);
+    let workloads = workloads(spec, &mut rng);
+    let faults = faults(spec, members, duration_ms, &mut rng);
     let mut plan = Plan {
         name: format!("seed {seed}"),
         seed,
@@ -95,11 +95,11 @@ pub fn plan(seed: u64, wish: &Wish) -> Plan {
         faults,
         gates: Vec::new(),
     };
-    draw_users(&mut plan, wish.workloads.is_empty());
-    draw_members(&mut plan, wish.workloads.is_empty());
+    draw_users(&mut plan, spec.workloads.is_empty());
+    draw_members(&mut plan, spec.workloads.is_empty());
     if plan.has(Workload::Bulk) {
         // It would fill a loop-mounted disk.
-        plan.server.disk = wish.disk.unwrap_or(DiskKind::Directory);
+        plan.server.disk = spec.disk.unwrap_or(DiskKind::Directory);
     }
     plan.server.tls = seed::stream(seed, "tls").random_range(0..4) == 0;
     plan
@@ -108,11 +108,11 @@ pub fn plan(seed: u64, wish: &Wish) -> Plan {
 /// In one run of six members come and go beside the load that was drawn, if that may be more. Where they do nobody's data is
 /// damaged: the others may be too few or too new to have all of it.
 pub fn draw_members(plan: &mut Plan, may_add: bool) {
-    let mut chance = seed::stream(plan.seed, "members");
-    if may_add && plan.members > 2 && chance.random_range(0..6) == 0 {
+    let mut rng = seed::stream(plan.seed, "members");
+    if may_add && plan.members > 2 && rng.random_range(0..6) == 0 {
         plan.workloads.push(Load {
             workload: Workload::Members,
-            clients: chance.random_range(1..=2),
+            clients: rng.random_range(1..=2),
             pause_ms: 20,
         });
     }
@@ -120,37 +120,37 @@ pub fn draw_members(plan: &mut Plan, may_add: bool) {
         plan.faults.retain(|planned| !damages(&planned.fault));
         plan.server
             .flags
-            .extend(chance.random::<bool>().then(|| HURRY.to_owned()));
+            .extend(rng.random::<bool>().then(|| HURRY.to_owned()));
     }
 }
 
 /// In one run of five clients have to say who they are. In half of those, rights come and go beside the load that was drawn, if
 /// that may be more.
 pub fn draw_users(plan: &mut Plan, may_add: bool) {
-    let mut chance = seed::stream(plan.seed, "users");
-    plan.server.users = chance.random_range(0..5) == 0;
-    if plan.server.users && chance.random() && may_add {
+    let mut rng = seed::stream(plan.seed, "users");
+    plan.server.users = rng.random_range(0..5) == 0;
+    if plan.server.users && rng.random() && may_add {
         plan.workloads.push(Load {
             workload: Workload::Roles,
-            clients: chance.random_range(2..8),
-            pause_ms: *[5, 20, 60].choose(&mut chance).unwrap_or(&20),
+            clients: rng.random_range(2..8),
+            pause_ms: *[5, 20, 60].choose(&mut rng).unwrap_or(&20),
         });
     }
 }
 
-fn server(wish: &Wish, chance: &mut SmallRng) -> Server {
+fn server(spec: &PlanSpec, rng: &mut SmallRng) -> Server {
     const TIMINGS: [(u64, u64); 3] = [(100, 1000), (50, 500), (30, 300)];
-    let (heartbeat_ms, election_ms) = *TIMINGS.choose(chance).unwrap_or(&(100, 1000));
-    let snapshot_count = *[50, 100, 1000].choose(chance).unwrap_or(&1000);
+    let (heartbeat_ms, election_ms) = *TIMINGS.choose(rng).unwrap_or(&(100, 1000));
+    let snapshot_count = *[50, 100, 1000].choose(rng).unwrap_or(&1000);
     let disk = *[DiskKind::Ext4, DiskKind::Xfs]
-        .choose(chance)
+        .choose(rng)
         .unwrap_or(&DiskKind::Ext4);
     Server {
         heartbeat_ms,
         election_ms,
         snapshot_count,
-        disk: wish.disk.unwrap_or(disk),
-        flags: wish.flags.clone(),
+        disk: spec.disk.unwrap_or(disk),
+        flags: spec.flags.clone(),
         users: false,
         tls: false,
         open_files: None,
@@ -158,7 +158,7 @@ fn server(wish: &Wish, chance: &mut SmallRng) -> Server {
     }
 }
 
-fn workloads(wish: &Wish, chance: &mut SmallRng) -> Vec<Load> {
+fn workloads(spec: &PlanSpec, rng: &mut SmallRng) -> Vec<Load> {
     const DRAWN: [Workload; 10] = [
         Workload::Register,
         Workload::Append,
@@ -171,68 +171,73 @@ fn workloads(wish: &Wish, chance: &mut SmallRng) -> Vec<Load> {
         Workload::Maintenance,
         Workload::Recipes,
     ];
-    let chosen = if wish.workloads.is_empty() {
+    let chosen = if spec.workloads.is_empty() {
         // Registers always: they cost little, and every promise about revisions leans on them.
         let mut drawn: Vec<Workload> = DRAWN[1..].to_vec();
-        drawn.shuffle(chance);
-        drawn.truncate(chance.random_range(1..=3));
-        if chance.random_range(0..12) == 0 {
+        drawn.shuffle(rng);
+        drawn.truncate(rng.random_range(1..=3));
+        if rng.random_range(0..12) == 0 {
             drawn.push(Workload::Overload);
         }
         drawn.push(Workload::Register);
         drawn.sort();
         drawn
     } else {
-        wish.workloads.clone()
+        spec.workloads.clone()
     };
     chosen
         .into_iter()
         .map(|workload| Load {
             workload,
             clients: match workload {
-                Workload::Lock | Workload::Election => chance.random_range(5..10),
-                Workload::Maintenance | Workload::Overload => chance.random_range(1..3),
-                _ => chance.random_range(3..7),
+                Workload::Lock | Workload::Election => rng.random_range(5..10),
+                Workload::Maintenance | Workload::Overload => rng.random_range(1..3),
+                _ => rng.random_range(3..7),
             },
-            pause_ms: *[5, 20, 60].choose(chance).unwrap_or(&20),
+            pause_ms: *[5, 20, 60].choose(rng).unwrap_or(&20),
         })
         .collect()
 }
 
-fn faults(wish: &Wish, members: u64, duration_ms: u64, chance: &mut SmallRng) -> Vec<PlannedFault> {
+fn faults(
+    spec: &PlanSpec,
+    members: u64,
+    duration_ms: u64,
+    rng: &mut SmallRng,
+) -> Vec<PlannedFault> {
     let possible = REAL.iter().filter(|(_, kind)| kind.members <= members);
-    let kinds: Vec<&Draw> = if wish.faults.is_empty() {
+    let kinds: Vec<&Draw> = if spec.faults.is_empty() {
         let mut drawn: Vec<&Draw> = possible
-            .filter(|(likely, _)| chance.random_range(0..100) < *likely)
+            .filter(|(likely, _)| rng.random_range(0..100) < *likely)
             .map(|(_, kind)| kind)
             .collect();
-        drawn.shuffle(chance);
-        drawn.truncate(chance.random_range(2..=6));
+        drawn.shuffle(rng);
+        drawn.truncate(rng.random_range(2..=6));
         drawn
     } else {
         possible
             .map(|(_, kind)| kind)
-            .filter(|kind| wish.faults.contains(&name(kind)))
+            .filter(|kind| spec.faults.contains(&name(kind)))
             .collect()
     };
     let mut planned: Vec<PlannedFault> = Vec::new();
     let mut damaged = false;
     let mut at_ms = WARM_UP_MS;
     while at_ms < duration_ms {
-        let Some(kind) = kinds.choose(chance) else {
+        let Some(kind) = kinds.choose(rng) else {
             break;
         };
-        let fault = (kind.make)(chance);
+        let fault = (kind.make)(rng);
         if !fault.hits_somebody(members) {
             continue;
         }
-        let hold_ms = chance.random_range(kind.hold_ms.clone());
+        let hold_ms = rng.random_range(kind.hold_ms.clone());
         let in_the_way = planned
             .iter()
             .filter(|held| !goes_beside(&fault, &held.fault, members))
             .map(|held| held.at_ms + held.hold_ms);
         if let Some(end) = in_the_way.max().filter(|end| *end > at_ms) {
-            at_ms = end + chance.random_range(500..3000);
+            at_ms = end + rng.random_range(500..3000);
         }
         let again = damages(&fault) && damaged;
         if !again && at_ms + hold_ms <= duration_ms {
@@ -246,11 +251,11 @@ fn faults(wish: &Wish, members: u64, duration_ms: u64, chance: &mut SmallRng) ->
         // Now and then the next fault comes while this one holds, but none beside damage: who is damaged is
         // missing already.
         let alone = planned.last().is_some_and(|last| damages(&last.fault));
-        let overlap = !alone && chance.random_range(0..4) == 0;
+        let overlap = !alone && rng.random_range(0..4) == 0;
         at_ms += if overlap {
             hold_ms / 2 + 1
         } else {
-            hold_ms + chance.random_range(500..3000)
+            hold_ms + rng.random_range(500..3000)
         };
     }
     planned
@@ -264,9 +269,9 @@ mod tests {
 
     #[test]
     fn one_seed_gives_one_plan_and_another_seed_another() {
-        let wish = Wish::default();
-        assert_eq!(plan(1, &wish), plan(1, &wish));
-        assert_ne!(plan(1, &wish), plan(2, &wish));
+        let spec = PlanSpec::default();
+        assert_eq!(plan(1, &spec), plan(1, &spec));
+        assert_ne!(plan(1, &spec), plan(2, &spec));
     }
 
     #[test]
@@ -274,7 +279,7 @@ mod tests {
         let mut faults = BTreeSet::new();
         let mut workloads = BTreeSet::new();
         for seed in 0..500 {
-            let plan = plan(seed, &Wish::default());
+            let plan = plan(seed, &PlanSpec::default());
             faults.extend(plan.faults.iter().map(|planned| planned.fault.kind()));
             workloads.extend(plan.workloads.iter().map(|load| load.workload));
         }
@@ -285,7 +290,7 @@ mod tests {
     #[test]
     fn no_plan_damages_two_members_and_every_fault_is_healed_before_the_load_ends() {
         for seed in 0..500 {
-            let plan = plan(seed, &Wish::default());
+            let plan = plan(seed, &PlanSpec::default());
             let damaging = plan.faults.iter().filter(|f| damages(&f.fault)).count();
             assert!(damaging <= 1, "seed {seed} damages {damaging} times");
             for planned in &plan.faults {
@@ -298,7 +303,7 @@ mod tests {
     fn faults_that_overlap_find_members_of_their_own() {
         let mut overlaps = 0;
         for seed in 0..500 {
-            let plan = plan(seed, &Wish::default());
+            let plan = plan(seed, &PlanSpec::default());
             for (number, fault) in plan.faults.iter().enumerate() {
                 for before in &plan.faults[..number] {
                     if before.at_ms + before.hold_ms <= fault.at_ms {
@@ -324,14 +329,14 @@ mod tests {
 
     #[test]
     fn a_wish_is_granted() {
-        let wish = Wish {
+        let spec = PlanSpec {
             members: Some(5),
             seconds: Some(30),
             workloads: vec![Workload::Queue],
             faults: vec!["ring".into()],
-            ..Wish::default()
+            ..PlanSpec::default()
         };
-        let plan = plan(7, &wish);
+        let plan = plan(7, &spec);
         assert_eq!(plan.members, 5);
         assert_eq!(plan.duration_ms, 30_000);
         assert!(plan.workloads.iter().all(|l| l.workload == Workload::Queue));
@@ -341,7 +346,7 @@ mod tests {
 
     #[test]
     fn a_plan_survives_its_file() {
-        let plan = plan(3, &Wish::default());
+        let plan = plan(3, &PlanSpec::default());
         let text = serde_json::to_string(&plan).unwrap();
         assert_eq!(serde_json::from_str::<Plan>(&text).unwrap(), plan);
     }

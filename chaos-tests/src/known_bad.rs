@@ -1,6 +1,5 @@
-//! Debian's etcd 3.4 as a server that is known to be bad: its defects have to be reported, and nothing else.
-//!
-//! A campaign that finds nothing in a server in which there is something to find proves nothing about others.
+//! Positive control: plans that expose the known bugs of Debian's etcd 3.4. The checkers must report those bugs and nothing
+//! else; otherwise a VALID verdict on another server would mean little.
 
 use std::collections::BTreeSet;
 
@@ -31,9 +30,9 @@ pub struct Case {
 
 /// What a run says of a case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Said {
+pub enum CaseResult {
     /// What is wrong with the server was found, and nothing else; or there was nothing, and nothing was found.
-    AsItIs,
+    AsExpected,
     /// Nothing was found, though there is something: another run may.
     NotYet,
     /// Too little was seen to say anything, of a host that cannot make a fault, or is too busy.
@@ -151,7 +150,7 @@ impl Case {
     }
 
     /// What a run of it says that came to this verdict.
-    pub fn said(&self, verdict: &Verdict) -> Said {
+    pub fn said(&self, verdict: &Verdict) -> CaseResult {
         let found: BTreeSet<&str> = verdict
             .judgements
             .iter()
@@ -165,12 +164,12 @@ impl Case {
         let explained =
             |checker: &&str| known.contains(*checker) || !stays && LEADERS.contains(checker);
         match verdict.outcome {
-            Outcome::HarnessError => Said::Wrong,
-            _ if !found.iter().all(explained) => Said::Wrong,
-            _ if !found.is_subset(&known) => Said::Nothing,
-            Outcome::Inconclusive => Said::Nothing,
-            Outcome::Valid | Outcome::Invalid if found == known => Said::AsItIs,
-            Outcome::Valid | Outcome::Invalid => Said::NotYet,
+            Outcome::HarnessError => CaseResult::Wrong,
+            _ if !found.iter().all(explained) => CaseResult::Wrong,
+            _ if !found.is_subset(&known) => CaseResult::Nothing,
+            Outcome::Inconclusive => CaseResult::Nothing,
+            Outcome::Valid | Outcome::Invalid if found == known => CaseResult::AsExpected,
+            Outcome::Valid | Outcome::Invalid => CaseResult::NotYet,
         }
     }
 }
@@ -185,7 +184,7 @@ mod tests {
     }
 
     /// What a case says of a run in which these checkers found these things.
-    fn said(case_name: &str, found: &[(&str, &str)]) -> Said {
+    fn said(case_name: &str, found: &[(&str, &str)]) -> CaseResult {
         let judged = found.iter().map(|(checker, what)| {
             let mut judgement = Judgement::new(checker, "");
             judgement.violated(Violation::new(*what));
@@ -196,18 +195,21 @@ mod tests {
 
     #[test]
     fn what_is_not_known_to_be_wrong_must_not_be_found() {
-        assert_eq!(said("plain", &[("watch", "a gap")]), Said::Wrong);
-        assert_eq!(said("leases", &[("lease", "early")]), Said::AsItIs);
+        assert_eq!(said("plain", &[("watch", "a gap")]), CaseResult::Wrong);
+        assert_eq!(
+            said("leases", &[("lease", "early")]),
+            CaseResult::AsExpected
+        );
         let more = [("lease", "early"), ("watch", "a gap")];
-        assert_eq!(said("leases", &more), Said::Wrong);
+        assert_eq!(said("leases", &more), CaseResult::Wrong);
         let one_of_two = [("election", "late")];
-        assert_eq!(said("lines", &one_of_two), Said::NotYet);
+        assert_eq!(said("lines", &one_of_two), CaseResult::NotYet);
         let rare = [
             ("election", "late"),
             ("exclusion", "two"),
             ("waiters", "left"),
         ];
-        assert_eq!(said("lines", &rare), Said::AsItIs);
+        assert_eq!(said("lines", &rare), CaseResult::AsExpected);
     }
 
     #[test]
@@ -219,16 +221,16 @@ mod tests {
             leaders.count("changes", changes);
             Verdict::of(vec![lease, leaders], &[])
         };
-        assert_eq!(case("plain").said(&judged("lease", 1)), Said::Nothing);
-        assert_eq!(case("plain").said(&judged("lease", 0)), Said::Wrong);
-        assert_eq!(case("plain").said(&judged("watch", 1)), Said::Wrong);
-        assert_eq!(case("leases").said(&judged("watch", 1)), Said::Wrong);
+        assert_eq!(case("plain").said(&judged("lease", 1)), CaseResult::Nothing);
+        assert_eq!(case("plain").said(&judged("lease", 0)), CaseResult::Wrong);
+        assert_eq!(case("plain").said(&judged("watch", 1)), CaseResult::Wrong);
+        assert_eq!(case("leases").said(&judged("watch", 1)), CaseResult::Wrong);
     }
 
     #[test]
     fn what_is_known_to_be_wrong_has_to_be_found() {
-        assert_eq!(said("plain", &[]), Said::AsItIs);
-        assert_eq!(said("leases", &[]), Said::NotYet);
+        assert_eq!(said("plain", &[]), CaseResult::AsExpected);
+        assert_eq!(said("leases", &[]), CaseResult::NotYet);
     }
 
     #[test]
@@ -237,7 +239,7 @@ mod tests {
         unsure.inconclusive.push("no disk of its own".into());
         let verdict = Verdict::of(vec![unsure], &[]);
         for case in CASES {
-            assert_eq!(case.said(&verdict), Said::Nothing);
+            assert_eq!(case.said(&verdict), CaseResult::Nothing);
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Fault campaigns in Jepsen's manner: clusters under load and faults, what clients saw, and the checkers that judge it.
+//! A Jepsen-style test harness: workloads and a nemesis run against a cluster, and checkers analyze the recorded history.
 //!
-//! [`plan`] says what a run does, [`workload`] makes load through [`client`], everything seen goes into a [`history`],
-//! [`check`] judges that and nothing else, and [`verdict`] weighs what the checkers found. The server is known only as a
-//! program that takes etcd's flags and speaks etcd's API, so any etcd v3 server can be judged.
+//! A [`plan`] describes a run. Each [`workload`] issues operations through a [`client`], which records them in the [`history`].
+//! The checkers in [`check`] read only that history, and [`verdict`] combines their results. The system under test is any
+//! program that takes etcd's flags and serves the etcd v3 API.
 
 pub mod availability;
 pub mod campaign;

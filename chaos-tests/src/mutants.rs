@@ -1,7 +1,7 @@
-//! Bugs that can be planted in the server, and what must catch each: the campaign proved on servers that are known to be bad.
+//! Mutation testing of the harness: the server's mutants, and the checkers that must catch each.
 //!
-//! A build of `batond` with the feature `chaos` has them. Each trial aims a workload and faults at one of them; one of its
-//! checkers has to find it within so many runs.
+//! A `batond` built with the `chaos` feature contains the mutants. Each trial aims workloads and faults at one mutant, and one
+//! of its checkers must report a violation within a given number of runs.
 
 use crate::campaign;
 use crate::plan::{

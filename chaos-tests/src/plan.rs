@@ -1,4 +1,5 @@
-//! What a run is going to do, settled and written down before it starts: a replay reads the plan, not the seed.
+//! The plan of a run: cluster, workloads, fault schedule and coverage gates. It is saved before the run starts, and a replay
+//! reads the plan, not the seed.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! What a run is doing, on the terminal while it goes on: one line that is written over, or plain lines where nothing can be.
+//! Live progress of a run: a status line on a terminal, log lines otherwise.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

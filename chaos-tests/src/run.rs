@@ -1,4 +1,4 @@
-//! A run on disk: its plan, how it was made, and what was seen, side by side in one directory.
+//! A run's directory: its plan, metadata and history.
 
 use std::fs;
 use std::io;
@@ -13,7 +13,7 @@ use crate::plan::Plan;
 /// How a run was made: what its plan does not say, and a replay or a reader of its logs has to know.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Made {
+pub enum RunMode {
     /// With real processes.
     Real {
         /// The program of the members.
@@ -27,7 +27,7 @@ pub enum Made {
     Simulated,
 }
 
-impl Made {
+impl RunMode {
     /// Writes it into the directory of a run.
     pub fn save(&self, directory: &Path) -> io::Result<()> {
         write_json(&directory.join("run.json"), self)
@@ -42,7 +42,7 @@ pub struct Run {
     /// What it was to do.
     pub plan: Plan,
     /// How it was made.
-    pub made: Made,
+    pub made: RunMode,
     /// What was seen.
     pub history: History,
 }

@@ -1,7 +1,5 @@
-//! One seed, many independent streams of chance.
-//!
-//! Every part of a run draws from a stream named after it, so that adding a fault or a client does not shift what the
-//! others draw.
+//! Derives independent named random streams from one seed, so that adding a fault or a client does not shift the random numbers
+//! of the others.
 
 use rand::SeedableRng;
 use rand::rngs::SmallRng;

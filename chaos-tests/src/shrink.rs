@@ -1,4 +1,4 @@
-//! The smallest plan that still breaks a promise: delta debugging over faults, then time, then load.
+//! Minimizes a failing plan by delta debugging: first faults, then duration, then workloads.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ const MARGIN: u64 = 1000;
 
 /// How hard to look.
 #[derive(Debug, Clone, Copy)]
-pub struct Effort {
+pub struct Budget {
     /// How often a plan is run before it is taken not to break anything. More than once for real processes, which do not do
     /// the same twice.
     pub tries: u32,
@@ -49,7 +49,7 @@ pub fn broken(verdict: &Verdict) -> BTreeSet<String> {
 pub fn shrink(
     plan: &Plan,
     checkers: &BTreeSet<String>,
-    effort: Effort,
+    effort: Budget,
     run: impl FnMut(&Plan) -> Result<Verdict>,
 ) -> Result<Shrunk> {
     let mut smallest = plan.clone();
@@ -85,7 +85,7 @@ pub fn shrink(
 struct Search<'a, R> {
     smallest: Plan,
     checkers: &'a BTreeSet<String>,
-    effort: Effort,
+    effort: Budget,
     runs: u32,
     run: R,
 }
@@ -211,7 +211,7 @@ mod tests {
     use crate::plan::{Fault, Gate, Load, PlannedFault, Server, Target, Workload};
     use crate::verdict::{Judgement, Violation};
 
-    const EFFORT: Effort = Effort {
+    const EFFORT: Budget = Budget {
         tries: 1,
         runs: 1000,
     };
@@ -344,7 +344,7 @@ mod tests {
             runs += 1;
             Ok(verdict("leases", planted(plan) && runs % 3 == 0))
         };
-        let effort = Effort {
+        let effort = Budget {
             tries: 3,
             runs: 1000,
         };
@@ -355,7 +355,7 @@ mod tests {
     #[test]
     fn it_ends_with_what_it_has_when_the_runs_are_used_up() {
         let run = |plan: &Plan| Ok(verdict("leases", planted(plan)));
-        let effort = Effort { tries: 1, runs: 4 };
+        let effort = Budget { tries: 1, runs: 4 };
         let shrunk = shrink(&plan(), &wanted(), effort, run).unwrap();
         assert_eq!(shrunk.runs, 4);
         assert!(!shrunk.minimal && planted(&shrunk.plan));

@@ -1,4 +1,4 @@
-//! What a run proves: VALID, INVALID, INCONCLUSIVE or HARNESS ERROR.
+//! Checker results, and the verdict that combines them: VALID, INVALID, INCONCLUSIVE or HARNESS ERROR.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! The model and an installed etcd are asked the same.
+//! Differential test of the reference model against an installed etcd.
 
 use std::time::Duration;
 
@@ -27,10 +27,10 @@ fn from_environment(name: &str, default: u64) -> u64 {
 }
 
 /// Attaches some puts of a request to a lease.
-fn attach(request: &mut Request, chance: &mut SmallRng) {
+fn attach(request: &mut Request, rng: &mut SmallRng) {
     let mut lease = |put: &mut pb::PutRequest| {
-        if !put.ignore_lease && chance.random_bool(0.3) {
-            put.lease = LEASES[chance.random_range(0..LEASES.len())];
+        if !put.ignore_lease && rng.random_bool(0.3) {
+            put.lease = LEASES[rng.random_range(0..LEASES.len())];
         }
     };
     match request {
@@ -72,14 +72,14 @@ async fn an_installed_etcd_answers_as_the_model_says() {
         assert!(matches!(client.call(grant).await, Outcome::Ok(_)));
     }
 
-    let mut chance = seed::stream(seed, "model");
+    let mut rng = seed::stream(seed, "model");
     let mut model = Model::new();
     let mut draw = Draw::new("model".into());
     let (mut answered, mut refused) = (0, 0);
     for number in 0..requests {
         draw.on(&format!("model/{}/", number / 300), 5);
-        let mut request = draw.next(&mut chance);
-        attach(&mut request, &mut chance);
+        let mut request = draw.next(&mut rng);
+        attach(&mut request, &mut rng);
         let outcome = client.call(request.clone()).await;
         draw.learn(&request, &outcome);
         let mut draft = model.draft(model.revision());

@@ -1,5 +1,5 @@
-//! The box, the network, the disks and the faults of real-process mode, each in a box of its own. A test is skipped if the
-//! host cannot create the namespaces or lacks a tool.
+//! Tests of the sandbox, network, disks and nemesis for real processes, each in its own sandbox. A test is skipped if the host
+//! cannot create namespaces or lacks a tool.
 
 use std::future::Future;
 use std::io::Read;
@@ -16,12 +16,12 @@ use chaos_tests::real::address::Party;
 use chaos_tests::real::cluster::Cluster;
 use chaos_tests::real::disk::{self, Disk};
 use chaos_tests::real::host::{self, program};
-use chaos_tests::real::nemesis::Scene;
+use chaos_tests::real::nemesis::Nemesis;
 use chaos_tests::real::net::{self, Rule, between};
 use chaos_tests::real::probe;
-use chaos_tests::real::sandbox::{self, Boxed};
+use chaos_tests::real::sandbox::{self, Sandbox};
 use chaos_tests::real::shaper::Shaper;
-use chaos_tests::real::udp_probe::{self, KNOCK, Volley};
+use chaos_tests::real::udp_probe::{self, Burst, KNOCK};
 use chaos_tests::real::wait::until;
 use chaos_tests::seed;
 use chaos_tests::verdict::Outcome;
@@ -39,17 +39,21 @@ fn unsupported(ability: &str, reason: &str) {
 }
 
 /// Runs `body` in a box: this test's program starts once more, inside, with this test alone.
-fn in_a_box<F: Future<Output = ()>>(test: &str, needed: &[&str], body: impl FnOnce(Boxed) -> F) {
+fn in_sandbox<F: Future<Output = ()>>(
+    test: &str,
+    needed: &[&str],
+    body: impl FnOnce(Sandbox) -> F,
+) {
     let lacking = needed.iter().find_map(|name| program(name).err());
     if let Some(reason) = lacking.or_else(sandbox::missing) {
         skip(reason);
         return;
     }
     if host::in_sandbox() {
-        let boxed = sandbox::enter().unwrap();
+        let sandbox = sandbox::enter().unwrap();
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.enable_all().build().unwrap();
-        runtime.block_on(body(boxed));
+        runtime.block_on(body(sandbox));
         return;
     }
     let mut inside = sandbox::command().unwrap();
@@ -64,7 +68,7 @@ fn in_a_box<F: Future<Output = ()>>(test: &str, needed: &[&str], body: impl FnOn
 #[test]
 fn a_cut_holds_both_ways_and_heals() {
     let test = "a_cut_holds_both_ways_and_heals";
-    in_a_box(test, &["ip", "nft"], |_| async {
+    in_sandbox(test, &["ip", "nft"], |_| async {
         net::build(2).await.unwrap();
         let open = udp_probe::send(FIRST, SECOND, KNOCK).await.unwrap();
         assert_eq!(open.arrived, open.sent);
@@ -89,21 +93,21 @@ fn a_cut_holds_both_ways_and_heals() {
 #[test]
 fn delayed_packets_come_late_and_out_of_order() {
     let test = "delayed_packets_come_late_and_out_of_order";
-    in_a_box(test, &["ip", "iptables"], |boxed| async move {
-        if let Some(reason) = probe::missing(boxed, "delays").await {
+    in_sandbox(test, &["ip", "iptables"], |sandbox| async move {
+        if let Some(reason) = probe::missing(sandbox, "delays").await {
             return unsupported("delays", &reason);
         }
         net::build(2).await.unwrap();
         let (delay, jitter) = (Duration::from_millis(60), Duration::from_millis(40));
-        let chance = seed::stream(1, "delays");
-        let shaper = Shaper::install(delay, jitter, chance).await.unwrap();
-        let volley = Volley {
+        let rng = seed::stream(1, "delays");
+        let shaper = Shaper::install(delay, jitter, rng).await.unwrap();
+        let burst = Burst {
             count: 40,
             gap: Duration::from_millis(2),
             patience: Duration::from_secs(2),
             ..KNOCK
         };
-        let seen = udp_probe::send(FIRST, SECOND, volley).await.unwrap();
+        let seen = udp_probe::send(FIRST, SECOND, burst).await.unwrap();
         assert_eq!(seen.arrived, seen.sent);
         assert!(seen.delays.iter().all(|taken| *taken >= delay - jitter));
         assert!(seen.overtaken > 0);
@@ -139,14 +143,14 @@ fn read(path: &Path) -> String {
 #[test]
 fn a_power_cut_loses_what_was_not_synced_and_nothing_else() {
     let test = "a_power_cut_loses_what_was_not_synced_and_nothing_else";
-    in_a_box(test, &["xfs_io"], |boxed| async move {
+    in_sandbox(test, &["xfs_io"], |sandbox| async move {
         for (kind, ability) in [
             (DiskKind::Ext4, "power cuts on ext4"),
             (DiskKind::Xfs, "power cuts on XFS"),
         ] {
-            if let Some(reason) = disk::missing(boxed, kind) {
+            if let Some(reason) = disk::missing(sandbox, kind) {
                 skip(format!("{kind:?}: {reason}"));
-            } else if let Some(reason) = probe::missing(boxed, ability).await {
+            } else if let Some(reason) = probe::missing(sandbox, ability).await {
                 unsupported(ability, &reason);
             } else {
                 a_power_cut_on(kind).await;
@@ -224,25 +228,25 @@ fn a_plan(name: &str, members: u64, disk: DiskKind) -> Plan {
 
 /// A cluster that serves, with faults that are played by hand.
 struct Stage {
-    scene: Arc<Scene>,
+    nemesis: Arc<Nemesis>,
     over: watch::Sender<bool>,
     _home: tempfile::TempDir,
 }
 
 impl Stage {
-    async fn build(boxed: Boxed, members: u64, disk: DiskKind) -> Self {
+    async fn build(sandbox: Sandbox, members: u64, disk: DiskKind) -> Self {
         let home = tempfile::tempdir().unwrap();
         let (plan, server) = (a_plan("stage", members, disk), a_server().unwrap());
         let recorder = Recorder::begin();
-        let cluster = Cluster::lay_out(boxed, &plan, &server, home.path(), &recorder);
+        let cluster = Cluster::lay_out(sandbox, &plan, &server, home.path(), &recorder);
         let mut cluster = cluster.await.unwrap();
         cluster.start(None, &recorder).await.unwrap();
         let (over, is_over) = watch::channel(false);
         let dial = net::dial(Party::Clients, None);
         let witnessed = Witnessed::default();
-        let scene = Scene::new(cluster.into(), recorder, dial, witnessed, 1, is_over);
+        let nemesis = Nemesis::new(cluster.into(), recorder, dial, witnessed, 1, is_over);
         Self {
-            scene: scene.into(),
+            nemesis: nemesis.into(),
             over,
             _home: home,
         }
@@ -255,15 +259,15 @@ impl Stage {
             hold_ms,
             fault,
         };
-        self.scene.clone().play(number, planned)
+        self.nemesis.clone().play(number, planned)
     }
 
     /// Ends the cluster and gives what was seen.
     async fn end(self) -> History {
-        let scene = Arc::into_inner(self.scene).unwrap();
-        let cluster = Arc::into_inner(scene.cluster).unwrap();
+        let nemesis = Arc::into_inner(self.nemesis).unwrap();
+        let cluster = Arc::into_inner(nemesis.cluster).unwrap();
         cluster.end(false).await.unwrap();
-        scene.recorder.history()
+        nemesis.recorder.history()
     }
 }
 
@@ -273,9 +277,9 @@ fn a_fault_on_a_member_that_ended_by_itself_does_not_hide_that() {
     if let Err(reason) = a_server() {
         return skip(reason);
     }
-    in_a_box(test, &["ip", "nft", "nsenter"], |boxed| async move {
-        let stage = Stage::build(boxed, 1, DiskKind::Directory).await;
-        let node = stage.scene.cluster.nodes[0].clone();
+    in_sandbox(test, &["ip", "nft", "nsenter"], |sandbox| async move {
+        let stage = Stage::build(sandbox, 1, DiskKind::Directory).await;
+        let node = stage.nemesis.cluster.nodes[0].clone();
         node.signal(Signal::KILL);
         assert!(node.ended(Duration::from_secs(30)).await);
         let target = Target::All;
@@ -292,15 +296,15 @@ fn a_cut_heals_in_good_order_while_a_damaged_member_is_kept_from_the_others() {
     if let Err(reason) = a_server() {
         return skip(reason);
     }
-    in_a_box(test, &["ip", "nft", "nsenter"], |boxed| async move {
-        let stage = Stage::build(boxed, 3, DiskKind::Directory).await;
+    in_sandbox(test, &["ip", "nft", "nsenter"], |sandbox| async move {
+        let stage = Stage::build(sandbox, 3, DiskKind::Directory).await;
         let target = Target::Member(1);
         let damage = Fault::Truncate {
             target,
             file: FileKind::Log,
         };
         let damaged = tokio::spawn(stage.play(0, 3_600_000, damage));
-        let recorder = stage.scene.recorder.clone();
+        let recorder = stage.nemesis.recorder.clone();
         let holds = || async { recorder.look(0, |seen| seen.iter().any(proves).then_some(())) };
         until(Duration::from_secs(60), holds).await.unwrap();
         stage.play(1, 0, Fault::Isolate { target }).await;
@@ -316,9 +320,9 @@ fn proves(record: &Record) -> bool {
     matches!(record, Record::Fault(step) if matches!(step.phase, Phase::Proved(_)))
 }
 
-async fn a_power_cut_by_a_fault_on(boxed: Boxed, kind: DiskKind) {
-    let stage = Stage::build(boxed, 1, kind).await;
-    let node = stage.scene.cluster.nodes[0].clone();
+async fn a_power_cut_by_a_fault_on(sandbox: Sandbox, kind: DiskKind) {
+    let stage = Stage::build(sandbox, 1, kind).await;
+    let node = stage.nemesis.cluster.nodes[0].clone();
     let disk = node.disk.as_ref().unwrap().path();
     let (old, new) = (disk.join("old"), disk.join("new"));
     std::fs::write(&old, "").unwrap();
@@ -344,10 +348,10 @@ fn a_power_cut_takes_back_a_new_name_that_was_not_synced() {
     if let Err(reason) = a_server() {
         return skip(reason);
     }
-    in_a_box(test, &["ip", "nsenter", "xfs_io"], |boxed| async move {
+    in_sandbox(test, &["ip", "nsenter", "xfs_io"], |sandbox| async move {
         for kind in [DiskKind::Ext4, DiskKind::Xfs] {
-            match disk::missing(boxed, kind) {
-                None => a_power_cut_by_a_fault_on(boxed, kind).await,
+            match disk::missing(sandbox, kind) {
+                None => a_power_cut_by_a_fault_on(sandbox, kind).await,
                 Some(reason) => skip(format!("{kind:?}: {reason}")),
             }
         }

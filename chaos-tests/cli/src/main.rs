@@ -1,4 +1,4 @@
-//! `chaos`: fault campaigns from the command line.
+//! The `chaos` command: Jepsen-style fault-injection tests.
 #![allow(
     clippy::print_stdout,
     clippy::print_stderr,
@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         Ok(outcome) => ExitCode::from(outcome.exit_code()),
         Err(error) => {
             eprintln!("chaos: {error:#}");
-            let outcome = match interrupt::is_wished() {
+            let outcome = match interrupt::is_requested() {
                 true => Outcome::Inconclusive,
                 false => Outcome::HarnessError,
             };

@@ -1,4 +1,4 @@
-//! The comparison of products. Where the host cannot make a box, or there is no Baton or no etcd, the test is skipped.
+//! End-to-end test of `chaos availability`. Skipped without namespaces, batond or etcd.
 
 use std::fs;
 use std::path::Path;

@@ -1,5 +1,4 @@
-//! Runs of real processes that are to end before their time. Where the host cannot make a box, or there is no server, a test
-//! is skipped.
+//! Signal handling of `chaos run`. Skipped without namespaces or a server binary.
 
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Runs that were simulated are made again and made smaller as runs of real processes are.
+//! `chaos replay` and `chaos shrink` on a simulated run whose disks ignore fsync.
 
 use std::fs;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use baton_chaos_sim::cluster::LYING_DISK;
 use chaos_tests::plan::{Fault, Load, Plan, PlannedFault, Server, Target, Workload};
-use chaos_tests::run::{Made, read_json, write_json};
+use chaos_tests::run::{RunMode, read_json, write_json};
 use chaos_tests::verdict::Outcome;
 
 fn chaos(arguments: &[&str]) -> ExitStatus {
@@ -54,7 +54,7 @@ fn make_invalid(run: &Path) {
     let planned = run.join("plan.json");
     let found = (1..10).any(|seed| {
         write_json(&planned, &plan(seed)).unwrap();
-        Made::Simulated.save(run).unwrap();
+        RunMode::Simulated.save(run).unwrap();
         let out = run.to_str().unwrap();
         let played = chaos(&["replay", planned.to_str().unwrap(), "--out", out]);
         ended_as(played, Outcome::Invalid)
@@ -79,8 +79,8 @@ fn a_simulated_run_is_replayed_to_the_last_record_and_shrunk() {
     assert!(shrunk.faults.len() < 3, "{shrunk:?}");
     let kept: Plan = read_json(&run.join("shrunk/plan.json")).unwrap();
     assert_eq!(kept, shrunk);
-    let made: Made = read_json(&run.join("shrunk/run.json")).unwrap();
-    assert_eq!(made, Made::Simulated);
+    let made: RunMode = read_json(&run.join("shrunk/run.json")).unwrap();
+    assert_eq!(made, RunMode::Simulated);
 
     let other_server = chaos(&["replay", run_path, "--bin", "/bin/true"]);
     assert!(ended_as(other_server, Outcome::HarnessError));

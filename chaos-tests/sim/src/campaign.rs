@@ -1,4 +1,4 @@
-//! Many seeds, shared by a few processes: one that hangs or dies takes the seed it is at with it, and nothing else.
+//! Distributes seeds among worker processes. A worker that hangs or crashes is replaced, and only its current seed fails.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{BufRead, BufReader, Write, stderr};
@@ -21,7 +21,7 @@ use crate::generate;
 
 /// What came of a seed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Line {
+pub struct SeedResult {
     /// The seed.
     pub seed: u64,
     /// What it proves, and what it amounts to.
@@ -31,7 +31,7 @@ pub struct Line {
     pub messages: BTreeMap<String, u64>,
 }
 
-impl Line {
+impl SeedResult {
     /// What came of this run.
     fn of(episode: &Episode) -> Self {
         let messages = episode.messages;
@@ -96,7 +96,7 @@ impl Line {
 
 /// How a plan is run.
 #[derive(Debug, Clone)]
-pub struct Manner {
+pub struct RunOptions {
     /// Twice, and both have to do the same.
     pub twice: bool,
     /// Keep its directory even if it is valid.
@@ -105,12 +105,12 @@ pub struct Manner {
     pub out: PathBuf,
 }
 
-impl Manner {
+impl RunOptions {
     /// Runs a plan, in the directory `name` if it is kept.
     ///
     /// # Errors
     /// It cannot be run, its directory not be written, or it does not do the same twice.
-    pub fn run(&self, plan: &Plan, name: &str) -> Result<Line> {
+    pub fn run(&self, plan: &Plan, name: &str) -> Result<SeedResult> {
         let episode = episode::run(plan)?;
         let directory = self.out.join(name);
         let save = |episode: &Episode, directory: &Path| {
@@ -128,7 +128,7 @@ impl Manner {
         if self.keep || episode.verdict.outcome != Outcome::Valid {
             save(&episode, &directory)?;
         }
-        Ok(Line::of(&episode))
+        Ok(SeedResult::of(&episode))
     }
 }
 
@@ -150,11 +150,15 @@ pub struct Seeds {
 
 impl Seeds {
     /// Runs them one after the other, and tells what came of each.
-    pub fn work(&self, manner: &Manner, mut tell: impl FnMut(&Line) -> Result<()>) -> Result<()> {
+    pub fn work(
+        &self,
+        manner: &RunOptions,
+        mut tell: impl FnMut(&SeedResult) -> Result<()>,
+    ) -> Result<()> {
         for number in 0..self.count {
             let seed = self.from + number * self.stride;
             let line = manner.run(&generate::plan(seed), &name(seed));
-            tell(&line.unwrap_or_else(|error| Line::failed(seed, format!("{error:#}"))))?;
+            tell(&line.unwrap_or_else(|error| SeedResult::failed(seed, format!("{error:#}"))))?;
         }
         Ok(())
     }
@@ -178,7 +182,7 @@ impl Seeds {
 
 /// How seeds are shared by processes.
 #[derive(Debug, Clone, Copy)]
-pub struct Labour {
+pub struct WorkerPool {
     /// How many processes there are at a time.
     pub jobs: u64,
     /// How long one may be silent before it is killed: longer than any seed takes.
@@ -187,14 +191,14 @@ pub struct Labour {
     pub tick: Duration,
 }
 
-impl Labour {
+impl WorkerPool {
     /// Runs seeds in processes that `worker` makes for a share. `tell` hears of each seed, and now and then of none.
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
     pub fn share(
         &self,
         seeds: Seeds,
         worker: impl Fn(&Seeds) -> Result<Command> + Sync,
-        mut tell: impl FnMut(&Total, Option<&Line>),
+        mut tell: impl FnMut(&Total, Option<&SeedResult>),
     ) -> Result<Total> {
         let mut total = Total::default();
         let worker = &worker;
@@ -237,7 +241,7 @@ fn oversee(
     mut share: Seeds,
     limit: Duration,
     worker: impl Fn(&Seeds) -> Result<Command>,
-    sender: &Sender<Line>,
+    sender: &Sender<SeedResult>,
 ) -> Result<()> {
     while share.count > 0 {
         let mut command = worker(&share)?;
@@ -270,7 +274,7 @@ fn oversee(
                 let last = complaints.join().unwrap_or_default();
                 format!("its process ended: {status}; the last it said: {last}")
             };
-            let _ = sender.send(Line::failed(share.from, why));
+            let _ = sender.send(SeedResult::failed(share.from, why));
             share.take_first();
         }
     }
@@ -279,7 +283,7 @@ fn oversee(
 
 /// What a process tells. It ends with the process.
 #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
-fn listen(output: ChildStdout) -> Receiver<Line> {
+fn listen(output: ChildStdout) -> Receiver<SeedResult> {
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
         for text in BufReader::new(output).lines().map_while(Result::ok) {
@@ -332,7 +336,7 @@ impl Default for Total {
 }
 
 impl Total {
-    fn add(&mut self, line: &Line) {
+    fn add(&mut self, line: &SeedResult) {
         let directory = name(line.seed).into();
         self.campaign
             .add(&format!("seed {}", line.seed), directory, &line.summary);
@@ -349,7 +353,7 @@ impl Total {
 }
 
 /// A line for a pipe.
-pub fn print(line: &Line, to: &mut impl Write) -> Result<()> {
+pub fn print(line: &SeedResult, to: &mut impl Write) -> Result<()> {
     serde_json::to_writer(&mut *to, line)?;
     to.write_all(b"\n")?;
     to.flush()?;
@@ -373,7 +377,7 @@ mod tests {
     fn worker(share: &Seeds, at: &str) -> Command {
         let lines = (0..share.count).map(|number| {
             let seed = share.from + number * share.stride;
-            let mut line = Line::failed(seed, String::new());
+            let mut line = SeedResult::failed(seed, String::new());
             line.summary.verdict = Verdict::of(Vec::new(), &[]);
             let line = serde_json::to_string(&line).expect("JSON");
             let before = if seed == 12 { at } else { "" };
@@ -386,16 +390,16 @@ mod tests {
 
     /// What comes of seeds where a process does `at` when it comes to seed 12.
     fn shared(jobs: u64, at: &str) -> Vec<(u64, Outcome, Vec<String>)> {
-        let labour = Labour {
+        let pool = WorkerPool {
             jobs,
             limit: Duration::from_secs(5),
             tick: Duration::from_secs(60),
         };
         let mut told = Vec::new();
-        let tell = |_: &Total, line: Option<&Line>| {
+        let tell = |_: &Total, line: Option<&SeedResult>| {
             told.extend(line.map(|line| (line.seed, line.outcome(), line.wrong())));
         };
-        let total = labour.share(SEEDS, |share| Ok(worker(share, at)), tell);
+        let total = pool.share(SEEDS, |share| Ok(worker(share, at)), tell);
         let total = total.expect("processes");
         assert_eq!(total.campaign.episodes.len(), 7);
         let all: BTreeSet<u64> = told.iter().map(|(seed, _, _)| *seed).collect();

@@ -1,4 +1,4 @@
-//! The network between clients and members: gRPC over streams in memory.
+//! The simulated network between clients and members: gRPC over in-memory streams.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -36,7 +36,7 @@ const CONNECT_TIME: Duration = Duration::from_secs(3);
 
 /// Where a member serves clients.
 #[derive(Clone)]
-pub struct Door {
+pub struct Listener {
     /// Where its connections run.
     pub runtime: Handle,
     /// Its services.
@@ -45,14 +45,14 @@ pub struct Door {
 
 /// The connections of all clients. Cheap to clone.
 #[derive(Clone)]
-pub struct Wire {
+pub struct ClientNet {
     shared: Arc<Mutex<Shared>>,
     changed: watch::Sender<()>,
 }
 
 struct Shared {
-    chance: SmallRng,
-    doors: BTreeMap<Member, (u64, Door)>,
+    rng: SmallRng,
+    doors: BTreeMap<Member, (u64, Listener)>,
     doors_opened: u64,
     /// Members that clients do not reach.
     cut: BTreeSet<Member>,
@@ -62,18 +62,18 @@ struct Shared {
     stalled: u64,
 }
 
-impl fmt::Debug for Wire {
+impl fmt::Debug for ClientNet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Wire")
+        f.write_str("ClientNet")
     }
 }
 
-impl Wire {
+impl ClientNet {
     /// Connections whose times are drawn from `chance`.
-    pub fn new(chance: SmallRng) -> Self {
+    pub fn new(rng: SmallRng) -> Self {
         Self {
             shared: Arc::new(Mutex::new(Shared {
-                chance,
+                rng,
                 doors: BTreeMap::new(),
                 doors_opened: 0,
                 cut: BTreeSet::new(),
@@ -86,11 +86,11 @@ impl Wire {
     }
 
     /// The member serves clients from now on.
-    pub fn open(&self, member: Member, door: Door) {
+    pub fn open(&self, member: Member, listener: Listener) {
         let mut shared = self.shared.lock();
         shared.doors_opened += 1;
         let number = shared.doors_opened;
-        shared.doors.insert(member, (number, door));
+        shared.doors.insert(member, (number, listener));
         shared.dark.remove(&member);
         self.changed.send_replace(());
     }
@@ -98,12 +98,12 @@ impl Wire {
     /// The member's process ended. Without power, nobody is told.
     pub fn close(&self, member: Member, has_power: bool) {
         let mut shared = self.shared.lock();
-        let door = shared.doors.remove(&member);
+        let listener = shared.doors.remove(&member);
         if has_power {
             shared.dark.remove(&member);
         } else {
             shared.dark.insert(member);
-            shared.dark_doors.extend(door.map(|(number, _)| number));
+            shared.dark_doors.extend(listener.map(|(number, _)| number));
         }
         self.changed.send_replace(());
     }
@@ -134,7 +134,7 @@ impl Wire {
     async fn delay(&self) {
         let micros = {
             let (shortest, longest) = DELAY_US;
-            self.shared.lock().chance.random_range(shortest..=longest)
+            self.shared.lock().rng.random_range(shortest..=longest)
         };
         tokio::time::sleep(Duration::from_micros(micros)).await;
     }
@@ -166,14 +166,14 @@ impl Wire {
     async fn connect(self, member: Member, certificate: ClientCertificate) -> io::Result<Stream> {
         self.delay().await;
         self.whole(member).await;
-        let (door, dark) = {
+        let (listener, dark) = {
             let shared = self.shared.lock();
             (
                 shared.doors.get(&member).cloned(),
                 shared.dark.contains(&member),
             )
         };
-        let Some((number, door)) = door else {
+        let Some((number, listener)) = listener else {
             if dark {
                 tokio::time::sleep(CONNECT_TIME).await;
                 return Err(io::ErrorKind::TimedOut.into());
@@ -183,12 +183,12 @@ impl Wire {
         let (client, near) = tokio::io::duplex(BUFFER_BYTES);
         let (far, server) = tokio::io::duplex(BUFFER_BYTES);
         tokio::spawn(self.carry(member, number, near, far));
-        let routes = door.routes;
-        door.runtime.spawn(serve(server, routes, certificate));
+        let routes = listener.routes;
+        listener.runtime.spawn(serve(server, routes, certificate));
         Ok(Box::new(client))
     }
 
-    async fn carry(self, member: Member, door: u64, near: DuplexStream, far: DuplexStream) {
+    async fn carry(self, member: Member, listener: u64, near: DuplexStream, far: DuplexStream) {
         let (mut from_client, to_client) = tokio::io::split(near);
         let (from_member, to_member) = tokio::io::split(far);
         tokio::select! {
@@ -196,7 +196,7 @@ impl Wire {
             () = self.pump(member, from_member, to_client) => {}
             () = self.pump(member, &mut from_client, to_member) => {}
         }
-        let is_dark = self.shared.lock().dark_doors.contains(&door);
+        let is_dark = self.shared.lock().dark_doors.contains(&listener);
         if is_dark {
             // The client hears nothing more. What it sends, be it to learn whether anybody is there, is sent again and again
             // to a machine that, once it is back, knows nothing of the connection and says so.
@@ -206,7 +206,7 @@ impl Wire {
             };
             let is_told = async {
                 self.lit(member).await;
-                let asks = self.shared.lock().chance.random_range(0..ASKS_MS);
+                let asks = self.shared.lock().rng.random_range(0..ASKS_MS);
                 tokio::time::sleep(Duration::from_millis(asks)).await;
                 self.whole(member).await;
             };

@@ -1,4 +1,4 @@
-//! All runtimes of a simulation, and the hand that lets each run for a millisecond in turn.
+//! The deterministic scheduler: owns all runtimes and advances each in turn by one simulated millisecond.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -14,7 +14,7 @@ use batond::node::sim::{SimNet, runtime};
 use chaos_tests::history::{Member, MemberEvent, MemberStep, Record, Recorder};
 use chaos_tests::plan::Plan;
 use chaos_tests::seed;
-use chaos_tests::workload::machines::{Deed, Machines};
+use chaos_tests::workload::machines::{MachineAction, Machines};
 use parking_lot::{Mutex, MutexGuard};
 use rand::Rng;
 use rand::rngs::SmallRng;
@@ -22,9 +22,9 @@ use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::client_net::Wire;
-use crate::failpoints::{self, Points};
-use crate::invariants::{Invariants, Last};
+use crate::client_net::ClientNet;
+use crate::failpoints::{self, Failpoints};
+use crate::invariants::{Invariants, RaftPosition};
 use crate::machine::{Machine, Millis, World};
 
 /// Shortest and longest time of a frame between members, while no fault makes it longer.
@@ -51,7 +51,7 @@ static ALONE: Mutex<()> = Mutex::new(());
 
 /// What can be done to a member's process.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Order {
+pub enum ProcessCommand {
     /// Start it, if none runs.
     Start,
     /// SIGKILL.
@@ -72,7 +72,7 @@ pub enum Order {
 
 /// Where a member stands, as anyone may see it.
 #[derive(Debug, Clone, Default)]
-pub struct Seen {
+pub struct MemberState {
     /// A process runs, or is paused.
     pub runs: bool,
     /// It is paused.
@@ -84,14 +84,14 @@ pub struct Seen {
     /// The id of the member.
     pub id: u64,
     /// Its position, while consensus runs.
-    pub last: Option<Last>,
+    pub last: Option<RaftPosition>,
 }
 
 /// What those who live in the simulation can do to the processes in it. Cheap to clone.
 #[derive(Clone)]
-pub struct Hands {
+pub struct Control {
     orders: Arc<Mutex<Orders>>,
-    seen: Arc<Mutex<Vec<Seen>>>,
+    seen: Arc<Mutex<Vec<MemberState>>>,
     excuses: Arc<Mutex<Excuses>>,
 }
 
@@ -112,17 +112,17 @@ impl Excuses {
     }
 }
 
-type Orders = VecDeque<(Member, Order, oneshot::Sender<()>)>;
+type Orders = VecDeque<(Member, ProcessCommand, oneshot::Sender<()>)>;
 
-impl fmt::Debug for Hands {
+impl fmt::Debug for Control {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Hands")
+        f.write_str("Control")
     }
 }
 
-impl Hands {
+impl Control {
     /// Has something done, and returns when it is.
-    pub async fn order(&self, member: Member, order: Order) {
+    pub async fn order(&self, member: Member, order: ProcessCommand) {
         let (done, is_done) = oneshot::channel();
         self.orders.lock().push_back((member, order, done));
         // The cluster outlives everyone in it.
@@ -132,29 +132,31 @@ impl Hands {
     /// Has a process ended that crashed by itself.
     pub fn bury(&self, member: Member) {
         let (done, _) = oneshot::channel();
-        self.orders.lock().push_back((member, Order::Bury, done));
+        self.orders
+            .lock()
+            .push_back((member, ProcessCommand::Bury, done));
     }
 
     /// The machines, for whoever changes the members.
     pub fn machines(&self) -> Machines {
         /// No fault has this number.
         const CHANGE: usize = usize::MAX;
-        let hands = self.clone();
+        let control = self.clone();
         Machines::new(move |member, deed| {
-            let hands = hands.clone();
+            let control = control.clone();
             Box::pin(async move {
                 match deed {
-                    Deed::Excuse => hands.excuse(member, CHANGE),
-                    Deed::Blame => hands.excuse_never(member, CHANGE),
-                    Deed::Await(limit) => {
-                        let ends = hands.sees(member, |seen| !seen.runs);
+                    MachineAction::Excuse => control.excuse(member, CHANGE),
+                    MachineAction::Blame => control.excuse_never(member, CHANGE),
+                    MachineAction::Await(limit) => {
+                        let ends = control.sees(member, |seen| !seen.runs);
                         // Who judges says whether it had to.
                         let _ = tokio::time::timeout(limit, ends).await;
                     }
-                    Deed::Join(added) => {
-                        hands.order(member, Order::HandTo(added)).await;
-                        hands.excuse_never(member, CHANGE);
-                        hands.order(member, Order::Start).await;
+                    MachineAction::Join(added) => {
+                        control.order(member, ProcessCommand::HandTo(added)).await;
+                        control.excuse_never(member, CHANGE);
+                        control.order(member, ProcessCommand::Start).await;
                     }
                 }
             })
@@ -162,14 +164,14 @@ impl Hands {
     }
 
     /// Returns once something can be seen of a member.
-    pub async fn sees(&self, member: Member, what: impl Fn(&Seen) -> bool) {
+    pub async fn sees(&self, member: Member, what: impl Fn(&MemberState) -> bool) {
         while !what(&self.seen(member)) {
             tokio::time::sleep(LOOK).await;
         }
     }
 
     /// Where a member stands.
-    pub fn seen(&self, member: Member) -> Seen {
+    pub fn seen(&self, member: Member) -> MemberState {
         let seen = self.seen.lock();
         let index = usize::try_from(member - 1).unwrap_or(usize::MAX);
         seen.get(index).cloned().unwrap_or_default()
@@ -202,10 +204,10 @@ pub struct Cluster {
     began: Instant,
     recorder: Recorder,
     machines: Vec<Machine>,
-    hands: Hands,
+    control: Control,
     invariants: Invariants,
-    chance: SmallRng,
-    told: Vec<(Option<Last>, Millis)>,
+    rng: SmallRng,
+    told: Vec<(Option<RaftPosition>, Millis)>,
     harness_panics: Vec<String>,
     _alone: MutexGuard<'static, ()>,
 }
@@ -237,8 +239,8 @@ impl Cluster {
             members: plan.members,
             config,
             net,
-            wire: Wire::new(seed::stream(plan.seed, "wire")),
-            points: Points::default(),
+            wire: ClientNet::new(seed::stream(plan.seed, "wire")),
+            points: Failpoints::default(),
             now: Arc::new(AtomicU64::new(0)),
         };
         batond::base::clock::simulate(Arc::clone(&world.now));
@@ -249,9 +251,9 @@ impl Cluster {
         let machines: Vec<Machine> = (1..=plan.members)
             .map(|member| Machine::new(&world, member, lies))
             .collect();
-        let hands = Hands {
+        let control = Control {
             orders: Arc::default(),
-            seen: Arc::new(Mutex::new(vec![Seen::default(); machines.len()])),
+            seen: Arc::new(Mutex::new(vec![MemberState::default(); machines.len()])),
             excuses: Arc::default(),
         };
         Ok(Self {
@@ -262,9 +264,9 @@ impl Cluster {
             began,
             recorder,
             machines,
-            hands,
+            control,
             invariants: Invariants::default(),
-            chance: seed::stream(plan.seed, "machines"),
+            rng: seed::stream(plan.seed, "machines"),
             _alone: alone,
         })
     }
@@ -285,8 +287,8 @@ impl Cluster {
     }
 
     /// What can be done to processes from inside.
-    pub fn hands(&self) -> &Hands {
-        &self.hands
+    pub fn control(&self) -> &Control {
+        &self.control
     }
 
     /// What held of consensus.
@@ -303,18 +305,18 @@ impl Cluster {
     pub fn run<T: Send + 'static>(
         &mut self,
         limit: Millis,
-        story: impl Future<Output = T> + Send + 'static,
+        driver: impl Future<Output = T> + Send + 'static,
     ) -> Result<T> {
-        let story = self.clients.spawn(story);
+        let driver = self.clients.spawn(driver);
         let end = self.now() + limit;
-        while !story.is_finished() {
+        while !driver.is_finished() {
             if self.now() >= end {
                 bail!("the run did not end within {limit} ms of simulated time");
             }
             self.step();
         }
         self.clients
-            .block_on(story)
+            .block_on(driver)
             .context("what goes on in the simulation")
     }
 
@@ -339,10 +341,10 @@ impl Cluster {
     fn run_machine(&mut self, index: usize, now: Millis) {
         let machine = &mut self.machines[index];
         let (member, starts) = (machine.member, machine.starts);
-        let nothing = Seen {
+        let nothing = MemberState {
             starts,
             id: machine.id,
-            ..Seen::default()
+            ..MemberState::default()
         };
         let mut seen = nothing.clone();
         if let Some(process) = &mut machine.process {
@@ -373,17 +375,17 @@ impl Cluster {
             if let Some(status) = ended {
                 self.machines[index].kill(&self.world, None);
                 seen = nothing;
-                let is_excused = self.hands.excuses.lock().cover(member, starts);
+                let is_excused = self.control.excuses.lock().cover(member, starts);
                 let expected = status == "stopped" || is_excused;
                 self.record(member, MemberEvent::Ended { status, expected });
             }
             self.take_panics(member);
         }
-        self.hands.seen.lock()[index] = seen;
+        self.control.seen.lock()[index] = seen;
     }
 
     /// Records where a member stands, when that changed and now and then.
-    fn tell(&mut self, index: usize, last: Option<Last>, now: Millis) {
+    fn tell(&mut self, index: usize, last: Option<RaftPosition>, now: Millis) {
         let Some(last) = last else { return };
         let (told, at) = self.told[index];
         let is_news = told.is_none_or(|told| {
@@ -408,14 +410,14 @@ impl Cluster {
     }
 
     fn obey(&mut self) {
-        let orders = std::mem::take(&mut *self.hands.orders.lock());
+        let orders = std::mem::take(&mut *self.control.orders.lock());
         for (member, order, done) in orders {
             self.obey_one(member, order);
             let _ = done.send(());
         }
     }
 
-    fn obey_one(&mut self, member: Member, order: Order) {
+    fn obey_one(&mut self, member: Member, order: ProcessCommand) {
         let index = usize::try_from(member - 1).unwrap_or(usize::MAX);
         let Some(machine) = self.machines.get_mut(index) else {
             return;
@@ -426,34 +428,34 @@ impl Cluster {
             .note((member, format!("{order:?}"), machine.starts));
         let mut ended = None;
         match order {
-            Order::Start => machine.start(&self.world),
-            Order::Kill => {
+            ProcessCommand::Start => machine.start(&self.world),
+            ProcessCommand::Kill => {
                 machine.kill(&self.world, None);
                 ended = Some("killed");
             }
-            Order::PowerCut => {
-                let chance = &mut self.chance;
-                let mut kept = |batches: usize| chance.random_range(0..=batches);
+            ProcessCommand::PowerCut => {
+                let rng = &mut self.rng;
+                let mut kept = |batches: usize| rng.random_range(0..=batches);
                 machine.kill(&self.world, Some(&mut kept));
                 ended = Some("lost power");
             }
-            Order::Stop => {
+            ProcessCommand::Stop => {
                 if let Some(process) = &machine.process {
                     process.stop();
                 }
             }
-            Order::Bury => {
+            ProcessCommand::Bury => {
                 machine.bury();
                 ended = Some("crashed at a point of the code");
             }
-            Order::HandTo(added) => {
+            ProcessCommand::HandTo(added) => {
                 machine.kill(&self.world, None);
                 machine.hand_to(&self.world, &added);
                 ended = Some("killed");
             }
-            Order::Pause | Order::Resume => {
+            ProcessCommand::Pause | ProcessCommand::Resume => {
                 if let Some(process) = &mut machine.process {
-                    process.paused = order == Order::Pause;
+                    process.paused = order == ProcessCommand::Pause;
                 }
             }
         }
@@ -467,14 +469,14 @@ impl Cluster {
             let expected = true;
             self.record(member, MemberEvent::Ended { status, expected });
         }
-        let mut seen = self.hands.seen.lock();
+        let mut seen = self.control.seen.lock();
         seen[index].runs = runs;
         seen[index].starts = pid;
         if !runs {
-            seen[index] = Seen {
+            seen[index] = MemberState {
                 starts: pid,
                 id,
-                ..Seen::default()
+                ..MemberState::default()
             };
         }
     }

@@ -1,4 +1,4 @@
-//! `chaos sim`: simulated runs from the command line.
+//! `chaos sim`: command line and progress output of the simulator.
 
 use std::io::{IsTerminal, Write, stderr, stdout};
 use std::path::{Path, PathBuf};
@@ -13,7 +13,7 @@ use chaos_tests::run::{read_json, write_json};
 use chaos_tests::verdict::Outcome;
 use clap::Args;
 
-use crate::campaign::{self, Labour, Line, Manner, Seeds, Total};
+use crate::campaign::{self, RunOptions, SeedResult, Seeds, Total, WorkerPool};
 use crate::generate;
 
 /// How often progress is told where no terminal shows it.
@@ -71,13 +71,13 @@ impl Sim {
             let line = self.manner().run(&plan, &campaign::name(seed))?;
             return told(&line);
         }
-        let labour = Labour {
+        let pool = WorkerPool {
             jobs: self.jobs,
             limit: Duration::from_secs(self.limit),
             tick: TELL_EVERY,
         };
         let mut progress = Progress::begin(self.seeds, &self.out);
-        let total = labour.share(
+        let total = pool.share(
             self.seeds(),
             |share| self.command(share),
             |total, line| progress.tell(total, line),
@@ -102,8 +102,8 @@ impl Sim {
         }
     }
 
-    fn manner(&self) -> Manner {
-        Manner {
+    fn manner(&self) -> RunOptions {
+        RunOptions {
             twice: self.twice,
             keep: self.seed.is_some() || self.plan.is_some(),
             out: self.out.clone(),
@@ -113,7 +113,7 @@ impl Sim {
     fn command(&self, share: &Seeds) -> Result<Command> {
         let program = std::env::current_exe().context("this program")?;
         let mut command = Command::new(program);
-        interrupt::be_part(&mut command).args(["sim", "--worker"]);
+        interrupt::mark_as_child(&mut command).args(["sim", "--worker"]);
         command.args(["--from", &share.from.to_string()]);
         command.args(["--seeds", &share.count.to_string()]);
         command.args(["--stride", &share.stride.to_string()]);
@@ -126,7 +126,7 @@ impl Sim {
 }
 
 /// Tells of a single run, with all that was counted in it.
-fn told(line: &Line) -> Result<Outcome> {
+fn told(line: &SeedResult) -> Result<Outcome> {
     let mut out = stdout().lock();
     tell(line, &mut out)?;
     for judgement in &line.summary.verdict.judgements {
@@ -140,7 +140,7 @@ fn told(line: &Line) -> Result<Outcome> {
     Ok(line.outcome())
 }
 
-fn tell(line: &Line, out: &mut impl Write) -> std::io::Result<()> {
+fn tell(line: &SeedResult, out: &mut impl Write) -> std::io::Result<()> {
     writeln!(out, "seed {}: {}", line.seed, line.outcome())?;
     for what in line.wrong() {
         writeln!(out, "  {what}")?;
@@ -174,7 +174,7 @@ impl Progress {
     }
 
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
-    fn tell(&mut self, total: &Total, line: Option<&Line>) {
+    fn tell(&mut self, total: &Total, line: Option<&SeedResult>) {
         let mut err = stderr().lock();
         // Progress that nobody sees is nothing to fail for.
         if let Some(line) = line.filter(|line| line.outcome() != Outcome::Valid) {

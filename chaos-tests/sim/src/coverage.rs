@@ -1,5 +1,5 @@
-//! What many seeds together must have met, or they prove nothing: every kind of fault took hold, every checker had something
-//! to judge, leaders changed, and every mishap befell messages.
+//! Coverage requirements of a large campaign: every kind of fault and message anomaly occurred, the leader changed, and every
+//! checker examined something. Otherwise the campaign is inconclusive.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! One plan, from the start of the cluster to the verdict.
+//! Runs one plan in simulation, from cluster start to verdict.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -13,7 +13,7 @@ use chaos_tests::client::{Client, Users};
 use chaos_tests::history::{Member, Outcome, Phase, Record, Recorder};
 use chaos_tests::plan::Plan;
 use chaos_tests::report;
-use chaos_tests::run::{Made, Run, clear, write_json};
+use chaos_tests::run::{Run, RunMode, clear, write_json};
 use chaos_tests::seed;
 use chaos_tests::verdict::{Judgement, Verdict, Violation};
 use chaos_tests::workload::witness::{Witnessed, Witnesses};
@@ -24,7 +24,7 @@ use rand::seq::SliceRandom;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cluster::{Cluster, Hands, Order};
+use crate::cluster::{Cluster, Control, ProcessCommand};
 use crate::nemesis::Nemesis;
 
 /// The workload name of reads that ask whether a member serves.
@@ -88,7 +88,7 @@ impl Episode {
         std::fs::create_dir_all(directory)?;
         clear(directory)?;
         write_json(&directory.join("plan.json"), &self.plan)?;
-        Made::Simulated.save(directory)?;
+        RunMode::Simulated.save(directory)?;
         self.recorder.save(&directory.join("history.jsonl"))?;
         report::write(&Run::load(directory)?, &self.verdict)
     }
@@ -128,12 +128,12 @@ pub fn run(plan: &Plan) -> Result<Episode> {
         pause: Duration::from_millis(20),
         stop: stopped,
         witnessed: Witnessed::default(),
-        machines: cluster.hands().machines(),
+        machines: cluster.control().machines(),
     };
-    let story = Story {
+    let driver = Driver {
         plan: plan.clone(),
         nemesis: Nemesis::of(&cluster, plan, context.witnessed.clone()),
-        hands: cluster.hands().clone(),
+        control: cluster.control().clone(),
         context,
         stop,
         judgement: Judgement::new(
@@ -142,7 +142,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
              faults are over, every member serves again",
         ),
     };
-    let mut judgement = cluster.run(plan.duration_ms + REST_MS, story.tell())?;
+    let mut judgement = cluster.run(plan.duration_ms + REST_MS, driver.tell())?;
     judge(&cluster, &mut judgement);
     let recorder = cluster.recorder().clone();
     recorder.add(Record::Judged(judgement));
@@ -175,20 +175,20 @@ fn judge(cluster: &Cluster, judgement: &mut Judgement) {
 }
 
 /// What goes on among the clients, from the first start to the last read.
-struct Story {
+struct Driver {
     plan: Plan,
     nemesis: Nemesis,
-    hands: Hands,
+    control: Control,
     context: Context,
     stop: watch::Sender<bool>,
     judgement: Judgement,
 }
 
-impl Story {
+impl Driver {
     async fn tell(mut self) -> Judgement {
         let everyone: Vec<Member> = (1..=self.plan.members).collect();
         for member in &everyone {
-            self.hands.order(*member, Order::Start).await;
+            self.control.order(*member, ProcessCommand::Start).await;
         }
         self.demand_service(&everyone).await;
         if self.plan.has_users() && !users::set_up(&self.context).await {
@@ -210,7 +210,7 @@ impl Story {
             false => everyone,
         };
         for member in &alive {
-            self.hands.order(*member, Order::Start).await;
+            self.control.order(*member, ProcessCommand::Start).await;
         }
         over.send_replace(true);
         self.end(&mut changes).await;
@@ -235,12 +235,12 @@ impl Story {
 
     /// In some runs a minority stays dead: the rest has to do without it. Gives the others.
     async fn bury(&self, mut everyone: Vec<Member>) -> Vec<Member> {
-        let mut chance = seed::stream(self.plan.seed, "dead");
-        if chance.random_range(0..100) < STAYS_DEAD_PERCENT {
-            everyone.shuffle(&mut chance);
+        let mut rng = seed::stream(self.plan.seed, "dead");
+        if rng.random_range(0..100) < STAYS_DEAD_PERCENT {
+            everyone.shuffle(&mut rng);
             let dead = everyone.split_off(everyone.len() - (everyone.len() - 1) / 2);
             for member in dead {
-                self.hands.order(member, Order::Kill).await;
+                self.control.order(member, ProcessCommand::Kill).await;
             }
             everyone.sort_unstable();
         }

@@ -1,4 +1,4 @@
-//! Crashes and stalls at points of the server's code, in a build that has them.
+//! Arms the server's failpoints and mutants in simulation. Requires the `chaos` feature.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ pub const BUILT_IN: bool = cfg!(feature = "chaos");
 
 /// What happens at which point of which member. Cheap to clone.
 #[derive(Clone, Default)]
-pub struct Points {
+pub struct Failpoints {
     inner: Arc<Mutex<Inner>>,
 }
 
@@ -32,13 +32,13 @@ struct Armed {
     hits: u64,
 }
 
-impl fmt::Debug for Points {
+impl fmt::Debug for Failpoints {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Points")
+        f.write_str("Failpoints")
     }
 }
 
-impl Points {
+impl Failpoints {
     /// From now on `action` happens whenever the member comes to the point. A crash happens once, by `crash`: nothing that the
     /// member does after it may have an effect.
     pub fn arm(

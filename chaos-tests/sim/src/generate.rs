@@ -1,4 +1,4 @@
-//! From a seed to a plan for the simulation: a few kinds of faults and of load, often, rather than all of them at once.
+//! Generates a simulation plan from a seed. Each plan uses a few kinds of faults and workloads heavily (swarm testing).
 
 use std::collections::BTreeSet;
 
@@ -20,17 +20,17 @@ const KINDS_IN_PLAN: std::ops::RangeInclusive<usize> = 2..=5;
 
 /// The plan of `seed`.
 pub fn plan(seed: u64) -> Plan {
-    let mut chance = seed::stream(seed, "simulated plan");
-    let members = *[1, 3, 3, 3, 5, 5].choose(&mut chance).unwrap_or(&3);
-    let duration_ms = chance.random_range(8..20) * 1000;
+    let mut rng = seed::stream(seed, "simulated plan");
+    let members = *[1, 3, 3, 3, 5, 5].choose(&mut rng).unwrap_or(&3);
+    let duration_ms = rng.random_range(8..20) * 1000;
     let mut plan = Plan {
         name: format!("simulated seed {seed}"),
         seed,
         members,
-        server: server(&mut chance),
+        server: server(&mut rng),
         duration_ms,
-        workloads: workloads(&mut chance),
-        faults: faults(members, duration_ms, &mut chance),
+        workloads: workloads(&mut rng),
+        faults: faults(members, duration_ms, &mut rng),
         gates: gates(),
     };
     draw_users(&mut plan, true);
@@ -62,24 +62,24 @@ fn gates() -> Vec<Gate> {
 
 /// The kinds of faults that plans are drawn from.
 pub fn kinds() -> BTreeSet<String> {
-    let mut chance = seed::stream(0, "kinds");
+    let mut rng = seed::stream(0, "kinds");
     let kinds = SIMULATED
         .iter()
-        .map(|(_, kind)| (kind.make)(&mut chance).kind());
+        .map(|(_, kind)| (kind.make)(&mut rng).kind());
     kinds.collect()
 }
 
-fn server(chance: &mut SmallRng) -> Server {
+fn server(rng: &mut SmallRng) -> Server {
     const TIMINGS: [(u64, u64); 4] = [(100, 1000), (100, 1000), (50, 500), (30, 300)];
-    let (heartbeat_ms, election_ms) = *TIMINGS.choose(chance).unwrap_or(&(100, 1000));
+    let (heartbeat_ms, election_ms) = *TIMINGS.choose(rng).unwrap_or(&(100, 1000));
     Server {
         heartbeat_ms,
         election_ms,
-        snapshot_count: *[20, 100, 1000].choose(chance).unwrap_or(&100),
+        snapshot_count: *[20, 100, 1000].choose(rng).unwrap_or(&100),
         disk: DiskKind::Directory,
         flags: vec![format!(
             "--experimental-compaction-batch-limit={}",
-            [3, 20, 1000].choose(chance).unwrap_or(&20)
+            [3, 20, 1000].choose(rng).unwrap_or(&20)
         )],
         users: false,
         tls: false,
@@ -88,7 +88,7 @@ fn server(chance: &mut SmallRng) -> Server {
     }
 }
 
-fn workloads(chance: &mut SmallRng) -> Vec<Load> {
+fn workloads(rng: &mut SmallRng) -> Vec<Load> {
     const DRAWN: [Workload; 9] = [
         Workload::Append,
         Workload::Watch,
@@ -101,8 +101,8 @@ fn workloads(chance: &mut SmallRng) -> Vec<Load> {
         Workload::Recipes,
     ];
     let mut drawn = DRAWN.to_vec();
-    drawn.shuffle(chance);
-    drawn.truncate(chance.random_range(1..=3));
+    drawn.shuffle(rng);
+    drawn.truncate(rng.random_range(1..=3));
     // Registers always: every promise about revisions leans on them.
     drawn.push(Workload::Register);
     drawn.sort();
@@ -111,40 +111,40 @@ fn workloads(chance: &mut SmallRng) -> Vec<Load> {
         .map(|workload| Load {
             workload,
             clients: match workload {
-                Workload::Lock | Workload::Election => chance.random_range(4..8),
+                Workload::Lock | Workload::Election => rng.random_range(4..8),
                 Workload::Maintenance => 1,
-                _ => chance.random_range(2..6),
+                _ => rng.random_range(2..6),
             },
-            pause_ms: *[5, 20, 60, 200].choose(chance).unwrap_or(&20),
+            pause_ms: *[5, 20, 60, 200].choose(rng).unwrap_or(&20),
         })
         .collect()
 }
 
-fn faults(members: u64, duration_ms: u64, chance: &mut SmallRng) -> Vec<PlannedFault> {
+fn faults(members: u64, duration_ms: u64, rng: &mut SmallRng) -> Vec<PlannedFault> {
     let possible = SIMULATED.iter().filter(|(_, kind)| kind.members <= members);
     let mut kinds: Vec<&(usize, Draw)> = possible.collect();
     kinds.sort_by_key(|(place, _)| *place);
-    kinds.shuffle(chance);
-    kinds.truncate(chance.random_range(KINDS_IN_PLAN));
-    let overlap = chance.random_bool(0.5);
+    kinds.shuffle(rng);
+    kinds.truncate(rng.random_range(KINDS_IN_PLAN));
+    let overlap = rng.random_bool(0.5);
     let mut planned = Vec::new();
-    let mut at_ms = WARM_UP_MS + chance.random_range(0..1000);
+    let mut at_ms = WARM_UP_MS + rng.random_range(0..1000);
     while at_ms < duration_ms {
-        let Some((_, kind)) = kinds.choose(chance) else {
+        let Some((_, kind)) = kinds.choose(rng) else {
             break;
         };
-        let fault = (kind.make)(chance);
+        let fault = (kind.make)(rng);
         if !fault.hits_somebody(members) {
             continue;
         }
-        let hold_ms = chance.random_range(kind.hold_ms.clone());
+        let hold_ms = rng.random_range(kind.hold_ms.clone());
         planned.push(PlannedFault {
             at_ms,
             hold_ms: hold_ms.min(duration_ms - at_ms),
             fault,
         });
-        let rest = chance.random_range(50..2000);
-        at_ms += if overlap && chance.random_bool(0.5) {
+        let rest = rng.random_range(50..2000);
+        at_ms += if overlap && rng.random_bool(0.5) {
             rest
         } else {
             hold_ms + rest

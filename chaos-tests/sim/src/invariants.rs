@@ -1,6 +1,6 @@
-//! What has to hold of consensus at every moment: at most one leader in a term, whoever names it, committed entries that never
-//! change and are the same everywhere, a leader that has them all, positions that never go back while a process runs, and terms
-//! that never do at all.
+//! Raft's safety properties, checked after every simulation step: election safety, state machine safety and leader
+//! completeness. Also, a member's commit and applied indexes never decrease while its process runs, and its term never
+//! decreases at all.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -25,7 +25,7 @@ pub struct Invariants {
     committed: BTreeMap<u64, (u64, u64)>,
     /// Hashes of the state after an entry, by the entry's index: its term, and the hash.
     hashed: BTreeMap<u64, (u64, u64)>,
-    last: BTreeMap<u64, Last>,
+    last: BTreeMap<u64, RaftPosition>,
     /// How often a member was looked at.
     pub looks: u64,
     /// Committed entries that were compared with what another member has there.
@@ -40,7 +40,7 @@ pub struct Invariants {
 
 /// Where a member was when it was last looked at.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Last {
+pub struct RaftPosition {
     /// Which start of its process.
     pub start: u32,
     /// Whether it leads.
@@ -57,7 +57,7 @@ pub struct Last {
 
 impl Invariants {
     /// Looks at the member on a machine, and says where it stands.
-    pub fn look(&mut self, machine: Member, start: u32, vitals: &Vitals) -> Option<Last> {
+    pub fn look(&mut self, machine: Member, start: u32, vitals: &Vitals) -> Option<RaftPosition> {
         let (Some(core), Some(log)) = (&vitals.core, &vitals.log) else {
             return None;
         };
@@ -69,7 +69,7 @@ impl Invariants {
         self.looks += 1;
         let member = core.member_id();
         let status = core.raft_status();
-        let now = Last {
+        let now = RaftPosition {
             start,
             leads: view.leads,
             term: status.term,

@@ -1,10 +1,10 @@
-//! The fault campaign on a simulated cluster: the real server, client and workloads in one thread, on time that stands still
-//! while they work, with everything left to chance drawn from one seed. The same seed gives the same run.
+//! Deterministic simulation testing: the real server, client and workloads run in one thread on a virtual clock, and all
+//! randomness comes from one seed. The same seed reproduces the same run.
 //!
-//! Each member lives in a runtime of its own ([`machine`]), so that it can be paused, and killed without a word. The clients,
-//! the network between members ([`batond::node::sim`]) and that to clients ([`client_net`]) live in another. The [`cluster`] lets each of
-//! them run for a millisecond in turn, and looks at the [`invariants`] of consensus after every one. The [`nemesis`] does what
-//! a plan says; an [`episode`] is a plan from the start of the cluster to the verdict.
+//! Each member has its own runtime ([`machine`]), so that it can be paused or killed at any point. The clients, the peer
+//! network ([`batond::node::sim`]) and the client network ([`client_net`]) share another runtime. The [`cluster`] advances each
+//! runtime by a millisecond in turn and checks the Raft [`invariants`] after every step. The [`nemesis`] injects the faults of
+//! a plan, and an [`episode`] runs a plan from cluster start to verdict.
 
 pub mod campaign;
 pub mod client_net;

@@ -1,7 +1,7 @@
-//! A member: the machine with its disks, which outlive crashes, and the process, which does not.
+//! A simulated member: its disks, which survive crashes, and its process, which does not.
 //!
-//! A process is a runtime of its own. Killed, it is dropped, and with it every task wherever it waits; paused, it is not run,
-//! and finds afterwards that time went on without it.
+//! A process is a tokio runtime. Killing the process drops the runtime, and every task at its current await point. A paused
+//! process is not polled while the clock keeps advancing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -24,8 +24,8 @@ use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::client_net::{Door, Wire};
-use crate::failpoints::Points;
+use crate::client_net::{ClientNet, Listener};
+use crate::failpoints::Failpoints;
 
 /// Milliseconds since the simulation began.
 pub type Millis = u64;
@@ -42,9 +42,9 @@ pub struct World {
     /// The network between them.
     pub net: SimNet,
     /// The network to clients.
-    pub wire: Wire,
+    pub wire: ClientNet,
     /// What happens at points of the code.
-    pub points: Points,
+    pub points: Failpoints,
     /// The time.
     pub now: Arc<AtomicU64>,
 }
@@ -289,7 +289,7 @@ async fn live(
         () = async {
             node.serve_ready(&options).await;
             let runtime = tokio::runtime::Handle::current();
-            world.wire.open(machine, Door { runtime, routes });
+            world.wire.open(machine, Listener { runtime, routes });
             vitals.lock().ready = true;
             stop.notified().await;
         } => false,

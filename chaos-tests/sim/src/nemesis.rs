@@ -1,4 +1,4 @@
-//! Makes the faults of a plan in the simulation, shows that each took hold, and takes it back.
+//! The simulation's nemesis: injects each fault of a plan, records proof that it took effect, and heals it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,9 +20,9 @@ use rand::seq::SliceRandom;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::client_net::Wire;
-use crate::cluster::{Cluster, DELAY, Hands, LOOK, Order};
-use crate::failpoints::{self, Points};
+use crate::client_net::ClientNet;
+use crate::cluster::{Cluster, Control, DELAY, LOOK, ProcessCommand};
+use crate::failpoints::{self, Failpoints};
 
 /// The workload name of calls that faults make.
 const NEMESIS: &str = "nemesis";
@@ -32,14 +32,14 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Everything that can be disturbed.
 #[derive(Clone)]
 pub struct Nemesis {
-    hands: Hands,
+    control: Control,
     members: u64,
     net: SimNet,
-    wire: Wire,
+    wire: ClientNet,
     dial: Dial,
     witnessed: Witnessed,
     recorder: Recorder,
-    points: Points,
+    points: Failpoints,
     disks: Vec<Disks>,
     active: Arc<Mutex<Active>>,
     seed: u64,
@@ -64,14 +64,14 @@ impl fmt::Debug for Nemesis {
 }
 
 /// A fault that is being made.
-struct Making {
+struct Injection {
     nemesis: Nemesis,
     number: usize,
     kind: String,
     members: Vec<Member>,
     hold: Duration,
     until: Instant,
-    chance: SmallRng,
+    rng: SmallRng,
 }
 
 impl Nemesis {
@@ -79,7 +79,7 @@ impl Nemesis {
     pub fn of(cluster: &Cluster, plan: &Plan, witnessed: Witnessed) -> Self {
         let world = cluster.world();
         Self {
-            hands: cluster.hands().clone(),
+            control: cluster.control().clone(),
             members: plan.members,
             net: world.net.clone(),
             wire: world.wire.clone(),
@@ -105,14 +105,14 @@ impl Nemesis {
         for (number, planned) in faults.iter().enumerate() {
             let at = began + Duration::from_millis(planned.at_ms);
             let hold = Duration::from_millis(planned.hold_ms);
-            let making = Making {
+            let making = Injection {
                 nemesis: self.clone(),
                 number,
                 kind: planned.fault.kind(),
                 members: Vec::new(),
                 hold,
                 until: at + hold,
-                chance: seed::stream(self.seed, &format!("fault {number}")),
+                rng: seed::stream(self.seed, &format!("fault {number}")),
             };
             let fault = planned.fault.clone();
             tasks.spawn(async move {
@@ -128,11 +128,11 @@ impl Nemesis {
 
     /// Starts a member and waits until it serves.
     pub async fn start(&self, member: Member) -> bool {
-        self.hands.order(member, Order::Start).await;
+        self.control.order(member, ProcessCommand::Start).await;
         // One that was removed ends again.
-        let ready = self.hands.sees(member, |seen| seen.ready || !seen.runs);
+        let ready = self.control.sees(member, |seen| seen.ready || !seen.runs);
         let in_time = tokio::time::timeout(PATIENCE, ready).await.is_ok();
-        in_time && self.hands.seen(member).ready
+        in_time && self.control.seen(member).ready
     }
 
     /// A process crashes where it is: what it does before it is buried has no effect.
@@ -151,7 +151,7 @@ impl Nemesis {
             disks.abandon();
         }
         self.wire.close(member, power_fails.is_none());
-        self.hands.bury(member);
+        self.control.bury(member);
     }
 
     fn disks(&self, member: Member) -> Option<&Disks> {
@@ -191,7 +191,7 @@ impl Nemesis {
     fn leader(&self) -> Option<Member> {
         self.everyone()
             .filter_map(|member| {
-                let seen = self.hands.seen(member);
+                let seen = self.control.seen(member);
                 let last = seen.last.filter(|last| last.leads && !seen.paused)?;
                 Some((last.term, member))
             })
@@ -200,7 +200,7 @@ impl Nemesis {
     }
 }
 
-impl Making {
+impl Injection {
     fn tell(&self, phase: Phase) {
         let recorder = &self.nemesis.recorder;
         recorder.add(Record::Fault(FaultStep {
@@ -218,11 +218,11 @@ impl Making {
         let mut running: Vec<Member> = nemesis
             .everyone()
             .filter(|member| {
-                let seen = nemesis.hands.seen(*member);
+                let seen = nemesis.control.seen(*member);
                 seen.runs && !seen.paused
             })
             .collect();
-        running.shuffle(&mut self.chance);
+        running.shuffle(&mut self.rng);
         let leader = nemesis.leader();
         let may_fail = usize::try_from((nemesis.members - 1) / 2).unwrap_or_default();
         match target {
@@ -342,9 +342,9 @@ impl Making {
         self.heal_links();
     }
 
-    async fn order_all(&self, order: Order) {
+    async fn order_all(&self, order: ProcessCommand) {
         for member in &self.members {
-            self.nemesis.hands.order(*member, order.clone()).await;
+            self.nemesis.control.order(*member, order.clone()).await;
         }
     }
 
@@ -352,7 +352,10 @@ impl Making {
     async fn start_again(&self) {
         self.tell(Phase::Healing);
         for member in &self.members {
-            self.nemesis.hands.order(*member, Order::Start).await;
+            self.nemesis
+                .control
+                .order(*member, ProcessCommand::Start)
+                .await;
         }
         self.tell(Phase::Healed("started again".into()));
     }
@@ -382,7 +385,7 @@ impl Making {
                     let one = self.members[0];
                     let mut others: Vec<Member> = self.nemesis.everyone().collect();
                     others.retain(|member| *member != one);
-                    others.shuffle(&mut self.chance);
+                    others.shuffle(&mut self.rng);
                     self.cut(|a, b| [(a, b), (b, a)].contains(&(one, others[0])));
                     self.hold_cut().await;
                 }
@@ -444,13 +447,13 @@ impl Making {
                 replayed,
             } => {
                 self.tell(Phase::Installing);
-                let chance = |of_thousand: u32| f64::from(of_thousand) / 1000.0;
+                let probability = |of_thousand: u32| f64::from(of_thousand) / 1000.0;
                 let mishaps = Mishaps {
                     lost: 0.0,
-                    broken: chance(broken),
-                    late: chance(late),
-                    twice: chance(twice),
-                    replayed: chance(replayed),
+                    broken: probability(broken),
+                    late: probability(late),
+                    twice: probability(twice),
+                    replayed: probability(replayed),
                 };
                 let count = |c: Counts| c.broken + c.late + c.twice + c.replayed;
                 self.hold_mishaps(mishaps, "messages mistreated", count)
@@ -486,7 +489,7 @@ impl Making {
             }
             Fault::Kill { target } => {
                 if self.aim(target) {
-                    self.order_all(Order::Kill).await;
+                    self.order_all(ProcessCommand::Kill).await;
                     self.tell(Phase::Proved("no process runs".into()));
                     self.hold().await;
                     self.start_again().await;
@@ -495,7 +498,7 @@ impl Making {
             Fault::PowerCut { target } => {
                 if self.aim(target) {
                     let unsynced = self.unsynced();
-                    self.order_all(Order::PowerCut).await;
+                    self.order_all(ProcessCommand::PowerCut).await;
                     self.tell(Phase::Proved(format!("{unsynced} changes were not synced")));
                     self.hold().await;
                     self.start_again().await;
@@ -526,11 +529,11 @@ impl Making {
             }
             Fault::Pause { target } => {
                 if self.aim(target) {
-                    self.order_all(Order::Pause).await;
+                    self.order_all(ProcessCommand::Pause).await;
                     self.tell(Phase::Proved("it does not run".into()));
                     self.hold().await;
                     self.tell(Phase::Healing);
-                    self.order_all(Order::Resume).await;
+                    self.order_all(ProcessCommand::Resume).await;
                     self.tell(Phase::Healed("it runs again".into()));
                 }
             }
@@ -643,7 +646,7 @@ impl Making {
             return self.tell(Phase::Skipped("a bridge needs three members".into()));
         }
         let mut members: Vec<Member> = self.nemesis.everyone().collect();
-        members.shuffle(&mut self.chance);
+        members.shuffle(&mut self.rng);
         let bridge = members[0];
         let half = members.len() / 2;
         let left = members[1..=half].to_vec();
@@ -675,7 +678,7 @@ impl Making {
         let step = self.hold / u32::try_from(2 * order.len()).unwrap_or(u32::MAX);
         let mut alone = BTreeSet::new();
         for joins in [false, true] {
-            order.shuffle(&mut self.chance);
+            order.shuffle(&mut self.rng);
             for member in &order {
                 if joins {
                     alone.remove(member);
@@ -694,11 +697,11 @@ impl Making {
         let mut killed = 0;
         while Instant::now() < self.until {
             self.members = self.resolve(target);
-            self.order_all(Order::Kill).await;
+            self.order_all(ProcessCommand::Kill).await;
             killed += self.members.len();
-            self.order_all(Order::Start).await;
+            self.order_all(ProcessCommand::Start).await;
             let runs = self
-                .chance
+                .rng
                 .random_range(Duration::from_millis(1)..=longest.max(Duration::from_millis(2)));
             tokio::time::sleep(runs).await;
         }
@@ -711,12 +714,12 @@ impl Making {
     }
 
     async fn stop(&self, member: Member) -> bool {
-        let hands = &self.nemesis.hands;
-        let asked = hands.seen(member).starts;
-        hands.order(member, Order::Stop).await;
+        let control = &self.nemesis.control;
+        let asked = control.seen(member).starts;
+        control.order(member, ProcessCommand::Stop).await;
         // Another fault may have ended it meanwhile, and started the next.
         let runs = || {
-            let seen = hands.seen(member);
+            let seen = control.seen(member);
             seen.runs && seen.starts == asked
         };
         let stopped = async {
@@ -726,7 +729,7 @@ impl Making {
         };
         let stopped = tokio::time::timeout(PATIENCE, stopped).await.is_ok();
         if !stopped {
-            hands.order(member, Order::Kill).await;
+            control.order(member, ProcessCommand::Kill).await;
         }
         stopped
     }
@@ -737,13 +740,13 @@ impl Making {
         self.members = self.resolve(target);
         self.members.truncate(1);
         let others = self.nemesis.everyone().filter(|member| {
-            !self.members.contains(member) && self.nemesis.hands.seen(*member).ready
+            !self.members.contains(member) && self.nemesis.control.seen(*member).ready
         });
         if self.members.is_empty() || others.count() as u64 <= self.nemesis.members / 2 {
             return self.idle("too few others have their state");
         }
         self.tell(Phase::Installing);
-        self.order_all(Order::Kill).await;
+        self.order_all(ProcessCommand::Kill).await;
         self.disks().for_each(|disks| disks.state.wipe());
         self.tell(Phase::Proved("its state store is empty".into()));
         self.hold().await;
@@ -760,18 +763,18 @@ impl Making {
         if !self.aim(target) {
             return;
         }
-        let hands = self.nemesis.hands.clone();
+        let control = self.nemesis.control.clone();
         let mut starts = Vec::new();
         for member in self.members.clone() {
-            hands.excuse(member, self.number);
-            starts.push(hands.seen(member).starts);
+            control.excuse(member, self.number);
+            starts.push(control.seen(member).starts);
             if let Some(disks) = self.nemesis.disks(member) {
                 fail(&disks.log);
             }
         }
         self.hold().await;
         let ended = |(member, start): (&Member, &u32)| {
-            let seen = hands.seen(*member);
+            let seen = control.seen(*member);
             !seen.runs || seen.starts != *start
         };
         let ended = self.members.iter().zip(&starts).filter(|m| ended(*m));
@@ -786,7 +789,7 @@ impl Making {
                 disks.log.heal();
                 mend(&disks.log);
             }
-            hands.excuse_no_more(*member, self.number);
+            control.excuse_no_more(*member, self.number);
         }
         self.start_again().await;
     }
@@ -801,10 +804,10 @@ impl Making {
         }
         for member in self.members.clone() {
             let nemesis = self.nemesis.clone();
-            let power_fails = self.chance.random::<bool>();
-            let kept = self.chance.random::<u64>();
+            let power_fails = self.rng.random::<bool>();
+            let kept = self.rng.random::<u64>();
             if action == PointAction::Crash {
-                nemesis.hands.excuse(member, self.number);
+                nemesis.control.excuse(member, self.number);
             }
             let crash = {
                 let nemesis = nemesis.clone();
@@ -815,12 +818,12 @@ impl Making {
         self.hold().await;
         let mut hits = 0;
         for member in &self.members {
-            let hands = &self.nemesis.hands;
+            let control = &self.nemesis.control;
             match self.nemesis.points.disarm(*member) {
-                0 => hands.excuse_never(*member, self.number),
+                0 => control.excuse_never(*member, self.number),
                 own => {
                     hits += own;
-                    hands.excuse_no_more(*member, self.number);
+                    control.excuse_no_more(*member, self.number);
                 }
             }
         }
@@ -888,7 +891,7 @@ impl Making {
             return self.idle("there is no leader, or no follower");
         };
         self.members = vec![leader, to];
-        let target_id = self.nemesis.hands.seen(to).id;
+        let target_id = self.nemesis.control.seen(to).id;
         self.tell(Phase::Installing);
         let asked = self.ask(leader, pb::MoveLeaderRequest { target_id }).await;
         self.tell_answer(&asked);
@@ -899,7 +902,7 @@ impl Making {
         self.tell(Phase::Installing);
         let mut restarted = 0;
         for member in self.members.clone() {
-            let ran = self.nemesis.hands.seen(member).runs;
+            let ran = self.nemesis.control.seen(member).runs;
             let stopped = ran && self.stop(member).await;
             if self.nemesis.start(member).await && stopped {
                 restarted += 1;

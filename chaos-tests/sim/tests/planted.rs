@@ -1,20 +1,39 @@
-//! Bugs that are planted in the server are found in simulation, by the checkers that are to find them.
+//! Every mutant that is assigned to simulation is caught by one of its checkers.
 #![cfg(feature = "chaos")]
+#![allow(clippy::print_stderr, reason = "shows which mutants need many runs")]
 
 use baton_chaos_sim::episode;
 use chaos_tests::mutants::{Mode, TRIALS, Trial};
+use chaos_tests::plan::Plan;
 
-/// Whether one of its checkers finds something within its runs.
+/// Returns the plan with about a quarter of its requests, which dominate the CPU time of a debug build.
+fn reduced(mut plan: Plan) -> Plan {
+    plan.name.push_str(" reduced");
+    if plan.faults.is_empty() {
+        plan.duration_ms = 3000;
+    } else {
+        for load in &mut plan.workloads {
+            load.pause_ms = 60;
+        }
+    }
+    plan
+}
+
+/// Whether one of the trial's checkers reports a violation in a reduced run or, failing that, in the trial's full runs.
 fn is_caught(trial: &Trial) -> bool {
-    (1..=trial.runs).any(|run| {
-        let episode = episode::run(&trial.plan(1, run)).expect("a run that ends");
+    let full = (1..=trial.runs).map(|run| trial.plan(1, run));
+    let mut plans = std::iter::once(reduced(trial.plan(1, 1))).chain(full);
+    plans.any(|plan| {
+        let episode = episode::run(&plan).expect("a run that ends");
         let judgements = &episode.verdict.judgements;
         let mut broken = judgements.iter().filter(|j| !j.violations.is_empty());
-        broken.any(|judged| trial.checkers.contains(&judged.checker.as_str()))
+        let caught = broken.any(|judged| trial.checkers.contains(&judged.checker.as_str()));
+        eprintln!("{}: caught = {caught}", plan.name);
+        caught
     })
 }
 
-// One after another: only one bug at a time can be in effect in a process.
+// One test, because the active mutant is global to the process.
 #[test]
 fn every_bug_that_is_tried_in_simulation_is_found() {
     let simulated = TRIALS.iter().filter(|t| t.mode == Mode::Simulation);

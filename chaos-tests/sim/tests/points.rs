@@ -1,4 +1,4 @@
-//! A server that crashes or stalls at points of its code keeps its promises.
+//! The server keeps its guarantees when it crashes or stalls at failpoints.
 #![cfg(feature = "chaos")]
 
 use baton_chaos_sim::{episode, generate};

@@ -1,4 +1,4 @@
-//! The faults that products are compared under.
+//! The fault scenarios of the availability benchmark.
 
 use super::outage::Since;
 use crate::plan::{DiskKind, Fault, Load, Plan, PlannedFault, Server, Target, Workload};

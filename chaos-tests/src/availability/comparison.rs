@@ -1,4 +1,4 @@
-//! One product beside another under the same fault.
+//! Decides whether one product has more downtime than another under the same fault.
 
 use super::outage::{Figures, Outage};
 use crate::history::Nanos;

@@ -1,8 +1,7 @@
-//! How long clients go without service when something goes wrong: a [catalogue] of faults, played on two products with the
-//! same load, what clients of each member went without ([outage]), and whether one product is worse ([comparison]).
+//! The availability benchmark: runs a [catalogue] of faults against two products under the same load, measures the downtime at
+//! each member ([outage]) and compares the results ([comparison]).
 //!
-//! That nothing is *wrong* under faults is for the checkers to say, and they judge these runs, too. Here it is asked whether
-//! service *goes on*.
+//! The checkers verify the safety of these runs, too. This module measures only availability.
 
 pub mod catalogue;
 pub mod comparison;

@@ -1,4 +1,4 @@
-//! What clients of a run had to go without.
+//! Computes from a history how long each member was unavailable to clients.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,12 +16,12 @@ pub struct Outage {
     /// How long it was, beyond the usual time between two successes.
     pub nanos: Nanos,
     /// When it ended.
-    pub end: End,
+    pub end: Recovery,
 }
 
 /// When an outage ended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum End {
+pub enum Recovery {
     /// While the fault lasted, or it was not worth telling.
     #[default]
     Meanwhile,
@@ -111,10 +111,10 @@ pub fn figures(history: &History, members: u64, since: Since) -> Result<Figures,
             let (start, end) = longest(&had, from, until);
             let nanos = (end - start).saturating_sub(pace);
             let end = match end {
-                _ if nanos < TOLD => End::Meanwhile,
-                end if Some(end) > last => End::Never,
-                end if start < healing && healing < end => End::Afterwards,
-                _ => End::Meanwhile,
+                _ if nanos < TOLD => Recovery::Meanwhile,
+                end if Some(end) > last => Recovery::Never,
+                end if start < healing && healing < end => Recovery::Afterwards,
+                _ => Recovery::Meanwhile,
             };
             let outage = Outage { nanos, end };
             if has_others && affected.contains(&member) {
@@ -219,7 +219,7 @@ mod tests {
         History::of(records)
     }
 
-    fn seconds(outage: Outage) -> (Nanos, End) {
+    fn seconds(outage: Outage) -> (Nanos, Recovery) {
         ((outage.nanos + SECOND / 2) / SECOND, outage.end)
     }
 
@@ -232,10 +232,10 @@ mod tests {
         let figures = figures(&seen, 3, Since::Beginning).unwrap();
         for service in Service::ALL {
             let outage = figures.others[&service];
-            assert_eq!(seconds(outage), (3, End::Meanwhile));
+            assert_eq!(seconds(outage), (3, Recovery::Meanwhile));
         }
         let affected = figures.affected.map(seconds);
-        assert_eq!(affected, Some((6, End::Afterwards)));
+        assert_eq!(affected, Some((6, Recovery::Afterwards)));
     }
 
     #[test]
@@ -243,7 +243,10 @@ mod tests {
         let seen = run(&[1, 2, 3], |member, at| member == 2 && at > 5 * SECOND);
         let figures = figures(&seen, 3, Since::Beginning).unwrap();
         assert_eq!(figures.affected, None);
-        assert_eq!(seconds(figures.others[&Service::Reads]), (5, End::Never));
+        assert_eq!(
+            seconds(figures.others[&Service::Reads]),
+            (5, Recovery::Never)
+        );
     }
 
     #[test]
@@ -252,7 +255,7 @@ mod tests {
         let seen = run(&[1, 2, 3], |_, at| (5 * SECOND..last).contains(&at));
         let figures = figures(&seen, 3, Since::Beginning).unwrap();
         let writes = figures.others[&Service::Writes];
-        assert_eq!(seconds(writes), (5, End::Afterwards));
+        assert_eq!(seconds(writes), (5, Recovery::Afterwards));
     }
 
     #[test]
@@ -260,7 +263,7 @@ mod tests {
         let seen = run(&[1, 2, 3], |_, at| (2 * SECOND..8 * SECOND).contains(&at));
         let figures = figures(&seen, 3, Since::End).unwrap();
         let back = figures.others[&Service::Writes];
-        assert_eq!(seconds(back), (2, End::Meanwhile));
+        assert_eq!(seconds(back), (2, Recovery::Meanwhile));
     }
 
     #[test]

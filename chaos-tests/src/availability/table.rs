@@ -1,16 +1,16 @@
-//! The comparison as a table: a line for each row on the terminal, and Markdown for the documentation.
+//! Formats the availability results for the terminal and as Markdown.
 
 use std::fmt::Write as _;
 
 use super::catalogue::{GROUPS, Row};
 use super::comparison::worse;
-use super::outage::{End, Figures, Missing, Outage, Since};
+use super::outage::{Figures, Missing, Outage, Recovery, Since};
 use crate::history::Nanos;
 use crate::workload::pulse::Service;
 
 /// What came of a row.
 #[derive(Debug, Clone)]
-pub struct Played {
+pub struct RowResult {
     /// Which row.
     pub row: Row,
     /// What came of each product, by its name.
@@ -46,7 +46,7 @@ fn line(name: &str, cells: &[String]) -> String {
     line.trim_end().to_owned()
 }
 
-impl Played {
+impl RowResult {
     /// The figures of the first product and of the second, if there are both.
     pub fn both(&self) -> Option<(&Figures, &Figures)> {
         match &self.products[..] {
@@ -130,9 +130,9 @@ fn outage(outage: Option<&Outage>) -> String {
     };
     let seconds = tenths(outage.nanos);
     match outage.end {
-        End::Meanwhile => seconds,
-        End::Afterwards => format!("{seconds}*"),
-        End::Never => format!(">{seconds}"),
+        Recovery::Meanwhile => seconds,
+        Recovery::Afterwards => format!("{seconds}*"),
+        Recovery::Never => format!(">{seconds}"),
     }
 }
 
@@ -143,7 +143,7 @@ fn tenths(nanos: Nanos) -> String {
 }
 
 /// The table in Markdown, after a line that says what it was made with.
-pub fn markdown(made_with: &str, rows: &[Played]) -> String {
+pub fn markdown(made_with: &str, rows: &[RowResult]) -> String {
     let mut page = format!(
         "{made_with}\n\n| What happens | Lasts | {} |\n",
         HEADS.join(" | ")
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
     use crate::availability::catalogue::rows;
 
-    fn figures(seconds: Nanos, end: End) -> Result<Figures, Missing> {
+    fn figures(seconds: Nanos, end: Recovery) -> Result<Figures, Missing> {
         let outage = Outage {
             nanos: seconds * 1_000_000_000,
             end,
@@ -220,8 +220,8 @@ mod tests {
         })
     }
 
-    fn played(baton: Result<Figures, Missing>, etcd: Result<Figures, Missing>) -> Played {
-        Played {
+    fn played(baton: Result<Figures, Missing>, etcd: Result<Figures, Missing>) -> RowResult {
+        RowResult {
             row: *rows().next().unwrap(),
             products: vec![("baton", baton), ("etcd", etcd)],
         }
@@ -229,11 +229,17 @@ mod tests {
 
     #[test]
     fn a_product_that_is_worse_is_named_with_what_is_worse() {
-        let worse = played(figures(8, End::Never), figures(5, End::Afterwards));
+        let worse = played(
+            figures(8, Recovery::Never),
+            figures(5, Recovery::Afterwards),
+        );
         assert!(worse.line().contains(">8.0 / 5.0*"), "{}", worse.line());
         assert!(worse.line().contains("WORSE: writes, reads"));
         assert!(!worse.is_better());
-        let better = played(figures(5, End::Meanwhile), figures(8, End::Meanwhile));
+        let better = played(
+            figures(5, Recovery::Meanwhile),
+            figures(8, Recovery::Meanwhile),
+        );
         assert!(!better.line().contains("WORSE"));
         assert!(better.is_better());
     }
@@ -241,7 +247,7 @@ mod tests {
     #[test]
     fn a_product_without_figures_is_not_compared_and_says_why() {
         let why = Missing::Skipped("no strace".into());
-        let one = played(figures(8, End::Never), Err(why));
+        let one = played(figures(8, Recovery::Never), Err(why));
         assert!(one.line().contains(">8.0 / –"), "{}", one.line());
         assert!(one.line().ends_with("etcd not measured: no strace"));
         assert_eq!(one.worse(), [""; 0]);

@@ -1,8 +1,7 @@
-//! Promise 2: "Reads and transactions are linearizable by default", for transactions on several keys, without revisions.
+//! Elle-style list-append checker: multi-key transactions are strictly serializable (guarantee 2). Ignores revisions.
 //!
-//! Lists that are only appended to show in which order that was done. From it follows which transaction wrote next after
-//! which, which read what which wrote, and which read before which wrote over it; calls and returns say what came before
-//! what in time. Strict serializability is that nothing of this goes round in a circle.
+//! An append-only list reveals its version order. That order yields the write-write, write-read and read-write dependencies
+//! between transactions, and invocation and completion times yield real-time edges. The dependency graph must be acyclic.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
 use pb::response_op::Response as OpAnswer;
 
-use super::cycles::{Before, Cycle, Graph};
+use super::cycles::{Cycle, Dependency, Graph};
 use super::effects;
 use crate::history::{Answer, History, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
@@ -199,18 +198,18 @@ impl Evidence {
         for order in orders.values() {
             for pair in order.windows(2) {
                 if let (Some(before), Some(after)) = (writer(&pair[0]), writer(&pair[1])) {
-                    graph.edge(before, after, Before::Wrote);
+                    graph.edge(before, after, Dependency::Wrote);
                 }
             }
         }
         for (reader, transaction) in self.transactions.iter().enumerate() {
             for (list, elements) in &transaction.reads {
                 if let Some(before) = elements.last().and_then(writer) {
-                    graph.edge(before, reader, Before::WasRead);
+                    graph.edge(before, reader, Dependency::WasRead);
                 }
                 let next = orders.get(list).and_then(|order| order.get(elements.len()));
                 if let Some(after) = next.and_then(writer) {
-                    graph.edge(reader, after, Before::Read);
+                    graph.edge(reader, after, Dependency::Read);
                 }
             }
         }
@@ -228,23 +227,23 @@ impl Evidence {
         let mut moments: Vec<(Nanos, usize)> = Vec::new();
         for (at, transaction) in returns {
             let moment = graph.add();
-            graph.edge(transaction, moment, Before::Returned);
+            graph.edge(transaction, moment, Dependency::Returned);
             if let Some((_, last)) = moments.last() {
-                graph.edge(*last, moment, Before::Returned);
+                graph.edge(*last, moment, Dependency::Returned);
             }
             moments.push((at, moment));
         }
         for (number, transaction) in self.transactions.iter().enumerate() {
             let before = moments.partition_point(|(at, _)| *at < transaction.called);
             if let Some((_, moment)) = before.checked_sub(1).map(|last| moments[last]) {
-                graph.edge(moment, number, Before::Returned);
+                graph.edge(moment, number, Dependency::Returned);
             }
         }
     }
 
     /// A cycle in words.
     fn told(&self, cycle: &Cycle) -> Violation {
-        let nodes: Vec<(u64, Before)> = cycle
+        let nodes: Vec<(u64, Dependency)> = cycle
             .nodes
             .iter()
             .filter_map(|(node, why)| Some((self.transactions.get(*node)?.id, *why)))
@@ -252,10 +251,10 @@ impl Evidence {
         let mut what = format!("{}:", cycle.name);
         for (id, why) in &nodes {
             let why = match why {
-                Before::Wrote => "wrote before",
-                Before::WasRead => "was read by",
-                Before::Read => "read what was written over by",
-                Before::Returned => "had returned when there was called",
+                Dependency::Wrote => "wrote before",
+                Dependency::WasRead => "was read by",
+                Dependency::Read => "read what was written over by",
+                Dependency::Returned => "had returned when there was called",
             };
             what += &format!(" {id} {why}");
         }

@@ -1,5 +1,5 @@
-//! What explains a revision that no acknowledged write claims: an operation whose outcome is not known, the end of a lease,
-//! or the lock and election services, which write keys of their own.
+//! Attributes each revision that no acknowledged write claims to an indeterminate operation, the end of a lease, or the lock
+//! and election services, which write their own keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,14 +7,14 @@ use bytes::Bytes;
 
 use super::deleters::place;
 use super::effects;
-use super::known_revisions::Known;
+use super::known_revisions::KnownRevisions;
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::{Change, Model, covers};
 
 /// Operations whose outcome is not known, matched with revisions that nothing else explains.
 #[derive(Debug)]
 pub struct Explanations<'a> {
-    known: &'a Known,
+    known: &'a KnownRevisions,
     unknown: Vec<&'a Operation>,
     /// By key, those that put or delete this key.
     by_key: BTreeMap<&'a Bytes, Vec<usize>>,
@@ -35,7 +35,7 @@ pub struct Settled {
 
 impl<'a> Explanations<'a> {
     /// The operations of unknown outcome of a history.
-    pub fn of(history: &'a History, known: &'a Known) -> Self {
+    pub fn of(history: &'a History, known: &'a KnownRevisions) -> Self {
         let unknown: Vec<&Operation> = history
             .operations
             .iter()
@@ -363,7 +363,7 @@ mod tests {
             operations: vec![deletion(1, "a", "c"), deletion(2, "a", "")],
             ..History::default()
         };
-        let known = Known::of(&history);
+        let known = KnownRevisions::of(&history);
         let mut explanations = Explanations::of(&history, &known);
         let mut model = Model::new();
         // The first can be the work of either, the second only that of the range, the third of nobody who is left.

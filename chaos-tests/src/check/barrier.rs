@@ -1,15 +1,15 @@
-//! Barriers: *nobody passes early.*
+//! Barrier checker: no client passes a barrier early.
 //!
-//! Who passes writes the revision at which it saw that it may, and at that revision it has to be so: the barrier had been up
-//! and is gone; all had come to the double barrier; nobody is in it any more. And that revision was not made up: it is no
-//! later than that of the writing.
+//! A client that passes writes the revision at which it saw the condition hold. The condition must be true at that revision:
+//! the barrier was set and has been removed, all participants have entered the double barrier, or all have left it. The
+//! revision must not be later than the write that reports it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::mvccpb::KeyValue;
 
 use super::deleters::Deleters;
-use super::event_log::{self, Seen};
+use super::event_log::{self, Revision};
 use super::timing::Timing;
 use crate::history::History;
 use crate::model::FIRST_REVISION;
@@ -30,7 +30,7 @@ pub fn judge(history: &History) -> Judgement {
     if let Some(lost) = &witness.lost {
         judgement.inconclusive.push(lost.clone());
     }
-    let lives = Lives::of(&witness.revisions);
+    let lives = KeySpans::of(&witness.revisions);
     let (deleters, timing) = (Deleters::of(history), Timing::of(history));
     for (gate, spans) in lives.keys.range(GATES.to_owned()..) {
         if !gate.starts_with(GATES) {
@@ -58,13 +58,13 @@ pub fn judge(history: &History) -> Judgement {
 
 /// From when to when keys were there.
 #[derive(Debug, Default)]
-struct Lives {
+struct KeySpans {
     keys: BTreeMap<String, Vec<(i64, Option<i64>)>>,
     values: BTreeMap<String, String>,
 }
 
-impl Lives {
-    fn of(revisions: &[Seen]) -> Self {
+impl KeySpans {
+    fn of(revisions: &[Revision]) -> Self {
         let mut lives = Self::default();
         for (revision, seen) in (FIRST_REVISION + 1..).zip(revisions) {
             for event in &seen.events {
@@ -113,7 +113,7 @@ impl Lives {
 }
 
 /// If somebody says that it passed: what kind of passing it is, and what is wrong with it.
-fn passed(kv: &KeyValue, lives: &Lives) -> Option<(&'static str, Option<String>)> {
+fn passed(kv: &KeyValue, lives: &KeySpans) -> Option<(&'static str, Option<String>)> {
     let key = std::str::from_utf8(&kv.key).ok()?;
     let told = || String::from_utf8_lossy(&kv.value).into_owned();
     if let Some(rest) = key.strip_prefix(PASSED) {

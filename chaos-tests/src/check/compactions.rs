@@ -1,4 +1,4 @@
-//! How far history may have been forgotten, and how far it certainly was.
+//! Lower and upper bounds on the compacted revision over time.
 
 use crate::check::fault_spans::fault_spans;
 use crate::history::{History, Member, MemberEvent, Nanos, Outcome, Request};
@@ -6,14 +6,14 @@ use crate::history::{History, Member, MemberEvent, Nanos, Outcome, Request};
 /// The compactions of a run.
 #[derive(Debug, Default)]
 pub struct Compactions {
-    asked: Vec<Asked>,
+    asked: Vec<CompactionCall>,
     starts: Vec<(Member, Nanos)>,
     /// Whether there may be others than those in the history.
     unknown: bool,
 }
 
 #[derive(Debug)]
-struct Asked {
+struct CompactionCall {
     member: Member,
     revision: i64,
     called: Nanos,
@@ -34,7 +34,7 @@ impl Compactions {
                 Outcome::Unknown(_) => None,
                 Outcome::Failed(_) => continue,
             };
-            asked.push(Asked {
+            asked.push(CompactionCall {
                 member: op.member,
                 revision: request.revision,
                 called: op.called,
@@ -58,13 +58,13 @@ impl Compactions {
 
     /// Whether history may have been compacted at `revision` or later, at time `at`.
     pub fn may_reach(&self, revision: i64, at: Nanos) -> bool {
-        let reaches = |asked: &Asked| asked.revision >= revision && asked.called < at;
+        let reaches = |asked: &CompactionCall| asked.revision >= revision && asked.called < at;
         self.unknown || self.asked.iter().any(reaches)
     }
 
     /// Whether history may have been compacted at just this revision, at time `at`.
     pub fn may_be_at(&self, revision: i64, at: Nanos) -> bool {
-        let there = |asked: &Asked| asked.revision == revision && asked.called < at;
+        let there = |asked: &CompactionCall| asked.revision == revision && asked.called < at;
         self.unknown || self.asked.iter().any(there)
     }
 

@@ -1,4 +1,4 @@
-//! Which call may have made a place in a line: a key that no call can have made is a ghost.
+//! Finds the calls that may have created a wait-queue key. A key without such a call is a phantom.
 
 use std::collections::BTreeMap;
 

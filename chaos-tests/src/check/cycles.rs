@@ -1,10 +1,10 @@
-//! Cycles among transactions, and what they are called.
+//! Finds cycles in the transaction dependency graph and names the anomalies as Adya does (G-single, G2, ...).
 
 use std::collections::VecDeque;
 
 /// Why one transaction comes before another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Before {
+pub enum Dependency {
     /// The other wrote the next version of something.
     Wrote,
     /// The other read what it wrote.
@@ -18,7 +18,7 @@ pub enum Before {
 /// A graph of what comes before what.
 #[derive(Debug, Default)]
 pub struct Graph {
-    edges: Vec<Vec<(usize, Before)>>,
+    edges: Vec<Vec<(usize, Dependency)>>,
 }
 
 /// A cycle: its name, and its nodes, each with why it comes before the next.
@@ -27,30 +27,38 @@ pub struct Cycle {
     /// In the words of Adya and of Elle: `G0`, `G1c`, `G-single` or `G2`, with `-realtime` where that plays a part.
     pub name: &'static str,
     /// The nodes.
-    pub nodes: Vec<(usize, Before)>,
+    pub nodes: Vec<(usize, Dependency)>,
 }
 
 /// What is looked for, the worst first: the name, whether reads may come before writes over them (once, or any number of
 /// times), and whether the order in time counts.
-const ANOMALIES: [(&str, &[Before], Option<bool>); 8] = [
-    ("G0", &[Before::Wrote], None),
-    ("G1c", &[Before::Wrote, Before::WasRead], None),
-    ("G-single", &[Before::Wrote, Before::WasRead], Some(true)),
-    ("G2", &[Before::Wrote, Before::WasRead], Some(false)),
-    ("G0-realtime", &[Before::Wrote, Before::Returned], None),
+const ANOMALIES: [(&str, &[Dependency], Option<bool>); 8] = [
+    ("G0", &[Dependency::Wrote], None),
+    ("G1c", &[Dependency::Wrote, Dependency::WasRead], None),
+    (
+        "G-single",
+        &[Dependency::Wrote, Dependency::WasRead],
+        Some(true),
+    ),
+    ("G2", &[Dependency::Wrote, Dependency::WasRead], Some(false)),
+    (
+        "G0-realtime",
+        &[Dependency::Wrote, Dependency::Returned],
+        None,
+    ),
     (
         "G1c-realtime",
-        &[Before::Wrote, Before::WasRead, Before::Returned],
+        &[Dependency::Wrote, Dependency::WasRead, Dependency::Returned],
         None,
     ),
     (
         "G-single-realtime",
-        &[Before::Wrote, Before::WasRead, Before::Returned],
+        &[Dependency::Wrote, Dependency::WasRead, Dependency::Returned],
         Some(true),
     ),
     (
         "G2-realtime",
-        &[Before::Wrote, Before::WasRead, Before::Returned],
+        &[Dependency::Wrote, Dependency::WasRead, Dependency::Returned],
         Some(false),
     ),
 ];
@@ -70,7 +78,7 @@ impl Graph {
     }
 
     /// Says that `from` comes before `to`.
-    pub fn edge(&mut self, from: usize, to: usize, why: Before) {
+    pub fn edge(&mut self, from: usize, to: usize, why: Dependency) {
         if from != to {
             self.edges[from].push((to, why));
         }
@@ -83,7 +91,7 @@ impl Graph {
 
     /// One cycle, of the worst kind, for each set of nodes that all come before each other.
     pub fn cycles(&self) -> Vec<Cycle> {
-        let everything = |_: Before| true;
+        let everything = |_: Dependency| true;
         let all: Vec<usize> = (0..self.edges.len()).collect();
         self.components(&all, everything)
             .iter()
@@ -93,8 +101,8 @@ impl Graph {
 
     fn worst(&self, component: &[usize]) -> Option<Cycle> {
         ANOMALIES.iter().find_map(|(name, kinds, reads)| {
-            let plain = |why: Before| kinds.contains(&why);
-            let with_reads = |why: Before| plain(why) || why == Before::Read;
+            let plain = |why: Dependency| kinds.contains(&why);
+            let with_reads = |why: Dependency| plain(why) || why == Dependency::Read;
             let nodes = match reads {
                 None => self
                     .components(component, plain)
@@ -114,22 +122,22 @@ impl Graph {
     fn through_one_read(
         &self,
         component: &[usize],
-        plain: impl Fn(Before) -> bool + Copy,
-    ) -> Option<Vec<(usize, Before)>> {
-        let with_reads = |why: Before| plain(why) || why == Before::Read;
+        plain: impl Fn(Dependency) -> bool + Copy,
+    ) -> Option<Vec<(usize, Dependency)>> {
+        let with_reads = |why: Dependency| plain(why) || why == Dependency::Read;
         let parts = self.components(component, with_reads);
         let reads = parts.iter().flat_map(|part| {
             part.iter().flat_map(move |from| {
                 let edges = self.edges[*from].iter();
                 edges
-                    .filter(|(to, why)| *why == Before::Read && part.contains(to))
+                    .filter(|(to, why)| *why == Dependency::Read && part.contains(to))
                     .map(move |(to, _)| (part, *from, *to))
             })
         });
         // In a history that is wrong all over, the first few show it well enough.
         reads.take(TRIED).find_map(|(part, from, to)| {
             let mut back = self.path(part, to, from, plain)?;
-            back.insert(0, (from, Before::Read));
+            back.insert(0, (from, Dependency::Read));
             Some(back)
         })
     }
@@ -140,13 +148,13 @@ impl Graph {
         within: &[usize],
         from: usize,
         to: usize,
-        allowed: impl Fn(Before) -> bool,
-    ) -> Option<Vec<(usize, Before)>> {
+        allowed: impl Fn(Dependency) -> bool,
+    ) -> Option<Vec<(usize, Dependency)>> {
         let mut inside = vec![false; self.edges.len()];
         for node in within {
             inside[*node] = true;
         }
-        let mut came: Vec<Option<(usize, Before)>> = vec![None; self.edges.len()];
+        let mut came: Vec<Option<(usize, Dependency)>> = vec![None; self.edges.len()];
         let mut queue = VecDeque::from([from]);
         while let Some(node) = queue.pop_front() {
             for (next, why) in &self.edges[node] {
@@ -175,7 +183,7 @@ impl Graph {
     }
 
     /// Sets of two or more of some nodes that all come before each other: Tarjan's algorithm, without recursion.
-    fn components(&self, nodes: &[usize], allowed: impl Fn(Before) -> bool) -> Vec<Vec<usize>> {
+    fn components(&self, nodes: &[usize], allowed: impl Fn(Dependency) -> bool) -> Vec<Vec<usize>> {
         let unseen = usize::MAX;
         let mut inside = vec![false; self.edges.len()];
         for node in nodes {
@@ -235,7 +243,7 @@ const TRIED: usize = 1_000;
 mod tests {
     use super::*;
 
-    fn names(nodes: usize, edges: &[(usize, usize, Before)]) -> Vec<&'static str> {
+    fn names(nodes: usize, edges: &[(usize, usize, Dependency)]) -> Vec<&'static str> {
         let mut graph = Graph::new(nodes);
         for (from, to, why) in edges {
             graph.edge(*from, *to, *why);
@@ -245,7 +253,7 @@ mod tests {
 
     #[test]
     fn cycles_are_called_by_the_worst_of_their_edges() {
-        use Before::{Read, Returned, WasRead, Wrote};
+        use Dependency::{Read, Returned, WasRead, Wrote};
         assert_eq!(names(2, &[(0, 1, Wrote), (1, 0, Wrote)]), ["G0"]);
         assert_eq!(names(2, &[(0, 1, Wrote), (1, 0, WasRead)]), ["G1c"]);
         assert_eq!(names(2, &[(0, 1, WasRead), (1, 0, Read)]), ["G-single"]);
@@ -266,7 +274,7 @@ mod tests {
 
     #[test]
     fn every_knot_is_found_and_told_once() {
-        use Before::Wrote;
+        use Dependency::Wrote;
         let edges = [(0, 1), (1, 2), (2, 0), (2, 3), (3, 4), (4, 3), (4, 5)];
         let edges: Vec<_> = edges.iter().map(|(a, b)| (*a, *b, Wrote)).collect();
         assert_eq!(names(6, &edges), ["G0", "G0"]);

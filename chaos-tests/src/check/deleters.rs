@@ -1,4 +1,4 @@
-//! Which client may have deleted a key: what no client can have deleted went with its lease.
+//! Finds the calls that may have deleted a key. A deletion without such a call is due to the end of the key's lease.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! What an answered operation says of itself: whether it changed something, and how its revision stands in time.
+//! Classifies operations: whether one wrote, whether it needs a quorum, and how its revision relates to real time.
 
 use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;

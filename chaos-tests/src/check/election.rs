@@ -1,12 +1,12 @@
-//! Promise 6, for elections: *at most one leader per token, tokens grow, and what a deposed leader proclaims is refused.*
+//! Election checker (guarantee 6): each token has at most one leader, tokens increase, and a deposed leader cannot proclaim.
 //!
-//! * Who is told that it leads has a key that is, or was, the first of its line, at some time during the call.
-//! * Who is said to lead at a revision is the first at that revision.
-//! * What is proclaimed under a token is written to the key with that token, or not at all.
-//! * An observer sees every leader and everything it proclaims, in order, once, and nothing else. Only what was compacted
-//!   before it saw it may be missing, as in any watch.
+//! * A successful campaign's key was first in its wait queue at some time during the call.
+//! * The leader reported at a revision is first in the queue at that revision.
+//! * A proclamation is written to the key with its token, or not at all.
+//! * An observer sees every leader and proclamation exactly once, in order, and nothing else. As with any watch, it may miss
+//!   only what was compacted first.
 //!
-//! What leaders believe at the same time is judged with the holds of locks.
+//! The `exclusion` checker verifies that leaderships do not overlap in time.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,9 @@ use pb::request_op::Request as Op;
 
 use super::compactions::Compactions;
 use super::deleters::{Deleters, place};
-use super::event_log::{self, Witness};
+use super::event_log::{self, EventLog};
 use super::timing::Timing;
-use super::wait_queue::{Line, lines};
+use super::wait_queue::{WaitQueue, lines};
 use crate::history::{Answer, History, Observed, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::election::LINES;
@@ -77,7 +77,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
 
 struct Judge {
     judgement: Judgement,
-    lines: BTreeMap<String, Line>,
+    lines: BTreeMap<String, WaitQueue>,
     /// What was written to keys of elections, by revision.
     values: BTreeMap<i64, KeyValue>,
     timing: Timing,
@@ -86,7 +86,7 @@ struct Judge {
     end: i64,
 }
 
-fn values(witness: &Witness) -> BTreeMap<i64, KeyValue> {
+fn values(witness: &EventLog) -> BTreeMap<i64, KeyValue> {
     let events = witness.revisions.iter().flat_map(|seen| &seen.events);
     events
         .filter(|event| event.r#type == 0)
@@ -126,7 +126,7 @@ fn proclamation(request: &Request) -> Option<(&Bytes, i64, &Bytes)> {
 }
 
 impl Judge {
-    fn line(&self, name: &[u8]) -> Option<&Line> {
+    fn line(&self, name: &[u8]) -> Option<&WaitQueue> {
         let name = std::str::from_utf8(name).ok()?;
         self.lines.get(name.strip_prefix(LINES)?)
     }

@@ -1,7 +1,7 @@
-//! The log of what happened to the keys, put together from what the members' witnesses saw.
+//! Merges the witnesses' streams into one log of all key changes.
 //!
-//! A witness watches every key at one member from the first revision on. One that was overtaken by compaction has a hole,
-//! which the others fill; a revision that no witness saw, though none had a hole there, never was.
+//! A witness watches all keys at one member from the first revision. Other witnesses fill the gaps that compaction leaves in a
+//! stream. A revision that no witness saw, although none has a gap there, never existed.
 
 use std::collections::BTreeMap;
 
@@ -16,9 +16,9 @@ pub const WORKLOAD: &str = "witness";
 
 /// What the witnesses saw, together.
 #[derive(Debug, Default)]
-pub struct Witness {
+pub struct EventLog {
     /// Every revision from 2 on, without a gap, in order.
-    pub revisions: Vec<Seen>,
+    pub revisions: Vec<Revision>,
     /// Where witnesses contradict each other, or a revision is missing that one of them must have seen.
     pub violations: Vec<Violation>,
     /// Why the log ends before the last revision that a witness saw.
@@ -31,7 +31,7 @@ pub struct Witness {
 
 /// A revision.
 #[derive(Debug, Clone)]
-pub struct Seen {
+pub struct Revision {
     /// Its events, in order.
     pub events: Vec<Event>,
     /// When it was first received.
@@ -40,7 +40,7 @@ pub struct Seen {
     pub watcher: u32,
 }
 
-impl Witness {
+impl EventLog {
     /// The last revision of the log.
     pub fn end(&self) -> i64 {
         FIRST_REVISION + i64::try_from(self.revisions.len()).unwrap_or(i64::MAX - FIRST_REVISION)
@@ -59,10 +59,10 @@ struct Reading {
 }
 
 /// Puts the log together.
-pub fn gather(history: &History) -> Witness {
-    let mut witness = Witness::default();
+pub fn gather(history: &History) -> EventLog {
+    let mut witness = EventLog::default();
     let mut readings: BTreeMap<u32, Reading> = BTreeMap::new();
-    let mut seen: BTreeMap<i64, Seen> = BTreeMap::new();
+    let mut seen: BTreeMap<i64, Revision> = BTreeMap::new();
     for step in history.watches.iter().filter(|s| s.workload == WORKLOAD) {
         let reading = readings.entry(step.watcher).or_default();
         match &step.step {
@@ -90,9 +90,9 @@ pub fn gather(history: &History) -> Witness {
 
 /// Takes a whole message of one witness.
 fn take(
-    witness: &mut Witness,
+    witness: &mut EventLog,
     reading: &mut Reading,
-    seen: &mut BTreeMap<i64, Seen>,
+    seen: &mut BTreeMap<i64, Revision>,
     step: &WatchStep,
     events: Vec<Event>,
 ) {
@@ -110,7 +110,7 @@ fn take(
             reading.next = revision + 1;
         }
         let Some(before) = seen.get_mut(&revision) else {
-            let first = Seen {
+            let first = Revision {
                 events,
                 at: step.at,
                 watcher: step.watcher,
@@ -160,7 +160,7 @@ pub(super) fn told(events: &[Event]) -> String {
 }
 
 /// Makes one log of what was seen, up to the first revision that is not there.
-fn join(witness: &mut Witness, readings: &BTreeMap<u32, Reading>, seen: BTreeMap<i64, Seen>) {
+fn join(witness: &mut EventLog, readings: &BTreeMap<u32, Reading>, seen: BTreeMap<i64, Revision>) {
     let mut next = FIRST_REVISION + 1;
     let mut seen = seen.into_iter().peekable();
     while let Some((revision, event)) = seen.next_if(|(revision, _)| *revision <= next) {
@@ -241,7 +241,7 @@ mod tests {
     }
 
     /// What witnesses with these steps saw.
-    fn seen(witnesses: Vec<Vec<WatchEvent>>) -> Witness {
+    fn seen(witnesses: Vec<Vec<WatchEvent>>) -> EventLog {
         let mut history = History::default();
         for (watcher, steps) in (1..).zip(witnesses) {
             history

@@ -1,22 +1,21 @@
-//! Promise 6: *At most one holder per fencing token, tokens grow, and a fenced write with an old token fails. The holder
-//! learns of the loss before another can hold, as far as clocks run at a bounded rate.*
+//! Mutual exclusion checker (guarantee 6): each fencing token has at most one holder, tokens increase, and a write with a stale
+//! token fails. Given bounded clock drift, a holder learns of its loss before another client can acquire the lock.
 //!
-//! * When the lock service says that a lock is held, its key is there at the revision of the answer, and first in its line.
-//! * Guarded records in the store are written by whoever is first, and their tokens grow.
-//! * Two clients never hold the same at the same time, as far as each reckons its lease; their tokens grow.
-//! * The key of a hold stays as long as its holder can count on it.
-//! * A resource that checks tokens loses no update. One that does not is the control: its losses are counted, since they
-//!   show that the run could have broken the other.
+//! * When the lock service grants a lock, the key exists and is first in its wait queue at the response's revision.
+//! * Only the first in the queue writes guarded records, and their tokens increase.
+//! * Holds of one lock, as each client computes them from its lease, never overlap, and their tokens increase.
+//! * A holder's key exists for as long as the holder may rely on it.
+//! * A resource that checks tokens loses no update. An unfenced resource is the control: its lost updates are counted, because
+//!   they show that the run could have broken the fenced one.
 //!
-//! All times are those of one clock, the harness's, which it does not share with the servers; a fault of that clock is not
-//! among those that are made.
+//! All times come from the harness's clock, which the servers do not share and no fault disturbs.
 
 use std::collections::BTreeMap;
 
 use super::deleters::{Deleters, place};
-use super::event_log::{self, Witness};
+use super::event_log::{self, EventLog};
 use super::timing::Timing;
-use super::wait_queue::{Line, lines};
+use super::wait_queue::{WaitQueue, lines};
 use crate::history::{Answer, History, Hold, HoldEnd, Request};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
@@ -63,8 +62,8 @@ fn name_in(name: &[u8], prefix: &str) -> Option<String> {
 fn replies(
     judgement: &mut Judgement,
     history: &History,
-    witness: &Witness,
-    locks: &BTreeMap<String, Line>,
+    witness: &EventLog,
+    locks: &BTreeMap<String, WaitQueue>,
 ) {
     let mut beyond = 0;
     for (op, answer) in history.answered() {
@@ -112,7 +111,7 @@ fn replies(
 }
 
 /// Guarded records in the store.
-fn records(judgement: &mut Judgement, witness: &Witness, locks: &BTreeMap<String, Line>) {
+fn records(judgement: &mut Judgement, witness: &EventLog, locks: &BTreeMap<String, WaitQueue>) {
     let mut last: BTreeMap<String, i64> = BTreeMap::new();
     for (revision, seen) in (FIRST_REVISION + 1..).zip(&witness.revisions) {
         for kv in seen.events.iter().filter_map(|event| event.kv.as_ref()) {
@@ -202,7 +201,7 @@ fn holds(judgement: &mut Judgement, history: &History) {
 fn keys_of_holds(
     judgement: &mut Judgement,
     history: &History,
-    lines: &[(&str, &BTreeMap<String, Line>)],
+    lines: &[(&str, &BTreeMap<String, WaitQueue>)],
 ) {
     let timing = Timing::of(history);
     let deleters = Deleters::of(history);

@@ -1,4 +1,4 @@
-//! When faults were there.
+//! The time span of each fault, from injection to healing.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use crate::history::{History, Member, Nanos, Phase};
 
 /// The life of one fault of the plan.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Life {
+pub struct FaultSpan {
     /// Its kind, such as `isolate`.
     pub kind: String,
     /// The members it is about, as far as is known.
@@ -27,7 +27,7 @@ pub struct Life {
     pub failed: Option<String>,
 }
 
-impl Life {
+impl FaultSpan {
     /// Whether it may have been there at some time from `from` to `to`.
     pub fn overlaps(&self, from: Nanos, to: Nanos) -> bool {
         self.skipped.is_none() && self.from <= to && self.gone.is_none_or(|gone| from <= gone)
@@ -35,10 +35,10 @@ impl Life {
 }
 
 /// The faults of a run, by their number in the plan.
-pub fn fault_spans(history: &History) -> BTreeMap<usize, Life> {
-    let mut fault_spans: BTreeMap<usize, Life> = BTreeMap::new();
+pub fn fault_spans(history: &History) -> BTreeMap<usize, FaultSpan> {
+    let mut fault_spans: BTreeMap<usize, FaultSpan> = BTreeMap::new();
     for step in &history.faults {
-        let life = fault_spans.entry(step.fault).or_insert_with(|| Life {
+        let life = fault_spans.entry(step.fault).or_insert_with(|| FaultSpan {
             kind: step.kind.clone(),
             members: Vec::new(),
             from: step.at,

@@ -1,7 +1,6 @@
-//! The faults of a run: that those that were made took hold, and that all are gone.
+//! Nemesis checker: every injected fault took effect and was healed. It tests the harness, not the server.
 //!
-//! A fault without effect tests nothing, and one that is still there at the end makes every later judgement doubtful. This
-//! is about the harness, not about the server.
+//! A fault without effect tests nothing, and an unhealed fault casts doubt on all later results.
 
 use std::collections::BTreeMap;
 

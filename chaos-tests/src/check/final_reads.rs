@@ -1,7 +1,7 @@
-//! Promise 3: revisions "are the same on every member", and that a cluster that was healed serves again at every member.
+//! Final-read checker (guarantee 3): after healing, every member responds, and all members have the same `HashKV` at one
+//! revision.
 //!
-//! Judges the last look at the members. What they answer to reads is judged with all other reads; here is whether they
-//! answer at all, and whether the hashes of all they keep are the same at one revision.
+//! The contents of the final reads are checked together with all other reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,7 @@
-//! A server that serves the same load for long takes no more and more of its host for it.
+//! Resource leak checker: under constant load, a long-lived server's resource usage levels off.
 //!
-//! Judged are processes that ran for long, by what they had taken once they were warm. What was taken must have grown by a
-//! good part, without ever falling for long, and as fast in the end as in the beginning: a curve that flattens is a store or
-//! a buffer that fills up to what it is allowed, and one that saws is a log.
+//! Usage after warm-up is a leak if it grew substantially, never fell for long, and grew as fast at the end as at the start. A
+//! curve that flattens is a store or buffer filling up to its limit, and a sawtooth is a log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -137,12 +136,12 @@ pub fn judge(history: &History) -> Judgement {
 }
 
 /// A process, as it was looked at.
-struct Life {
+struct ProcessSamples {
     member: Member,
     seen: Vec<(Nanos, Usage)>,
 }
 
-impl Life {
+impl ProcessSamples {
     /// What was seen of it once it was warm.
     fn warm(&self) -> &[(Nanos, Usage)] {
         let first = self.seen.first().map_or(0, |(at, _)| *at);
@@ -153,16 +152,16 @@ impl Life {
     }
 }
 
-fn lives(history: &History) -> Vec<Life> {
+fn lives(history: &History) -> Vec<ProcessSamples> {
     let mut over = Vec::new();
-    let mut lives: BTreeMap<Member, Life> = BTreeMap::new();
+    let mut lives: BTreeMap<Member, ProcessSamples> = BTreeMap::new();
     for step in &history.members {
         match step.event {
             MemberEvent::Started { .. } | MemberEvent::Ended { .. } => {
                 over.extend(lives.remove(&step.member));
             }
             MemberEvent::Usage(usage) => {
-                let life = lives.entry(step.member).or_insert(Life {
+                let life = lives.entry(step.member).or_insert(ProcessSamples {
                     member: step.member,
                     seen: Vec::new(),
                 });

@@ -1,6 +1,5 @@
-//! "Revisions are unique, grow by one per changing request, and are the same on every member."
-//!
-//! Members that apply the same log have the same state after each entry of it, whenever and however often they apply it.
+//! Divergence checker (guarantee 3): members have the same state hash after each Raft log entry, whenever and however often
+//! they apply it.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,15 +1,15 @@
-//! When it was first known that the store had come to a revision.
+//! The earliest time at which each revision was observed.
 
 use crate::history::{History, Nanos, WatchEvent};
 
 /// For every revision, the earliest time at which somebody had proof that it, or a later one, was made.
 #[derive(Debug)]
-pub struct Known {
+pub struct KnownRevisions {
     /// Revision and time, both growing: the first proof of anything at or above the revision.
     steps: Vec<(i64, Nanos)>,
 }
 
-impl Known {
+impl KnownRevisions {
     /// Gathers the proofs: answers by their headers, and events that were received.
     pub fn of(history: &History) -> Self {
         let answers = history
@@ -61,7 +61,7 @@ mod tests {
                 .operations
                 .push(crate::check::testing::put_acknowledged(revision, returned));
         }
-        let known = Known::of(&history);
+        let known = KnownRevisions::of(&history);
         assert_eq!(
             [1, 2, 3, 4, 5, 6].map(|revision| known.made(revision)),
             [20, 20, 20, 40, 70, Nanos::MAX]

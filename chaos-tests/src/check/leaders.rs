@@ -1,9 +1,9 @@
-//! "Reads and transactions are linearizable by default" — which needs at most one leader in each term, and members that never
-//! go back in what they have voted for and applied.
+//! Election safety checker: each term has at most one leader, and a member's term and applied index never decrease.
+//! Linearizability depends on both.
 //!
-//! A member tells its term and whether it leads in one answer, but servers do not read the two in one moment: etcd's term is
-//! that of the last entry it applied, which a new leader has not got yet. So a member counts as the leader of a term only if
-//! it said so twice, and had applied more the second time.
+//! A status response does not read the term and the role atomically: etcd reports the term of its last applied entry, which
+//! lags on a new leader. A member therefore counts as the leader of a term only after it has reported so twice, with a higher
+//! applied index the second time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ const PROMISE: &str = "Reads and transactions are linearizable by default: there
 
 /// What a member said of itself.
 #[derive(Debug, Clone, Copy)]
-struct Said {
+struct StatusReport {
     member: Member,
     /// From when on it can have been true.
     from: Nanos,
@@ -42,7 +42,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-fn said(history: &History) -> Vec<Said> {
+fn said(history: &History) -> Vec<StatusReport> {
     // A member is looked at again only after it was seen; when it was asked is not recorded.
     let mut looked: BTreeMap<Member, Nanos> = BTreeMap::new();
     let seen = history.members.iter().filter_map(|step| match step.event {
@@ -51,7 +51,7 @@ fn said(history: &History) -> Vec<Said> {
             term,
             applied_index,
             ..
-        } => Some(Said {
+        } => Some(StatusReport {
             member: step.member,
             from: looked.insert(step.member, step.at).unwrap_or_default(),
             at: step.at,
@@ -65,7 +65,7 @@ fn said(history: &History) -> Vec<Said> {
     let told = history.answered().filter_map(|(op, answer)| match answer {
         Answer::Status(status) => {
             let id = status.header.unwrap_or_default().member_id;
-            Some(Said {
+            Some(StatusReport {
                 member: op.member,
                 from: op.called,
                 at: op.returned,
@@ -77,11 +77,11 @@ fn said(history: &History) -> Vec<Said> {
         }
         _ => None,
     });
-    let seen: Vec<Said> = seen.collect();
+    let seen: Vec<StatusReport> = seen.collect();
     seen.into_iter().chain(told).collect()
 }
 
-fn one_per_term(said: &[Said], judgement: &mut Judgement) {
+fn one_per_term(said: &[StatusReport], judgement: &mut Judgement) {
     // By term and member: what it had applied whenever it said that it leads, and when it last did.
     let mut claims: BTreeMap<u64, BTreeMap<Member, (BTreeSet<u64>, Nanos)>> = BTreeMap::new();
     for said in said.iter().filter(|said| said.leads) {
@@ -108,7 +108,7 @@ fn one_per_term(said: &[Said], judgement: &mut Judgement) {
     judgement.count("members that led", led.len());
 }
 
-fn never_back(history: &History, said: &[Said], judgement: &mut Judgement) {
+fn never_back(history: &History, said: &[StatusReport], judgement: &mut Judgement) {
     let members: BTreeSet<Member> = said.iter().map(|said| said.member).collect();
     for member in members {
         let turns: Vec<Nanos> = history
@@ -125,10 +125,10 @@ fn never_back(history: &History, said: &[Said], judgement: &mut Judgement) {
             .collect();
         // How often it had been started or had ended: the same number, the same run of the process.
         let run = |at: Nanos| turns.iter().filter(|turn| **turn <= at).count();
-        let own: Vec<&Said> = said.iter().filter(|said| said.member == member).collect();
+        let own: Vec<&StatusReport> = said.iter().filter(|said| said.member == member).collect();
         for run_of in own.chunk_by(|a, b| run(a.at) == run(b.at)) {
             // An answer that was asked for before a start may still be of the process before.
-            let settled: Vec<&&Said> = run_of
+            let settled: Vec<&&StatusReport> = run_of
                 .iter()
                 .filter(|said| run(said.from) == run(said.at))
                 .collect();
@@ -140,12 +140,12 @@ fn never_back(history: &History, said: &[Said], judgement: &mut Judgement) {
 }
 
 /// Whether an answer is behind one that had come before it was asked for.
-fn goes_back(run: &[&&Said]) -> Option<Violation> {
+fn goes_back(run: &[&&StatusReport]) -> Option<Violation> {
     let mut term = 0;
     let mut committed = 0;
     let mut applied = 0;
     let mut known = 0;
-    let mut asked: Vec<&&&Said> = run.iter().collect();
+    let mut asked: Vec<&&&StatusReport> = run.iter().collect();
     asked.sort_by_key(|said| said.from);
     for said in asked {
         while let Some(before) = run.get(known).filter(|before| before.at <= said.from) {

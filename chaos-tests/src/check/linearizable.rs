@@ -1,9 +1,8 @@
-//! Promise 2: "Reads and transactions are linearizable by default", judged without any revision.
+//! Knossos-style linearizability checker for the register workload (guarantee 2).
 //!
-//! What the operations of the register workload did to each key is ordered by a search that knows nothing but calls, returns
-//! and values. Nothing that a server says of revisions is believed here, which makes this the second, independent opinion
-//! beside [`super::revisions`] and [`super::real_time`]. An operation on several keys counts at each of them by itself: what
-//! is linearizable as a whole is so at every key.
+//! The search uses only invocations, completions and values. It trusts no revision, so it is an independent second opinion
+//! beside [`super::revisions`] and [`super::real_time`]. Each key is checked separately, and a multi-key operation counts at
+//! each of its keys: a linearizable history is linearizable per key.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -414,19 +413,19 @@ mod tests {
 
     /// Calls of a group of clients that overlap. Every fifth is not answered, and half of those do not happen.
     fn with_lost_answers(seed: u64) -> History {
-        let mut chance = seed::stream(seed, "lost answers");
+        let mut rng = seed::stream(seed, "lost answers");
         let mut model = Model::new();
         let mut clients: Vec<Draw> = (0..GROUP).map(|n| Draw::new(n.to_string())).collect();
         let mut history = History::default();
         for id in 0..3000 {
             let client = usize::try_from(id).unwrap() % clients.len();
             clients[client].on(&prefix(0, id), 4);
-            let request = clients[client].next(&mut chance);
+            let request = clients[client].next(&mut rng);
             let mut draft = model.draft(model.revision());
             let answer = effects::evaluate(&request, &mut draft);
             let changes = draft.into_changes();
-            let is_lost = chance.random_ratio(1, 5);
-            let happens = !is_lost || chance.random();
+            let is_lost = rng.random_ratio(1, 5);
+            let happens = !is_lost || rng.random();
             if happens && !changes.is_empty() {
                 model.push(changes);
             }
@@ -442,8 +441,8 @@ mod tests {
                 workload: REGISTER.into(),
                 client: client.try_into().unwrap(),
                 member: 1,
-                called: at - chance.random_range(0..400).min(at),
-                returned: at + chance.random_range(1..400),
+                called: at - rng.random_range(0..400).min(at),
+                returned: at + rng.random_range(1..400),
                 request,
                 outcome,
             });

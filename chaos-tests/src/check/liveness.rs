@@ -1,7 +1,8 @@
-//! A cluster that nothing stands in the way of serves. No promise of the nine says so, and all of them are idle without it:
-//! after the last fault is gone every member answers within a bound, all name one leader, and the watch of everything at each
-//! member comes to the last write. What members hold then is judged where final reads are. Before that, a member that no fault
-//! stands in the way of never goes without an answer for as long.
+//! Liveness checker. Without it, a cluster that never responds would pass all safety checkers.
+//!
+//! After the last fault is healed, every member responds within a bound, all members name one leader, and every witness reaches
+//! the last write. Earlier in the run, a member that no fault affects is never unresponsive for that long. The final-read
+//! checker compares the members' contents.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,8 +1,8 @@
-//! Who the members are is what changes made of it, one after the other: what was acknowledged is in every later answer. No id
-//! comes back. Who was removed serves nobody once it was started again, and ends.
+//! Membership checker: every later member list reflects an acknowledged change, no member ID is reused, and a removed member
+//! serves no client after a restart and exits.
 //!
-//! Whether a member is there, whether it has a vote, and where it is reached are values that are ordered by themselves, as
-//! keys are by [`super::linearizable`].
+//! A member's presence, voting status and peer URL are checked as separate linearizable registers, as keys are in
+//! [`super::linearizable`].
 
 use std::collections::BTreeMap;
 
@@ -112,10 +112,10 @@ fn list(operation: &Operation) -> Option<&[pb::Member]> {
 
 /// What is to be known of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Of {
+enum Attribute {
     Presence,
     Vote,
-    Place,
+    PeerUrl,
 }
 
 /// All that was said of members.
@@ -123,7 +123,7 @@ enum Of {
 struct Cluster {
     /// The ids that there were, by the operations that gave them.
     given: BTreeMap<u64, u64>,
-    tracks: BTreeMap<(u64, Of), Vec<Step>>,
+    tracks: BTreeMap<(u64, Attribute), Vec<Step>>,
     /// Numbers for the addresses of members.
     places: BTreeMap<String, Value>,
 }
@@ -185,17 +185,26 @@ impl Cluster {
     }
 
     /// What is true of a member that was just added, or was there from the beginning.
-    fn new_member(&mut self, id: u64, is_learner: bool, urls: &[String]) -> Vec<(u64, Of, Value)> {
+    fn new_member(
+        &mut self,
+        id: u64,
+        is_learner: bool,
+        urls: &[String],
+    ) -> Vec<(u64, Attribute, Value)> {
         let place = self.place(urls);
         vec![
-            (id, Of::Presence, HERE),
-            (id, Of::Vote, if is_learner { LEARNER } else { VOTER }),
-            (id, Of::Place, place),
+            (id, Attribute::Presence, HERE),
+            (
+                id,
+                Attribute::Vote,
+                if is_learner { LEARNER } else { VOTER },
+            ),
+            (id, Attribute::PeerUrl, place),
         ]
     }
 
     /// What an operation changes if it is done.
-    fn changes(&mut self, operation: &Operation) -> Vec<(u64, Of, Value)> {
+    fn changes(&mut self, operation: &Operation) -> Vec<(u64, Attribute, Value)> {
         match &operation.request {
             Request::MemberAdd(add) => {
                 let mut given = self.given.iter().filter(|(_, by)| **by == operation.id);
@@ -204,12 +213,12 @@ impl Cluster {
                     self.new_member(id, add.is_learner, &add.peer_ur_ls)
                 })
             }
-            Request::MemberRemove(remove) => vec![(remove.id, Of::Presence, ABSENT)],
+            Request::MemberRemove(remove) => vec![(remove.id, Attribute::Presence, ABSENT)],
             Request::MemberUpdate(update) => {
                 let place = self.place(&update.peer_ur_ls);
-                vec![(update.id, Of::Place, place)]
+                vec![(update.id, Attribute::PeerUrl, place)]
             }
-            Request::MemberPromote(promote) => vec![(promote.id, Of::Vote, VOTER)],
+            Request::MemberPromote(promote) => vec![(promote.id, Attribute::Vote, VOTER)],
             _ => Vec::new(),
         }
     }
@@ -233,7 +242,7 @@ impl Cluster {
             needs,
             leaves,
         };
-        let mut steps: BTreeMap<(u64, Of), Step> = BTreeMap::new();
+        let mut steps: BTreeMap<(u64, Attribute), Step> = BTreeMap::new();
         for member in members.unwrap_or_default() {
             let seen = self.new_member(member.id, member.is_learner, &member.peer_ur_ls);
             steps.extend(
@@ -244,7 +253,7 @@ impl Cluster {
         if members.is_some() {
             for id in self.given.keys() {
                 let absent = step(Needs::Is(ABSENT), None);
-                steps.entry((*id, Of::Presence)).or_insert(absent);
+                steps.entry((*id, Attribute::Presence)).or_insert(absent);
             }
         }
         // What it saw of its own change tells nothing.
@@ -268,9 +277,9 @@ impl Cluster {
                 }
                 Found::None(operations) => {
                     let what = match of {
-                        Of::Presence => "whether it is there",
-                        Of::Vote => "whether it has a vote",
-                        Of::Place => "where it is reached",
+                        Attribute::Presence => "whether it is there",
+                        Attribute::Vote => "whether it has a vote",
+                        Attribute::PeerUrl => "where it is reached",
                     };
                     let what = format!(
                         "what was said of member {id:x}, {what}, is in no order: none gets past operations {operations:?}"

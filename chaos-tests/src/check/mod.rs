@@ -1,7 +1,7 @@
-//! Pure functions that judge a history, one file per promise.
+//! The checkers: pure functions from a history to a judgement, one file per guarantee, and the analyses that they share.
 //!
-//! Each says how many facts it examined, so that a quiet run is not mistaken for a good one. Each has tests that it passes
-//! a correct history and that it catches one with a planted fault.
+//! Each checker counts the facts that it examined, so that an idle run is not mistaken for a correct one. [`crate::selftest`]
+//! verifies that checkers accept correct histories and reject mutated ones.
 
 pub mod append;
 mod attribution;

@@ -1,11 +1,11 @@
-//! Of promise 9, "bad input is refused with the contract's error", and of the contract: a revision can be read from the
-//! floor that compaction left up to the newest, and none else can.
+//! Historical read checker (guarantee 9): exactly the revisions from the compacted one to the current one are readable, and
+//! others fail with the API's error.
 //!
-//! A compaction counts as done when it was answered, and may count as done from when it was called. Where servers compact by
-//! themselves, the floor is not known, and what is refused as compacted is not judged.
+//! A compaction takes effect between its invocation and its response. With auto-compaction the compacted revision is unknown,
+//! so "compacted" errors are not checked.
 
 use super::effects;
-use super::known_revisions::Known;
+use super::known_revisions::KnownRevisions;
 use crate::history::{History, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 
@@ -25,7 +25,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
         "Every revision from the compacted one to the newest can be read; others are refused with the contract's error.",
     );
     let floors = Floors::of(history);
-    let known = Known::of(history);
+    let known = KnownRevisions::of(history);
     for operation in &history.operations {
         let revisions = effects::old_revisions(&operation.request);
         let (Some(oldest), Some(newest)) = (revisions.iter().min(), revisions.iter().max()) else {

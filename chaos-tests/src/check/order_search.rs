@@ -1,10 +1,10 @@
-//! The search for an order in which what happened to one key makes sense: Wing and Gong's, as Lowe made it fast.
+//! Linearizability search for one register: Wing and Gong's algorithm with Lowe's memoization.
 //!
-//! An order takes every operation that returned, and any of those that did not, each somewhere between its call and its
-//! return. The search goes depth first and remembers which sets of operations with which value at their end led nowhere.
-//! Four rules make it short without missing an order: what only reads, and may be next, is taken at once; what did not
-//! return is taken only right before something that needs its effect; of several of these that do the same, the one called
-//! first is taken; values that nothing asks about are all the same.
+//! A linearization contains every completed operation and any of the indeterminate ones, each between its invocation and its
+//! completion. The depth-first search caches the dead ends as pairs of operation set and final value. Four rules prune it
+//! without losing a solution: an eligible read is taken at once; an indeterminate operation is taken only just before an
+//! operation that needs its effect; of several equivalent indeterminate operations, the earliest is taken; and all values that
+//! no operation observes are treated as one.
 
 use std::collections::HashSet;
 
@@ -424,18 +424,18 @@ mod tests {
         })
     }
 
-    fn random(chance: &mut SmallRng) -> Vec<Step> {
-        let count = chance.random_range(1..8);
+    fn random(rng: &mut SmallRng) -> Vec<Step> {
+        let count = rng.random_range(1..8);
         (0..count)
             .map(|operation| {
-                let called = chance.random_range(0..20);
-                let value = chance.random_range(0..4);
-                let needs = match chance.random_range(0..4) {
+                let called = rng.random_range(0..20);
+                let value = rng.random_range(0..4);
+                let needs = match rng.random_range(0..4) {
                     0 | 1 => Needs::Nothing,
                     2 => Needs::Is(value),
                     _ => Needs::IsNot(value),
                 };
-                let leaves = chance.random_bool(0.6).then(|| chance.random_range(0..4));
+                let leaves = rng.random_bool(0.6).then(|| rng.random_range(0..4));
                 Step {
                     needs,
                     leaves,
@@ -443,9 +443,8 @@ mod tests {
                         operation,
                         // Calls and returns are never at the same time.
                         2 * called,
-                        chance
-                            .random_bool(0.7)
-                            .then(|| 2 * (called + chance.random_range(0..8)) + 1),
+                        rng.random_bool(0.7)
+                            .then(|| 2 * (called + rng.random_range(0..8)) + 1),
                     )
                 }
             })
@@ -454,10 +453,10 @@ mod tests {
 
     #[test]
     fn the_search_finds_an_order_exactly_where_trying_them_all_does() {
-        let mut chance = stream(0, "order");
+        let mut rng = stream(0, "order");
         let (mut orders, mut none) = (0, 0);
         for _ in 0..20_000 {
-            let steps = random(&mut chance);
+            let steps = random(&mut rng);
             let there_is = by_trial(&steps, &mut vec![false; steps.len()], ABSENT);
             let found = found(&steps);
             assert_eq!(found == Found::Order, there_is, "{steps:?}: {found:?}");

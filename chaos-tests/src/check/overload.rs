@@ -1,14 +1,13 @@
-//! "Bad input is refused with the contract's error; no input stops a server."
+//! Overload checker (guarantee 9): an oversized request fails with the API's error, other clients are still served, and
+//! heartbeats get through, so the leader stays.
 //!
-//! Judges how more load than a cluster can take is met: what is larger than any request may be is refused as just that; the
-//! calls of others are answered; and no leader is given up, for heartbeats get through. Of the last two only what no fault
-//! explains and no pause of this host.
+//! The last two are checked only while there is no fault and the host is not stalled.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::effects::needs_quorum;
-use super::fault_spans::{self, Life};
+use super::fault_spans::{self, FaultSpan};
 use super::liveness::WITHIN;
 use crate::client::NO_ANSWER;
 use crate::history::{History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
@@ -63,7 +62,7 @@ pub fn judge(history: &History, election: Duration) -> Judgement {
             .answered()
             .filter(|(op, _)| op.workload != WORKLOAD && from <= op.called && op.returned <= to);
         judgement.count("others served meanwhile", others.count());
-        let alone = Alone::new(history, from, to);
+        let alone = QuietPeriods::new(history, from, to);
         others_are_answered(&alone, &mut judgement);
         if election >= PATIENT {
             leaders_stay(&alone, &mut judgement);
@@ -73,16 +72,16 @@ pub fn judge(history: &History, election: Duration) -> Judgement {
 }
 
 /// The time in which nothing but load stood in the way.
-struct Alone<'a> {
+struct QuietPeriods<'a> {
     history: &'a History,
-    fault_spans: Vec<Life>,
+    fault_spans: Vec<FaultSpan>,
     /// When somebody asked for another leader.
     moves: Vec<(Nanos, Nanos)>,
     from: Nanos,
     to: Nanos,
 }
 
-impl<'a> Alone<'a> {
+impl<'a> QuietPeriods<'a> {
     fn new(history: &'a History, from: Nanos, to: Nanos) -> Self {
         let operations = history.operations.iter();
         let moves = operations.filter(|op| matches!(op.request, Request::MoveLeader(_)));
@@ -122,7 +121,7 @@ fn gave_up(op: &Operation) -> bool {
     matches!(&op.outcome, Outcome::Unknown(error) if error.message == NO_ANSWER)
 }
 
-fn others_are_answered(alone: &Alone<'_>, judgement: &mut Judgement) {
+fn others_are_answered(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
     let operations = alone.history.operations.iter();
     let others: Vec<&Operation> = operations
         .filter(|op| op.workload != WORKLOAD && needs_quorum(op))
@@ -142,7 +141,7 @@ fn others_are_answered(alone: &Alone<'_>, judgement: &mut Judgement) {
     judgement.violated(Violation::new(what).by(some).at(unanswered[0].returned));
 }
 
-fn leaders_stay(alone: &Alone<'_>, judgement: &mut Judgement) {
+fn leaders_stay(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
     // By term: who said first that it leads, and when. And when somebody said last that it led in the term before.
     let mut terms: BTreeMap<u64, (u64, Nanos, Nanos)> = BTreeMap::new();
     for step in &alone.history.members {

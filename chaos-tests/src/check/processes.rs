@@ -1,4 +1,4 @@
-//! Servers do not end by themselves and do not complain of themselves, unless a fault gave them reason to.
+//! Crash checker: a server does not exit or log an alarming message unless a fault explains it.
 
 use crate::history::{History, MemberEvent};
 use crate::verdict::{Judgement, Violation};

@@ -1,12 +1,11 @@
-//! Promise 8: *A queue hands each job to one worker at a time and keeps it until acknowledged.*
+//! Queue checker (guarantee 8): a queue gives each job to one worker at a time and keeps it until it is acknowledged.
 //!
-//! * A job that was acknowledged to its producer is there, and leaves only with a claim, by that claim's holder: no loss, no
-//!   phantom.
-//! * A job has one claim at a time, and is done once.
-//! * A claimed job is the best that nobody had: of the most urgent ones, the first. Jobs that came back after the worker
-//!   looked do not count.
-//! * In the end all is done; otherwise nothing is said. But for a job that its producer does not know of, and that came when
-//!   no worker looked any more.
+//! * An enqueued job exists, and only the holder of its claim removes it: no job is lost and none is a phantom.
+//! * A job has one claim at a time and is completed once.
+//! * A worker claims the oldest available job of the highest priority. Jobs that were released after the worker's read do not
+//!   count.
+//! * The run is inconclusive if jobs remain at the end, except for a job with an indeterminate enqueue that arrived after the
+//!   last worker's read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +15,7 @@ use pb::compare::TargetUnion;
 use pb::request_op::Request as Op;
 
 use super::deleters::Deleters;
-use super::event_log::{self, Witness};
+use super::event_log::{self, EventLog};
 use super::timing::Timing;
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::FIRST_REVISION;
@@ -65,7 +64,7 @@ enum Step {
 }
 
 /// A transaction about a job.
-struct Asked<'a> {
+struct JobTxn<'a> {
     op: &'a Operation,
     step: Step,
     /// `<queue>/<priority>/<id>`.
@@ -76,7 +75,7 @@ struct Asked<'a> {
 
 struct Judge<'a> {
     judgement: Judgement,
-    steps: Vec<Asked<'a>>,
+    steps: Vec<JobTxn<'a>>,
     /// Jobs that are there, and when they came.
     jobs: BTreeMap<String, i64>,
     /// Jobs that are claimed.
@@ -97,7 +96,7 @@ fn place(job: &str) -> (&str, &str) {
     (queue, parts.next().unwrap_or_default())
 }
 
-fn steps(history: &History) -> Vec<Asked<'_>> {
+fn steps(history: &History) -> Vec<JobTxn<'_>> {
     let mut steps = Vec::new();
     for op in &history.operations {
         let Request::Txn(txn) = &op.request else {
@@ -117,7 +116,7 @@ fn steps(history: &History) -> Vec<Asked<'_>> {
             _ => None,
         });
         if let Some((step, job, value)) = asked {
-            steps.push(Asked {
+            steps.push(JobTxn {
                 op,
                 step,
                 job,
@@ -140,7 +139,7 @@ fn looked_at(txn: &pb::TxnRequest) -> Option<i64> {
 }
 
 impl Judge<'_> {
-    fn replay(&mut self, witness: &Witness, deleters: &Deleters, timing: &Timing) {
+    fn replay(&mut self, witness: &EventLog, deleters: &Deleters, timing: &Timing) {
         let enqueued: BTreeSet<String> = self
             .steps
             .iter()
@@ -276,7 +275,7 @@ impl Judge<'_> {
     }
 
     /// What was answered with success is in the log, at the revision of the answer.
-    fn answers(&mut self, witness: &Witness) {
+    fn answers(&mut self, witness: &EventLog) {
         let mut done: BTreeMap<&str, u64> = BTreeMap::new();
         for asked in &self.steps {
             let Outcome::Ok(Answer::Txn(answer)) = &asked.op.outcome else {

@@ -1,14 +1,14 @@
-//! Promise 2: "Reads and transactions are linearizable by default; serializable reads are never ahead and never go back on
-//! one member."
+//! Real-time order checker (guarantee 2): reads and transactions are linearizable, and serializable reads are never ahead and
+//! are monotonic per member.
 //!
-//! Revisions order everything, so that it is enough to compare them with the order in time: what is called after a revision
-//! was known to be made is of a greater revision if it writes, and of that or a greater one if it reads. That an answer is
-//! what its revision says is the business of [`super::revisions`].
+//! Revisions totally order all operations, so it suffices to compare them with real time. An operation that is invoked after a
+//! revision was observed has a greater revision if it writes, and at least that revision if it reads. [`super::revisions`]
+//! checks that each response matches its revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::effects::{self, Kind};
-use super::known_revisions::Known;
+use super::known_revisions::KnownRevisions;
 use crate::history::{Answer, History, Member, MemberEvent, Nanos, Operation};
 use crate::verdict::{Judgement, Violation};
 
@@ -35,7 +35,7 @@ pub fn judge(history: &History) -> Judgement {
 
 /// Whether every write is newer, and every read not older, than what was known when it was called.
 fn against_the_floor(history: &History, judgement: &mut Judgement) {
-    let known = Known::of(history);
+    let known = KnownRevisions::of(history);
     let mut reads: BTreeMap<Member, usize> = BTreeMap::new();
     for (operation, answer) in history.answered() {
         let revision = answer.header().revision;
@@ -75,7 +75,7 @@ fn against_the_floor(history: &History, judgement: &mut Judgement) {
 
 /// What the headers of one member have shown so far.
 #[derive(Debug, Default)]
-struct Shown {
+struct HighWaterMarks {
     /// When it was last started or ended.
     since: Nanos,
     revision: i64,
@@ -114,7 +114,7 @@ fn per_member(history: &History, judgement: &mut Judgement) {
     }
     moments.sort_by_key(|(at, order, _)| (*at, *order));
 
-    let mut members: BTreeMap<Member, Shown> = BTreeMap::new();
+    let mut members: BTreeMap<Member, HighWaterMarks> = BTreeMap::new();
     let mut floors: BTreeMap<u64, (Nanos, i64, u64, u64)> = BTreeMap::new();
     let mut replaced = BTreeSet::new();
     let mut cluster = 0;
@@ -124,10 +124,10 @@ fn per_member(history: &History, judgement: &mut Judgement) {
                 let shown = members.entry(member).or_default();
                 // Until then the one before may have answered.
                 let is_another = replaced.remove(&member);
-                *shown = Shown {
+                *shown = HighWaterMarks {
                     since: at,
                     member_id: if is_another { 0 } else { shown.member_id },
-                    ..Shown::default()
+                    ..HighWaterMarks::default()
                 };
             }
             Moment::Replaced(member) => {

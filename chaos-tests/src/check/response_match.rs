@@ -1,7 +1,7 @@
-//! Whether an answer is one that the model allows.
+//! Compares a response with the model's prediction.
 //!
-//! Left out are headers inside of answers, the lease of a key in a range of keys only (servers differ in it), and the order
-//! of keys that are equal in what they are sorted by.
+//! Ignores nested response headers, the lease field in a keys-only range (servers differ), and the order of keys that tie on
+//! the sort target.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;

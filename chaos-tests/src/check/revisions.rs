@@ -1,9 +1,9 @@
-//! Promise 3: "Revisions are unique, grow by one per changing request, and are the same on every member", and of promise 1
-//! that a write answered OK is never lost and one whose answer was lost "is either wholly there or not at all".
+//! Model-based checker: revisions are unique, increase by one per mutating request and agree on all members (guarantee 3). An
+//! acknowledged write is never lost, and an indeterminate write is atomic (guarantee 1).
 //!
-//! The witnesses' log is replayed through the model. Every answer about keys has to be what the model says at the answer's
-//! revision; every acknowledged write has to be the whole of its revision, and every revision the work of one operation,
-//! or of the end of a lease, or of the lock and election services.
+//! The checker replays the event log through the model. Every response must match the model at the response's revision. An
+//! acknowledged write must account for its whole revision, and every revision must be due to one operation, the end of a lease,
+//! or the lock and election services.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,8 +12,8 @@ use bytes::Bytes;
 
 use super::attribution::{Explanations, Leases, Services};
 use super::effects::{self, Kind};
-use super::event_log::{self, Seen, Witness};
-use super::known_revisions::Known;
+use super::event_log::{self, EventLog, Revision};
+use super::known_revisions::KnownRevisions;
 use super::response_match::{self, told};
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::{Change, Model};
@@ -40,8 +40,8 @@ pub fn judge(history: &History) -> Judgement {
     judgement.inconclusive.extend(witness.lost.clone());
 
     let claims = claims(history, &mut judgement);
-    let known = Known::of(history);
-    let model = Walk::new(history, &known, &claims, &mut judgement).replay(&witness);
+    let known = KnownRevisions::of(history);
+    let model = Replay::new(history, &known, &claims, &mut judgement).replay(&witness);
     compare_answers(history, &model, &mut judgement);
     judgement
 }
@@ -88,7 +88,7 @@ fn named(operation: &Operation) -> String {
 }
 
 /// The replay of the log, revision by revision.
-struct Walk<'a> {
+struct Replay<'a> {
     history: &'a History,
     claims: &'a BTreeMap<i64, Vec<&'a Operation>>,
     judgement: &'a mut Judgement,
@@ -98,10 +98,10 @@ struct Walk<'a> {
     explanations: Explanations<'a>,
 }
 
-impl<'a> Walk<'a> {
+impl<'a> Replay<'a> {
     fn new(
         history: &'a History,
-        known: &'a Known,
+        known: &'a KnownRevisions,
         claims: &'a BTreeMap<i64, Vec<&'a Operation>>,
         judgement: &'a mut Judgement,
     ) -> Self {
@@ -116,7 +116,7 @@ impl<'a> Walk<'a> {
         }
     }
 
-    fn replay(mut self, witness: &Witness) -> Model {
+    fn replay(mut self, witness: &EventLog) -> Model {
         for seen in &witness.revisions {
             self.step(seen);
         }
@@ -138,7 +138,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Takes one revision of the log.
-    fn step(&mut self, seen: &Seen) {
+    fn step(&mut self, seen: &Revision) {
         let base = self.model.revision();
         let revision = base + 1;
         let changes = self.changes(base, seen);
@@ -160,7 +160,7 @@ impl<'a> Walk<'a> {
     }
 
     /// The changes of a revision as they have to be, by key, value and lease of its events.
-    fn changes(&mut self, base: i64, seen: &Seen) -> Vec<Change> {
+    fn changes(&mut self, base: i64, seen: &Revision) -> Vec<Change> {
         let mut draft = self.model.draft(base);
         for event in &seen.events {
             let kv = event.kv.clone().unwrap_or_default();
@@ -201,7 +201,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Judges an acknowledged write against the revision that it says it made.
-    fn judge_claim(&mut self, claim: &Operation, base: i64, changes: &[Change], seen: &Seen) {
+    fn judge_claim(&mut self, claim: &Operation, base: i64, changes: &[Change], seen: &Revision) {
         let mut draft = self.model.draft(base);
         let evaluated = effects::evaluate(&claim.request, &mut draft);
         let wrong = match (evaluated, &claim.outcome) {
@@ -233,7 +233,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Says which operations of unknown outcome happened, and which revisions nothing explains.
-    fn settle(&mut self, witness: &Witness) {
+    fn settle(&mut self, witness: &EventLog) {
         let settled = self.explanations.settle();
         self.judgement
             .count("unknown outcomes", self.explanations.unknown());

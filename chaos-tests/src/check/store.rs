@@ -1,6 +1,6 @@
-//! Promise 3: members never diverge, and the server's self-repair does not hide it if they do.
+//! State store checker (guarantee 3): members never diverge, even if the server repairs the divergence itself.
 //!
-//! Also counts what the state stores went through, so that a run can require it.
+//! Also counts the stores' maintenance events, so that a plan's gates can require them.
 
 use super::fault_spans::fault_spans;
 use crate::fault::Family;

@@ -1,4 +1,4 @@
-//! Records for the tests of checkers.
+//! History builders for the checkers' unit tests.
 
 use baton_proto::etcdserverpb as pb;
 

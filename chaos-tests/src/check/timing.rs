@@ -1,16 +1,16 @@
-//! When revisions came to be, as far as the history tells, and when nothing was wrong with the cluster.
+//! Bounds on when each revision was committed, and the periods without faults or leader changes.
 //!
-//! A revision has no time of its own. It was made before anybody knew of it, and after every request was called that was
-//! carried out before it. What is concluded from these two bounds holds whatever the delays were.
+//! A revision has no timestamp. It was committed before any client observed it, and after the invocation of every request that
+//! was executed before it. Both bounds hold under any delay.
 
-use super::known_revisions::Known;
+use super::known_revisions::KnownRevisions;
 use crate::history::{FaultStep, History, Member, MemberEvent, Nanos, Phase, Request};
 use crate::workload::neighbour;
 
 /// Bounds of the times of revisions, and the times of trouble.
 #[derive(Debug)]
 pub struct Timing {
-    known: Known,
+    known: KnownRevisions,
     /// By revision: the latest call of a request that was carried out at it, or before it.
     called: Vec<(i64, Nanos)>,
     /// When faults, stalls and restarts were going on, and no leader may have been: apart from each other, in order.
@@ -34,7 +34,7 @@ impl Timing {
 
     fn with_delays(history: &History, delays: impl Iterator<Item = (Nanos, Nanos)>) -> Self {
         let mut timing = Self {
-            known: Known::of(history),
+            known: KnownRevisions::of(history),
             called: called(history),
             troubles: Vec::new(),
             reigns: Vec::new(),

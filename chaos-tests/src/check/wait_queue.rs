@@ -1,18 +1,18 @@
-//! Who stood in a line, and who was first in it at each revision: the rule of locks and elections, read from the log.
+//! Reconstructs the wait queues of locks and elections from the event log.
 //!
-//! The first of a line is the key that was created first of those that are there. So a key that is first stays so until it is
-//! gone, and tokens, which are create revisions, grow from holder to holder.
+//! The head of a queue is the live key with the lowest create revision. A key therefore stays the head until it is deleted, and
+//! fencing tokens, which are create revisions, increase from holder to holder.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::event_log::Witness;
+use super::event_log::EventLog;
 use crate::model::FIRST_REVISION;
 
 /// A key in a line, from its creation to its end.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct Waiter {
     /// The key.
     pub key: Bytes,
     /// The revision it was created at: its token.
@@ -25,7 +25,7 @@ pub struct Place {
     pub end: Option<i64>,
 }
 
-impl Place {
+impl Waiter {
     /// Whether it was there at `revision`.
     pub fn stood_at(&self, revision: i64) -> bool {
         self.token <= revision && self.end.is_none_or(|end| revision < end)
@@ -39,14 +39,14 @@ impl Place {
 
 /// A line: all keys with one prefix.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Line {
+pub struct WaitQueue {
     /// Its places in the order of their tokens.
-    pub places: Vec<Place>,
+    pub places: Vec<Waiter>,
 }
 
-impl Line {
+impl WaitQueue {
     /// The place of `key` with `token`.
-    pub fn place(&self, key: &[u8], token: i64) -> Option<&Place> {
+    pub fn place(&self, key: &[u8], token: i64) -> Option<&Waiter> {
         let from = self.places.partition_point(|place| place.token < token);
         let same = self.places[from..].iter();
         same.take_while(|place| place.token == token)
@@ -54,7 +54,7 @@ impl Line {
     }
 
     /// The place that `key` had at `revision`.
-    pub fn place_at(&self, key: &[u8], revision: i64) -> Option<&Place> {
+    pub fn place_at(&self, key: &[u8], revision: i64) -> Option<&Waiter> {
         let to = self.places.partition_point(|place| place.token <= revision);
         let before = self.places[..to].iter().rev();
         before
@@ -63,7 +63,7 @@ impl Line {
     }
 
     /// Who was first at `revision`.
-    pub fn first_at(&self, revision: i64) -> Option<&Place> {
+    pub fn first_at(&self, revision: i64) -> Option<&Waiter> {
         let to = self.places.partition_point(|place| place.token <= revision);
         self.places[..to]
             .iter()
@@ -71,14 +71,14 @@ impl Line {
     }
 
     /// Who was first, one after the other.
-    pub fn holders(&self) -> impl Iterator<Item = &Place> {
+    pub fn holders(&self) -> impl Iterator<Item = &Waiter> {
         self.places.iter().filter(|place| place.first.is_some())
     }
 }
 
 /// All lines under `prefix`, by name: a key `<prefix><name>/<rest>` stands in the line `name`.
-pub fn lines(witness: &Witness, prefix: &str) -> BTreeMap<String, Line> {
-    let mut lines: BTreeMap<String, Line> = BTreeMap::new();
+pub fn lines(witness: &EventLog, prefix: &str) -> BTreeMap<String, WaitQueue> {
+    let mut lines: BTreeMap<String, WaitQueue> = BTreeMap::new();
     for (revision, seen) in (FIRST_REVISION + 1..).zip(&witness.revisions) {
         let mut touched = Vec::new();
         for event in &seen.events {
@@ -96,7 +96,7 @@ pub fn lines(witness: &Witness, prefix: &str) -> BTreeMap<String, Line> {
                     place.end = Some(revision);
                 }
             } else if kv.create_revision == kv.mod_revision {
-                line.places.push(Place {
+                line.places.push(Waiter {
                     key: kv.key.clone(),
                     token: revision,
                     lease: kv.lease,

@@ -1,11 +1,10 @@
-//! Promise 7: *Waiters are served in create-revision order; a crashed or cancelled waiter leaves no key behind and wakes only
-//! its successor.*
+//! Fairness checker (guarantee 7): waiters are served in create-revision order, and a crashed or cancelled waiter leaves no key
+//! behind and wakes only its successor.
 //!
-//! * Nobody holds before everyone who was created before it is gone.
-//! * Who became first is told so soon, where nothing is wrong with the cluster.
-//! * The key of a wait that was given up is taken away soon, though its lease lives on. (Keys of those that crashed go with
-//!   their leases, which the checker of leases judges.)
-//! * Nobody stands in a line who did not ask for it then.
+//! * No waiter acquires before all earlier waiters are gone.
+//! * In a healthy cluster, the new head of a queue is notified promptly.
+//! * A cancelled waiter's key is deleted promptly, although its lease is alive. The lease checker covers crashed waiters.
+//! * Every key in a queue is due to a request made at that time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use super::creators::Creators;
 use super::deleters::place;
 use super::event_log;
 use super::timing::Timing;
-use super::wait_queue::{Line, Place, lines};
+use super::wait_queue::{WaitQueue, Waiter, lines};
 use crate::history::{History, Nanos, Operation, Outcome, Request, nanos};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::{election, lock};
@@ -87,7 +86,7 @@ fn turns(
     judgement: &mut Judgement,
     history: &History,
     workload: &str,
-    lines: &BTreeMap<String, Line>,
+    lines: &BTreeMap<String, WaitQueue>,
     timing: &Timing,
 ) {
     let holds = history
@@ -140,12 +139,12 @@ fn turns(
 }
 
 /// Whether the place may be the one that the call waited in.
-fn may_be_of(op: &Operation, place: &Place, timing: &Timing) -> bool {
+fn may_be_of(op: &Operation, place: &Waiter, timing: &Timing) -> bool {
     timing.not_before(place.token) <= op.returned && timing.known(place.token) >= op.called
 }
 
 /// A call is answered soon after its key became the first.
-fn told_soon(judgement: &mut Judgement, op: &Operation, place: &Place, timing: &Timing) {
+fn told_soon(judgement: &mut Judgement, op: &Operation, place: &Waiter, timing: &Timing) {
     let Some(first) = place.first.map(|first| timing.known(first)) else {
         return;
     };
@@ -181,7 +180,7 @@ fn told_soon(judgement: &mut Judgement, op: &Operation, place: &Place, timing: &
 fn taken_away(
     judgement: &mut Judgement,
     op: &Operation,
-    place: &Place,
+    place: &Waiter,
     timing: &Timing,
     end: Nanos,
 ) {

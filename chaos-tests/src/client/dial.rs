@@ -1,4 +1,4 @@
-//! Where members are reached, and as whom.
+//! Connects to members and authenticates as a workload's user.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -112,7 +112,7 @@ impl Dial {
     }
 
     /// A new connection of a user to `member`, made at its first call.
-    pub fn channel(&self, member: Member, user: &str) -> Line {
+    pub fn channel(&self, member: Member, user: &str) -> Connection {
         let login = match &self.users {
             Users::Tokens(tokens) => Some(Login {
                 user: user.to_owned(),
@@ -120,7 +120,7 @@ impl Dial {
             }),
             Users::Nobody | Users::Certificates => None,
         };
-        Line {
+        Connection {
             channel: self.opened_later(member, user),
             login,
         }
@@ -143,7 +143,7 @@ impl fmt::Debug for Dial {
 
 /// A connection of a user, who logs in where that is needed.
 #[derive(Debug, Clone)]
-pub struct Line {
+pub struct Connection {
     channel: Channel,
     login: Option<Login>,
 }
@@ -154,7 +154,7 @@ struct Login {
     tokens: Tokens,
 }
 
-impl Service<Request<Body>> for Line {
+impl Service<Request<Body>> for Connection {
     type Response = Response<Body>;
     type Error = Error;
     type Future = BoxFuture<'static, Result<Response<Body>, Error>>;

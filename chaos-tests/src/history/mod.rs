@@ -1,9 +1,8 @@
-//! What happened in a run, as the harness saw it: one list of records, stamped by one clock.
+//! The history: everything that the harness observed in a run, timestamped by one clock.
 //!
-//! A history is the evidence. Checkers read nothing else, so a run can be judged again later, by better ones. It is kept as
-//! one JSON object per line, in the order in which records were finished; an operation is written when it returns.
-//!
-//! Requests and answers are the messages of the wire, whole, in the proto3 JSON mapping: keys and values are base64.
+//! Checkers read nothing else, so an old run can be checked again with newer checkers. The file has one JSON object per line,
+//! in order of completion. Requests and responses are complete protobuf messages in the proto3 JSON mapping, so keys and values
+//! are base64.
 
 pub(crate) mod padding;
 
@@ -43,7 +42,7 @@ pub enum Record {
     /// An observer of an election was told something.
     Observed(Observed),
     /// A client did something by a recipe.
-    Deed(Deed),
+    Deed(RecipeOp),
     /// Somebody says who it is.
     Caller(Caller),
     /// A fault began, took hold, ended or could not be made.
@@ -312,7 +311,7 @@ pub struct Effect {
 
 /// What a client did by a recipe, as far as it knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Deed {
+pub struct RecipeOp {
     /// The client process.
     pub client: u32,
     /// It called one of the server's own recipes, and not those of the crate.
@@ -587,7 +586,7 @@ pub struct History {
     /// What observers of elections were told, in the order they were.
     pub observed: Vec<Observed>,
     /// What was done by recipes, in the order in which it was over.
-    pub deeds: Vec<Deed>,
+    pub deeds: Vec<RecipeOp>,
     /// The users of those who have one.
     pub users: BTreeMap<Who, String>,
     /// Steps of faults in the order they happened.

@@ -1,4 +1,4 @@
-//! A request evaluated on a state: its answer and the revision it would make.
+//! Evaluates a request against the model, yielding the expected response and the changes of the next revision.
 
 use std::collections::BTreeMap;
 

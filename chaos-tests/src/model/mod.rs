@@ -1,8 +1,7 @@
-//! The reference: what a multi-version store of the etcd v3 API is in after each revision, and what it answers.
+//! Reference model of an etcd v3 MVCC store, written from the API specification and independently of any server.
 //!
-//! Written from the text of the API and from nothing of any server. It only grows: a revision is a list of changes, and the
-//! state after any of them is at hand. Compaction, leases that end and permissions are not its business: it knows every
-//! revision for ever, and a lease is a number on a key.
+//! The model is append-only: a revision is a list of changes, and the state at every revision stays readable. It does not model
+//! compaction, lease expiry or permissions; a lease is only an ID on a key.
 
 mod draft;
 mod range;

@@ -1,4 +1,4 @@
-//! What a range answers.
+//! Range semantics of the model: filters, sorting and limits.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;

@@ -1,3 +1,5 @@
+//! Unit tests of the reference model.
+
 use baton_proto::etcdserverpb as pb;
 use pb::compare::{CompareResult, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};

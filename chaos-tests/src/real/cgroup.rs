@@ -1,6 +1,5 @@
-//! Control groups: members live in them, and faults limit what there is of a processor and of memory in them. A host has them
-//! in version 2, which is one tree, or in version 1, which is a tree for each controller. Hosts of CI still have version 1, and
-//! campaigns there need their limits as well.
+//! Cgroups that limit a member's CPU and memory. Supports both v2 (one hierarchy) and v1 (one per controller), which CI hosts
+//! still use.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -16,13 +15,13 @@ pub const ENTER: &str =
 
 /// A control group.
 #[derive(Debug)]
-pub struct Group {
+pub struct Cgroup {
     cpu: PathBuf,
     /// The same directory in version 2.
     memory: PathBuf,
 }
 
-impl Group {
+impl Cgroup {
     /// Makes a group.
     pub fn make(name: &str) -> Result<Self> {
         let root = Path::new("/sys/fs/cgroup");

@@ -1,4 +1,4 @@
-//! The clock of the day of a member, moved by libfaketime while the member runs. Its monotonic clock goes on as it does.
+//! Skews a running member's wall clock with libfaketime. The monotonic clock is unaffected.
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,4 +1,4 @@
-//! A cluster of real processes, and what can be seen of it from outside.
+//! A cluster of real server processes, and the polling of its members' status.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -14,20 +14,20 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::address::Party;
-use super::cgroup::Group;
+use super::cgroup::Cgroup;
 use super::clock::{self, Clock};
 use super::disk::{self, Disk};
 use super::hashes::Hashes;
 use super::http;
 use super::net::{self, PEER_PORTS};
 use super::node::{Layout, Node};
-use super::sandbox::Boxed;
+use super::sandbox::Sandbox;
 use super::tls::Certificates;
 use super::wait::until;
 use crate::client::{Tokens, Users};
 use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder, nanos};
 use crate::plan::{DiskKind, Plan, Workload};
-use crate::workload::machines::{Deed, Machines};
+use crate::workload::machines::{MachineAction, Machines};
 
 /// How often each member is asked for its status.
 const OBSERVE: Duration = Duration::from_millis(250);
@@ -46,7 +46,7 @@ const START: Duration = Duration::from_secs(60);
 
 /// What a member said of itself last.
 #[derive(Debug, Clone, Copy)]
-struct Seen {
+struct LastStatus {
     leads: bool,
     term: u64,
     at: Instant,
@@ -61,8 +61,8 @@ pub struct Cluster {
     pub users: Users,
     /// What everybody has to show, if they speak TLS.
     pub certificates: Option<Arc<Certificates>>,
-    boxed: Boxed,
-    seen: Arc<Mutex<BTreeMap<Member, Seen>>>,
+    sandbox: Sandbox,
+    seen: Arc<Mutex<BTreeMap<Member, LastStatus>>>,
     observers: JoinSet<()>,
 }
 
@@ -70,7 +70,7 @@ impl Cluster {
     /// Lays the network and the disks of a plan's cluster out, with the directories of the members under `directory`, and
     /// starts nothing.
     pub async fn lay_out(
-        boxed: Boxed,
+        sandbox: Sandbox,
         plan: &Plan,
         server: &Path,
         directory: &Path,
@@ -87,7 +87,7 @@ impl Cluster {
                 true => Some(Arc::new(Certificates::make(plan.members)?)),
                 false => None,
             },
-            boxed,
+            sandbox,
             seen: Arc::default(),
             observers: JoinSet::new(),
         };
@@ -96,7 +96,7 @@ impl Cluster {
         for member in 1..=plan.members {
             let home = directory.join(format!("m{member}"));
             fs::create_dir_all(&home)?;
-            let kind = match disk::missing(boxed, plan.server.disk) {
+            let kind = match disk::missing(sandbox, plan.server.disk) {
                 // The data lies in the run's directory then, and faults of disks say why they cannot be made.
                 Some(_) => DiskKind::Directory,
                 None => plan.server.disk,
@@ -126,7 +126,7 @@ impl Cluster {
                 clock,
                 server: server.to_owned(),
                 arguments,
-                group: boxed.privileged().then(|| make_group(member)).flatten(),
+                group: sandbox.privileged().then(|| make_group(member)).flatten(),
                 open_files: plan.server.open_files,
                 observer: net::dial(Party::Observer, cluster.certificates.clone())
                     .with_users(cluster.users.clone()),
@@ -176,13 +176,13 @@ impl Cluster {
             Box::pin(async move {
                 let Some(node) = node else { return };
                 match deed {
-                    Deed::Excuse => node.leaves(true).await,
-                    Deed::Blame => node.leaves(false).await,
-                    Deed::Await(limit) => {
+                    MachineAction::Excuse => node.leaves(true).await,
+                    MachineAction::Blame => node.leaves(false).await,
+                    MachineAction::Await(limit) => {
                         // Who judges says whether it had to.
                         node.ended(limit).await;
                     }
-                    Deed::Join(added) => {
+                    MachineAction::Join(added) => {
                         let id = added.member.unwrap_or_default().id;
                         if let Err(error) = node.join(id).await {
                             panic!("cannot put a new member on m{member}: {error:#}");
@@ -194,8 +194,8 @@ impl Cluster {
     }
 
     /// What made it possible.
-    pub fn boxed(&self) -> Boxed {
-        self.boxed
+    pub fn sandbox(&self) -> Sandbox {
+        self.sandbox
     }
 
     /// A member.
@@ -245,14 +245,14 @@ impl Drop for Cluster {
 }
 
 /// The control group of a member, if the host lets anybody make one.
-fn make_group(member: Member) -> Option<Group> {
+fn make_group(member: Member) -> Option<Cgroup> {
     let namespace = fs::read_link("/proc/self/ns/pid").unwrap_or_default();
     let number: String = namespace
         .to_string_lossy()
         .chars()
         .filter(char::is_ascii_digit)
         .collect();
-    Group::make(&format!("chaos-{number}-m{member}")).ok()
+    Cgroup::make(&format!("chaos-{number}-m{member}")).ok()
 }
 
 /// What plants a bug in a build that can have it.
@@ -352,7 +352,11 @@ async fn ensure_planted(member: Member, mutant: &str) -> Result<()> {
 }
 
 /// Asks a member for its status a few times a second, and looks at its log.
-async fn observe(node: Arc<Node>, seen: Arc<Mutex<BTreeMap<Member, Seen>>>, recorder: Recorder) {
+async fn observe(
+    node: Arc<Node>,
+    seen: Arc<Mutex<BTreeMap<Member, LastStatus>>>,
+    recorder: Recorder,
+) {
     let mut ticks = tokio::time::interval(OBSERVE);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut hashes = Hashes::of(node.member);
@@ -375,7 +379,7 @@ async fn observe(node: Arc<Node>, seen: Arc<Mutex<BTreeMap<Member, Seen>>>, reco
         let leads = status.leader == header.member_id;
         seen.lock().insert(
             node.member,
-            Seen {
+            LastStatus {
                 leads,
                 term: status.raft_term,
                 at: Instant::now(),

@@ -1,9 +1,8 @@
-//! A disk of a member's own: an image in memory, mounted through a loop device. On the host's disk, every sync would wait for
-//! whatever else writes there.
+//! A member's private disk: an in-memory image on a loop device. On the host's disk, every fsync would wait for unrelated
+//! writes.
 //!
-//! The mount is the box's alone, so it goes with the box, and with it the loop device. A power cut shuts the filesystem down
-//! without writing anything that was not synced, as if the machine had lost its power; what the device itself was given
-//! stays, for the host goes on.
+//! The mount and its loop device disappear with the sandbox. A power cut shuts the filesystem down without flushing unsynced
+//! data. Writes that have reached the device survive, because the host keeps running.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,7 +12,7 @@ use tempfile::{NamedTempFile, TempPath};
 
 use super::fsfreeze::{FROZEN, thaw_blocking};
 use super::host::program;
-use super::sandbox::{Boxed, IN_MEMORY};
+use super::sandbox::{IN_MEMORY, Sandbox};
 use super::tool::run;
 use crate::plan::DiskKind;
 
@@ -24,9 +23,9 @@ const BYTES: u64 = 512 << 20;
 const KEPT: &[u8] = b"kept";
 
 /// Why members cannot have disks of this kind here; nothing if they can, or need none.
-pub fn missing(boxed: Boxed, kind: DiskKind) -> Option<String> {
+pub fn missing(sandbox: Sandbox, kind: DiskKind) -> Option<String> {
     let make = mkfs(kind)?;
-    if !boxed.privileged() {
+    if !sandbox.privileged() {
         return Some("only root may mount disks".into());
     }
     program(make).err()

@@ -1,4 +1,4 @@
-//! A plan, played with real processes.
+//! Runs one plan on real processes, from cluster start to verdict.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,9 +14,9 @@ use tokio::time::Instant;
 
 use super::address::Party;
 use super::cluster::Cluster;
-use super::nemesis::Scene;
+use super::nemesis::Nemesis;
 use super::net;
-use super::sandbox::{Boxed, EMPTY_INSIDE};
+use super::sandbox::{EMPTY_INSIDE, Sandbox};
 use super::wait::until;
 use super::{backup, fsfreeze, interrupt};
 use crate::check;
@@ -24,7 +24,7 @@ use crate::history::{History, Record, Recorder};
 use crate::plan::{Plan, Workload};
 use crate::progress::{Progress, Stage};
 use crate::report;
-use crate::run::{Made, Run, clear, write_json};
+use crate::run::{Run, RunMode, clear, write_json};
 use crate::verdict::{Judgement, Outcome, Verdict};
 use crate::workload::final_reads;
 use crate::workload::witness::{Witnessed, Witnesses};
@@ -59,7 +59,12 @@ const JUDGING: Duration = Duration::from_secs(20 * 60);
 ///
 /// # Errors
 /// The cluster cannot be made or started, or something cannot be written: there is nothing to judge.
-pub async fn play(boxed: Boxed, plan: &Plan, server: &Path, directory: &Path) -> Result<Verdict> {
+pub async fn play(
+    sandbox: Sandbox,
+    plan: &Plan,
+    server: &Path,
+    directory: &Path,
+) -> Result<Verdict> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot make {}", directory.display()))?;
     let directory = fs::canonicalize(directory)?;
@@ -78,7 +83,7 @@ pub async fn play(boxed: Boxed, plan: &Plan, server: &Path, directory: &Path) ->
     let progress = Progress::show(&recorder, Duration::from_millis(plan.duration_ms));
     made(&server, since)?.save(&directory)?;
     let members = directory.join("members");
-    let mut cluster = Cluster::lay_out(boxed, plan, &server, &members, &recorder).await?;
+    let mut cluster = Cluster::lay_out(sandbox, plan, &server, &members, &recorder).await?;
     let began = cluster
         .start(plan.server.mutant.as_deref(), &recorder)
         .await;
@@ -107,11 +112,11 @@ pub async fn play(boxed: Boxed, plan: &Plan, server: &Path, directory: &Path) ->
     Ok(verdict)
 }
 
-fn made(server: &Path, began: Duration) -> Result<Made> {
+fn made(server: &Path, began: Duration) -> Result<RunMode> {
     let output = Command::new(server).arg("--version").output();
     let output = output.with_context(|| format!("cannot run {}", server.display()))?;
     let said = String::from_utf8_lossy(&output.stdout);
-    Ok(Made::Real {
+    Ok(RunMode::Real {
         server: server.to_owned(),
         version: said.lines().collect::<Vec<_>>().join("; "),
         began_unix_us: u64::try_from(began.as_micros())?,
@@ -146,7 +151,7 @@ async fn drive(
     }
     let mut witnesses = Witnesses::start(&context);
     let (mut changes, mut loads) = workload::start_apart(plan, &context, is_over.clone());
-    let scene = Arc::new(Scene::new(
+    let nemesis = Arc::new(Nemesis::new(
         cluster.clone(),
         recorder.clone(),
         context.dial.clone(),
@@ -161,20 +166,22 @@ async fn drive(
     let began = Instant::now();
     let mut faults = JoinSet::new();
     for (number, planned) in plan.faults.iter().cloned().enumerate() {
-        let scene = scene.clone();
+        let nemesis = nemesis.clone();
         let mut over = is_over.clone();
         faults.spawn(async move {
             let begins = began + Duration::from_millis(planned.at_ms);
             let ends = over.wait_for(|over| *over);
             let in_time = tokio::time::timeout_at(begins, ends).await.is_err();
             if in_time {
-                scene.play(number, planned).await;
+                nemesis.play(number, planned).await;
             }
         });
     }
     progress.stage(Stage::Load);
     let time = Duration::from_millis(plan.duration_ms);
-    let interrupted = tokio::time::timeout(time, interrupt::wish()).await.is_ok();
+    let interrupted = tokio::time::timeout(time, interrupt::requested())
+        .await
+        .is_ok();
     progress.stage(Stage::Healing);
     over.send_replace(true);
     while let Some(fault) = faults.join_next().await {

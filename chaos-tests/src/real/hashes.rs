@@ -1,4 +1,4 @@
-//! The running hash that a server keeps of its state, where it shows one.
+//! Polls a member's rolling state hash, if the server exposes one.
 
 use serde::Deserialize;
 

@@ -1,4 +1,4 @@
-//! What this host can do.
+//! Finds the host's tools, and detects whether this process is in a sandbox.
 
 use std::path::PathBuf;
 
@@ -8,7 +8,7 @@ use serde::Serialize;
 
 /// Something a fault needs.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Ability {
+pub struct Capability {
     /// What it is for.
     pub name: String,
     /// Why it is not there; nothing if it is.
@@ -52,10 +52,10 @@ pub fn program(name: &str) -> Result<PathBuf, String> {
 }
 
 /// Every program that faults are made with, and whether it is here.
-pub fn programs() -> Vec<Ability> {
+pub fn programs() -> Vec<Capability> {
     PROGRAMS
         .iter()
-        .map(|(name, _)| Ability {
+        .map(|(name, _)| Capability {
             name: (*name).to_owned(),
             missing: program(name).err(),
         })

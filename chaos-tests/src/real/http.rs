@@ -1,4 +1,4 @@
-//! What a member says over plain HTTP.
+//! A minimal HTTP client for members' plain-text endpoints.
 
 use std::time::Duration;
 

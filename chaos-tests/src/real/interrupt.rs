@@ -1,8 +1,8 @@
-//! Signals that ask for an end, of this process and of the parts of its work that it has other processes do.
+//! Signal handling for this process and its child processes.
 //!
-//! The first SIGINT or SIGTERM asks for an early end in good order, the second for one at once. A part is in a process group
-//! of its own and gets what this process gets; the third is SIGKILL for it. It ends when this process does, however that
-//! comes: in a [box](sandbox), SIGHUP says so.
+//! The first SIGINT or SIGTERM requests a graceful early end, and the second an immediate one. Each child has its own process
+//! group and gets the signals forwarded; the third becomes SIGKILL. A child exits whenever its parent does; in a
+//! [sandbox](super::sandbox), SIGHUP reports that.
 
 use std::future::pending;
 use std::io::{self, Write as _};
@@ -24,7 +24,7 @@ use crate::verdict::Outcome;
 const PART: &str = "CHAOS_PART";
 
 /// How often an end was asked for.
-static WISHES: LazyLock<watch::Sender<u32>> = LazyLock::new(|| watch::Sender::new(0));
+static REQUESTS: LazyLock<watch::Sender<u32>> = LazyLock::new(|| watch::Sender::new(0));
 
 /// The parts that are under way.
 static UNDER_WAY: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
@@ -59,9 +59,9 @@ pub fn listen() -> io::Result<()> {
 }
 
 fn hear(signal: Signal) {
-    let before = *WISHES.borrow();
-    WISHES.send_replace(before.saturating_add(1));
-    if !is_part() && !host::in_sandbox() {
+    let before = *REQUESTS.borrow();
+    REQUESTS.send_replace(before.saturating_add(1));
+    if !is_child() && !host::in_sandbox() {
         let what = match before {
             0 => "It ends early, and judges what was seen. Once more, and it ends at once.",
             _ => "It ends at once.",
@@ -82,18 +82,21 @@ fn hear(signal: Signal) {
 }
 
 /// Whether an end was asked for.
-pub fn is_wished() -> bool {
-    *WISHES.borrow() > 0
+pub fn is_requested() -> bool {
+    *REQUESTS.borrow() > 0
 }
 
 /// Waits until an end is asked for.
-pub async fn wish() {
+pub async fn requested() {
     // The sender is never dropped.
-    let _ = WISHES.subscribe().wait_for(|wishes| *wishes > 0).await;
+    let _ = REQUESTS
+        .subscribe()
+        .wait_for(|requests| *requests > 0)
+        .await;
 }
 
 /// Whether this process does a part of another's work.
-pub fn is_part() -> bool {
+pub fn is_child() -> bool {
     std::env::var_os(PART).is_some()
 }
 
@@ -109,16 +112,16 @@ pub fn end_with_parent() -> io::Result<()> {
 }
 
 /// Tells a command that it does a part of what this process does.
-pub fn be_part(command: &mut Command) -> &mut Command {
+pub fn mark_as_child(command: &mut Command) -> &mut Command {
     command.env(PART, process::id().to_string())
 }
 
 /// Has a command do a part of what this process does, to its end.
-pub fn have(command: &mut Command) -> io::Result<ExitStatus> {
+pub fn run_child(command: &mut Command) -> io::Result<ExitStatus> {
     listen()?;
-    be_part(command).process_group(0).stdin(Stdio::null());
+    mark_as_child(command).process_group(0).stdin(Stdio::null());
     let mut under_way = UNDER_WAY.lock();
-    if is_wished() {
+    if is_requested() {
         return Err(io::Error::other("it was interrupted"));
     }
     let mut part = command.spawn()?;

@@ -1,6 +1,7 @@
-//! Clusters of real processes in namespaces of their own, and faults made with the tools of the kernel.
+//! Runs real server processes in private namespaces and injects faults with the kernel's tools.
 //!
-//! Every fault proves that it took hold and that it is gone. What a host cannot do is skipped by name.
+//! Every fault records proof that it took effect and that it was healed. A fault that the host cannot inject is reported as
+//! skipped.
 
 pub mod address;
 mod backup;

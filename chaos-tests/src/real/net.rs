@@ -1,7 +1,7 @@
-//! The network of a run: a bridge, and at it a network namespace with an address for every member.
+//! The virtual network of a run: a bridge, one network namespace per member, and firewall rules.
 //!
-//! Clients and the observer sit at the bridge itself, with an address each, so that clients can be cut off while members
-//! are still observed. Nobody dials anything but these addresses.
+//! The clients and the observer have separate addresses on the bridge itself, so that clients can be partitioned while members
+//! are still observed. No other address is ever dialed.
 
 use std::io;
 use std::sync::Arc;

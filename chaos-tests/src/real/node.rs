@@ -1,4 +1,4 @@
-//! A member: its namespace, its disk, its process while it runs, and its log.
+//! One member: its namespace, disk, process and server log.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use super::address::Party;
-use super::cgroup::{ENTER, Group};
+use super::cgroup::{Cgroup, ENTER};
 use super::clock::Clock;
 use super::disk::Disk;
 use super::host::program;
@@ -67,7 +67,7 @@ pub struct Node {
     server: PathBuf,
     arguments: Vec<OsString>,
     environment: Vec<(OsString, OsString)>,
-    group: Option<Group>,
+    group: Option<Cgroup>,
     open_files: Option<u64>,
     observer: Dial,
     recorder: Recorder,
@@ -126,7 +126,7 @@ pub struct Layout {
     /// Variables of its environment.
     pub environment: Vec<(OsString, OsString)>,
     /// The control group it runs in, if it has one.
-    pub group: Option<Group>,
+    pub group: Option<Cgroup>,
     /// How many files it may have open, if not as many as the host allows.
     pub open_files: Option<u64>,
     /// How it is observed.
@@ -180,7 +180,7 @@ impl Node {
     }
 
     /// The control group it runs in, if it has one.
-    pub fn group(&self) -> Option<&Group> {
+    pub fn group(&self) -> Option<&Cgroup> {
         self.group.as_ref()
     }
 
@@ -207,7 +207,7 @@ impl Node {
         command
             .arg(enter)
             .args(["--", "sh", "-c", &script, "sh"])
-            .args(self.group.iter().flat_map(Group::directories))
+            .args(self.group.iter().flat_map(Cgroup::directories))
             .args(["--", "env"]);
         let clock = self.clock.iter().flat_map(Clock::environment);
         for (name, value) in self.environment.iter().cloned().chain(clock) {

@@ -1,4 +1,4 @@
-//! What this host can do to a cluster, found out by doing it, in a box.
+//! Detects which faults the host supports by trying each in a sandbox.
 
 use std::future::Future;
 use std::process::Stdio;
@@ -10,11 +10,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::process::Command;
 
 use super::address::Party;
-use super::cgroup::Group;
+use super::cgroup::Cgroup;
 use super::disk::Disk;
-use super::host::Ability;
+use super::host::Capability;
 use super::net::{self, Rule, between, duplicate};
-use super::sandbox::Boxed;
+use super::sandbox::Sandbox;
 use super::shaper::Shaper;
 use super::tool::run;
 use super::udp_probe::{self, KNOCK};
@@ -26,11 +26,11 @@ const FIRST: Party = Party::Member(1);
 const SECOND: Party = Party::Member(2);
 
 /// Everything that faults need, and whether it is here.
-pub async fn abilities(boxed: Boxed) -> Vec<Ability> {
+pub async fn abilities(sandbox: Sandbox) -> Vec<Capability> {
     let mut found = Vec::new();
     for name in NAMES {
-        let missing = missing(boxed, name).await;
-        found.push(Ability {
+        let missing = missing(sandbox, name).await;
+        found.push(Capability {
             name: name.to_owned(),
             missing,
         });
@@ -58,7 +58,7 @@ pub const NAMES: [&str; 15] = [
 ];
 
 /// Why the ability of this name is not here; nothing if it is.
-pub async fn missing(boxed: Boxed, name: &str) -> Option<String> {
+pub async fn missing(sandbox: Sandbox, name: &str) -> Option<String> {
     let tried = match name {
         "a network of its own" => on_a_network(async { Ok(()) }).await,
         "cuts and loss" => on_a_network(cuts()).await,
@@ -66,10 +66,10 @@ pub async fn missing(boxed: Boxed, name: &str) -> Option<String> {
         "delays" => on_a_network(delays()).await,
         "slow links" => on_a_network(slow_links()).await,
         "resets" => resets().await,
-        "power cuts on ext4" => on_a_disk(boxed, DiskKind::Ext4, cut_power).await,
-        "power cuts on XFS" => on_a_disk(boxed, DiskKind::Xfs, cut_power).await,
-        "hung disks" => on_a_disk(boxed, DiskKind::Ext4, hang).await,
-        "read-only disks" => on_a_disk(boxed, DiskKind::Ext4, turn_read_only).await,
+        "power cuts on ext4" => on_a_disk(sandbox, DiskKind::Ext4, cut_power).await,
+        "power cuts on XFS" => on_a_disk(sandbox, DiskKind::Xfs, cut_power).await,
+        "hung disks" => on_a_disk(sandbox, DiskKind::Ext4, hang).await,
+        "read-only disks" => on_a_disk(sandbox, DiskKind::Ext4, turn_read_only).await,
         "processor limits" => limits(|group| group.limit_cpu(Some(50))),
         "memory limits" => limits(|group| group.limit_memory(Some(1 << 30))),
         "slow and failing syncs" => traced_syncs().await,
@@ -102,11 +102,11 @@ async fn cuts() -> Result<()> {
 
 async fn repeats() -> Result<()> {
     let _rule = duplicate(&[1, 2], 100).await?;
-    let volley = udp_probe::Volley {
+    let burst = udp_probe::Burst {
         linger: true,
         ..KNOCK
     };
-    let seen = udp_probe::send(FIRST, SECOND, volley).await?;
+    let seen = udp_probe::send(FIRST, SECOND, burst).await?;
     ensure!(seen.again > 0, "packets do not come twice");
     Ok(())
 }
@@ -141,11 +141,11 @@ async fn resets() -> Result<()> {
 
 /// Does something with a disk whose place is told first.
 async fn on_a_disk<F: Future<Output = Result<()>>>(
-    boxed: Boxed,
+    sandbox: Sandbox,
     kind: DiskKind,
     what: impl FnOnce(Disk) -> F,
 ) -> Result<()> {
-    ensure!(boxed.privileged(), "only root may mount disks");
+    ensure!(sandbox.privileged(), "only root may mount disks");
     let home = tempfile::tempdir()?;
     let disk = Disk::make(&home.path().join("mount"), kind).await?;
     what(disk.context("no disk")?).await
@@ -177,8 +177,8 @@ async fn turn_read_only(disk: Disk) -> Result<()> {
 }
 
 /// Whether control groups can be made, and limited.
-fn limits(limit: impl FnOnce(&Group) -> io::Result<()>) -> Result<()> {
-    let group = Group::make(&format!("chaos-probe-{}", std::process::id()))?;
+fn limits(limit: impl FnOnce(&Cgroup) -> io::Result<()>) -> Result<()> {
+    let group = Cgroup::make(&format!("chaos-probe-{}", std::process::id()))?;
     let limited = limit(&group);
     group.remove();
     limited.context("control groups cannot be limited")

@@ -1,9 +1,9 @@
-//! The box: namespaces of the run's own for processes, mounts and the network. Nothing in it reaches anything outside, and
-//! everything in it ends with it, however it ends: members, mounts, loop devices, bridges and rules. Control groups belong to
-//! the host; a run removes its own, unless it is ended at once.
+//! The sandbox of a run: private PID, mount and network namespaces. Nothing inside can reach the outside, and all members,
+//! mounts, loop devices, bridges and firewall rules disappear with it, however it ends. Cgroups belong to the host; a run
+//! removes its own unless it is aborted.
 //!
-//! The command has a part of it become `unshare`, which starts it again inside and ends it when it ends itself, also by
-//! SIGKILL.
+//! The command spawns a child that execs `unshare`, which runs the command again inside the sandbox and kills it when `unshare`
+//! exits, even by SIGKILL.
 
 use std::fs;
 use std::io;
@@ -26,11 +26,11 @@ pub const EMPTY_INSIDE: [&str; 2] = [IN_MEMORY, "/dev/shm"];
 
 /// Says that this process is in a box; only [`enter`] makes it.
 #[derive(Debug, Clone, Copy)]
-pub struct Boxed {
+pub struct Sandbox {
     privileged: bool,
 }
 
-impl Boxed {
+impl Sandbox {
     /// Whether the box was made by root, who may mount disks and use control groups.
     pub fn privileged(self) -> bool {
         self.privileged
@@ -42,17 +42,17 @@ impl Boxed {
 ///
 /// # Errors
 /// This host has no namespaces to give, or the process claims to be in a box and is not.
-pub fn enter() -> Result<Boxed> {
+pub fn enter() -> Result<Sandbox> {
     if in_sandbox() {
         interrupt::listen()?;
         return settle();
     }
     let executable = std::env::current_exe().context("cannot find this program itself")?;
     let arguments = std::env::args_os().skip(1);
-    if !interrupt::is_part() {
+    if !interrupt::is_child() {
         // `unshare` keeps signals to itself.
-        let ended = interrupt::have(Command::new(executable).args(arguments))?;
-        let none = match interrupt::is_wished() {
+        let ended = interrupt::run_child(Command::new(executable).args(arguments))?;
+        let none = match interrupt::is_requested() {
             true => Outcome::Inconclusive,
             false => Outcome::HarnessError,
         };
@@ -104,7 +104,7 @@ fn network() -> io::Result<PathBuf> {
     fs::read_link("/proc/self/ns/net")
 }
 
-fn settle() -> Result<Boxed> {
+fn settle() -> Result<Sandbox> {
     let outside = std::env::var(INSIDE).unwrap_or_default();
     ensure!(
         network()?.to_string_lossy() != outside,
@@ -118,7 +118,7 @@ fn settle() -> Result<Boxed> {
     }
     fs::create_dir_all("/run/netns")?;
     run("ip", &["link", "set", "lo", "up"])?;
-    Ok(Boxed { privileged })
+    Ok(Sandbox { privileged })
 }
 
 /// Whether this is the user namespace the system started in, in which root is root.

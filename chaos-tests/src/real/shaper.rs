@@ -1,7 +1,6 @@
-//! Delays every packet between members, each for a time of its own, which also changes their order.
+//! Delays each packet between members by a random time, which also reorders packets.
 //!
-//! The kernel hands packets to this process by NFQUEUE and lets them pass when it is told to. Should this process end, they
-//! pass at once.
+//! The kernel queues the packets to this process with NFQUEUE. If the process exits, packets pass undelayed.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -41,7 +40,7 @@ impl Shaper {
     ///
     /// # Errors
     /// The kernel has no NFQUEUE, does not show bridged packets to it, or `iptables` is missing.
-    pub async fn install(delay: Duration, jitter: Duration, chance: SmallRng) -> Result<Self> {
+    pub async fn install(delay: Duration, jitter: Duration, rng: SmallRng) -> Result<Self> {
         static NEXT: AtomicU16 = AtomicU16::new(1);
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         std::fs::write("/proc/sys/net/bridge/bridge-nf-call-iptables", "1")
@@ -52,7 +51,7 @@ impl Shaper {
         let shape = Shape {
             delay,
             jitter,
-            chance,
+            rng,
             stop: stop.clone(),
             delayed: delayed.clone(),
         };
@@ -124,7 +123,7 @@ fn open(number: u16) -> std::io::Result<Queue> {
 struct Shape {
     delay: Duration,
     jitter: Duration,
-    chance: SmallRng,
+    rng: SmallRng,
     stop: Arc<AtomicBool>,
     delayed: Arc<AtomicU64>,
 }
@@ -147,7 +146,7 @@ impl Shape {
             match queue.recv() {
                 Ok(packet) => {
                     let least = self.delay.saturating_sub(self.jitter);
-                    let delay = self.chance.random_range(least..=self.delay + self.jitter);
+                    let delay = self.rng.random_range(least..=self.delay + self.jitter);
                     number += 1;
                     held.insert((Instant::now() + delay, number), packet);
                     self.delayed.fetch_add(1, Ordering::Relaxed);

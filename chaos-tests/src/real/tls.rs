@@ -1,4 +1,4 @@
-//! Certificates of a run in which everybody has to show one: members to each other and to clients, clients to members.
+//! Certificates for runs with mutual TLS between members and with clients.
 
 use std::io;
 use std::net::Ipv4Addr;

@@ -1,4 +1,4 @@
-//! Programs of the host, run to their end.
+//! Runs the host's command-line tools to completion.
 
 use std::process::Stdio;
 use std::time::Duration;

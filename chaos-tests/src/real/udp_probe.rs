@@ -1,6 +1,4 @@
-//! Datagrams sent from one party to another, to see what the network does to them.
-//!
-//! They belong to nobody's protocol, so they show the state of a path whatever the servers at its ends do.
+//! UDP probes that measure loss, duplication, reordering and delay on a path, independently of the servers at its ends.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -18,7 +16,7 @@ use super::address::Party;
 
 /// How datagrams are sent.
 #[derive(Debug, Clone, Copy)]
-pub struct Volley {
+pub struct Burst {
     /// How many.
     pub count: u32,
     /// The time between two of them.
@@ -32,7 +30,7 @@ pub struct Volley {
 }
 
 /// A few, to see whether a path is open.
-pub const KNOCK: Volley = Volley {
+pub const KNOCK: Burst = Burst {
     count: 3,
     gap: Duration::from_millis(10),
     bytes: 16,
@@ -42,7 +40,7 @@ pub const KNOCK: Volley = Volley {
 
 /// What came of them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Crossing {
+pub struct ProbeResult {
     /// How many were sent.
     pub sent: u32,
     /// How many of them arrived.
@@ -57,7 +55,7 @@ pub struct Crossing {
     pub took: Duration,
 }
 
-impl Crossing {
+impl ProbeResult {
     /// How long half of them took at most.
     pub fn median(&self) -> Duration {
         let mut delays = self.delays.clone();
@@ -67,40 +65,40 @@ impl Crossing {
 }
 
 /// Sends datagrams and waits for them.
-pub async fn send(from: Party, to: Party, volley: Volley) -> Result<Crossing> {
+pub async fn send(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
     let (answer, answered) = oneshot::channel();
     // A thread of its own: it changes its network namespace and must not be used for anything else after that.
     thread::Builder::new()
         .name("crossing".into())
-        .spawn(move || answer.send(cross(from, to, volley)))?;
+        .spawn(move || answer.send(cross(from, to, burst)))?;
     answered.await.context("the probing thread is gone")?
 }
 
-fn cross(from: Party, to: Party, volley: Volley) -> Result<Crossing> {
+fn cross(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
     let home = File::open("/proc/thread-self/ns/net")?;
     let receiver = socket(to, &home)?;
     let sender = socket(from, &home)?;
     sender.connect(receiver.local_addr()?)?;
     let began = Instant::now();
     let mut seen = BTreeSet::new();
-    let mut result = Crossing::default();
+    let mut result = ProbeResult::default();
     let mut next = began;
-    let end = began + volley.gap * volley.count + volley.patience;
+    let end = began + burst.gap * burst.count + burst.patience;
     loop {
         let now = Instant::now();
-        if now >= next && result.sent < volley.count {
-            let mut datagram = vec![0; volley.bytes.max(16)];
+        if now >= next && result.sent < burst.count {
+            let mut datagram = vec![0; burst.bytes.max(16)];
             datagram[..8].copy_from_slice(&u64::from(result.sent).to_be_bytes());
             let under_way = u64::try_from(began.elapsed().as_nanos())?;
             datagram[8..16].copy_from_slice(&under_way.to_be_bytes());
             // A full queue or a refusal is a datagram that does not arrive.
             let _ = sender.send(&datagram);
             result.sent += 1;
-            next += volley.gap;
+            next += burst.gap;
             continue;
         }
-        let all = result.sent == volley.count;
-        if now >= end || (all && result.arrived == volley.count && !volley.linger) {
+        let all = result.sent == burst.count;
+        if now >= end || (all && result.arrived == burst.count && !burst.linger) {
             return Ok(result);
         }
         let until = if all { end } else { next.min(end) };

@@ -1,4 +1,4 @@
-//! Waiting for what the kernel or a member does in its own time, and tells nobody.
+//! Polls for conditions that have no notification.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What many runs amount to.
+//! Aggregates and formats the results of many runs.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

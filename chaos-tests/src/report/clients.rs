@@ -1,4 +1,4 @@
-//! Clients drawn: a row for each, coloured by what came of its operations, one colour a pixel.
+//! SVG rows of client operations, colored by outcome.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -1,4 +1,4 @@
-//! Latency and throughput drawn.
+//! SVG plots of latency and throughput.
 
 use std::fmt::Write as _;
 

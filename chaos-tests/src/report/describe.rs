@@ -1,4 +1,4 @@
-//! Plans, faults, requests and answers in words.
+//! Human-readable descriptions of plans, faults, requests and responses.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! What shows a violation: its operations with requests and answers, the watchers, and the logs around it.
+//! The evidence for each violation in the HTML report: operations, watch steps and nearby server log lines.
 
 use std::collections::{BTreeMap, BTreeSet};
 

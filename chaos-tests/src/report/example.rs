@@ -1,4 +1,4 @@
-//! A run as it might have been, for the tests of what is made from runs.
+//! A synthetic run, used as the fixture of the report tests.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::{Event, KeyValue};
@@ -12,7 +12,7 @@ use crate::history::{
 };
 use crate::plan::Target::{Follower, Leader, Minority};
 use crate::plan::{DiskKind, Fault, Gate, Load, Plan, PlannedFault, Server, Workload};
-use crate::run::{Made, Run};
+use crate::run::{Run, RunMode};
 use crate::seed;
 use crate::verdict::{Judgement, Verdict, Violation};
 
@@ -37,7 +37,7 @@ pub fn run() -> (Plan, History) {
 /// The same, as it lies on a disk.
 pub fn on_disk(directory: &std::path::Path) -> Run {
     let (plan, history) = run();
-    let made = Made::Real {
+    let made = RunMode::Real {
         server: "target/release/batond".into(),
         version: "0.1.0".into(),
         began_unix_us: 1_767_323_045_000_000,
@@ -271,7 +271,7 @@ fn members(records: &mut Vec<Record>) {
 }
 
 fn operations(records: &mut Vec<Record>) {
-    let mut chance = seed::stream(7, "example");
+    let mut rng = seed::stream(7, "example");
     let mut clients = Vec::new();
     for (workload, count) in [("register", 6), ("lock", 4), ("lease", 4)] {
         clients.extend((0..count).map(|_| (workload, SECOND)));
@@ -288,9 +288,9 @@ fn operations(records: &mut Vec<Record>) {
         if at > 21 * SECOND {
             break;
         }
-        let member = chance.random_range(1..=3);
-        let (took, outcome) = fate(&mut chance, member, at);
-        let request = request(&mut chance, workload, id);
+        let member = rng.random_range(1..=3);
+        let (took, outcome) = fate(&mut rng, member, at);
+        let request = request(&mut rng, workload, id);
         let outcome = match outcome {
             None => Outcome::Ok(answer(&request, at, id)),
             Some(outcome) => outcome,
@@ -310,7 +310,7 @@ fn operations(records: &mut Vec<Record>) {
             numbers[who] = next_number;
             next_number += 1;
         }
-        clients[who].1 = at + took + chance.random_range(1..20 * MS);
+        clients[who].1 = at + took + rng.random_range(1..20 * MS);
     }
     let id = u64::MAX;
     records.push(Record::Operation(Operation {
@@ -330,7 +330,7 @@ fn operations(records: &mut Vec<Record>) {
     }));
 }
 
-fn fate(chance: &mut SmallRng, member: Member, at: Nanos) -> (Nanos, Option<Outcome>) {
+fn fate(rng: &mut SmallRng, member: Member, at: Nanos) -> (Nanos, Option<Outcome>) {
     let error = |code: Code, message: &str| Error {
         code: code as i32,
         message: message.into(),
@@ -353,19 +353,19 @@ fn fate(chance: &mut SmallRng, member: Member, at: Nanos) -> (Nanos, Option<Outc
     }
     let slow = (6000..9100).contains(&ms);
     let base = if slow { 60 * MS } else { MS };
-    let tail = chance.random_range(0.0..1.0_f64).powi(6);
+    let tail = rng.random_range(0.0..1.0_f64).powi(6);
     (
-        base + chance.random_range(0..2 * MS) + (40.0 * MS as f64 * tail) as u64,
+        base + rng.random_range(0..2 * MS) + (40.0 * MS as f64 * tail) as u64,
         None,
     )
 }
 
-fn request(chance: &mut SmallRng, workload: &str, id: u64) -> Request {
-    let key = format!("{workload}/{}", chance.random_range(0..4));
+fn request(rng: &mut SmallRng, workload: &str, id: u64) -> Request {
+    let key = format!("{workload}/{}", rng.random_range(0..4));
     if workload == "lease" {
         return pb::LeaseKeepAliveRequest { id: 0x1234 }.into();
     }
-    if chance.random_bool(0.5) {
+    if rng.random_bool(0.5) {
         return pb::RangeRequest {
             key: key.into(),
             ..Default::default()

@@ -1,10 +1,10 @@
-//! Lines of the members' logs around a moment of the run.
+//! Extracts the server log lines around a point in time.
 
 use std::fs;
 use std::time::UNIX_EPOCH;
 
 use crate::history::{Member, Nanos};
-use crate::run::{Made, Run};
+use crate::run::{Run, RunMode};
 
 /// How far around a moment lines are shown.
 const AROUND: Nanos = 2_000_000_000;
@@ -13,7 +13,7 @@ const LINES_MAX: usize = 300;
 
 /// A line of a log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Line {
+pub struct LogLine {
     /// When it was written, by the clock of the run.
     pub at: Nanos,
     /// By whom.
@@ -25,13 +25,13 @@ pub struct Line {
 /// The logs of all members, by time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Logs {
-    lines: Vec<Line>,
+    lines: Vec<LogLine>,
 }
 
 impl Logs {
     /// Reads the logs that there are. A line without a time belongs to the one before it.
     pub fn of(run: &Run) -> Self {
-        let Made::Real { began_unix_us, .. } = run.made else {
+        let RunMode::Real { began_unix_us, .. } = run.made else {
             return Self::default();
         };
         let mut lines = Vec::new();
@@ -42,7 +42,7 @@ impl Logs {
                 if let Some(stamp) = stamp(text) {
                     at = stamp.saturating_sub(began_unix_us) * 1000;
                 }
-                lines.push(Line {
+                lines.push(LogLine {
                     at,
                     member,
                     text: text.to_owned(),
@@ -54,7 +54,7 @@ impl Logs {
     }
 
     /// Lines within two seconds of a moment.
-    pub fn around(&self, at: Nanos) -> &[Line] {
+    pub fn around(&self, at: Nanos) -> &[LogLine] {
         let from = self
             .lines
             .partition_point(|line| line.at < at.saturating_sub(AROUND));

@@ -1,4 +1,4 @@
-//! What is left of a run for people: a page, a text, a script.
+//! The reports of a run: HTML page, terminal text, JSON summary and reproduction script.
 
 pub mod campaign;
 pub mod describe;

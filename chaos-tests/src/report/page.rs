@@ -1,4 +1,4 @@
-//! The report: one page with everything in it, readable without a network.
+//! The self-contained HTML report.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::report::text::meaning;
 use crate::report::timeline::{Band, Effect, Timeline};
 use crate::report::totals::{self, Totals};
 use crate::report::{describe, evidence, repro, svg};
-use crate::run::{Made, Run};
+use crate::run::{Run, RunMode};
 use crate::verdict::{Judgement, Outcome, Verdict};
 
 /// The whole page.
@@ -59,13 +59,13 @@ fn class(outcome: Outcome) -> &'static str {
 
 fn head(run: &Run, verdict: &Verdict, totals: &Totals) -> Markup {
     let (how, version) = match &run.made {
-        Made::Real {
+        RunMode::Real {
             server, version, ..
         } => {
             let name = server.file_name().unwrap_or_default().to_string_lossy();
             (format!("real processes of {name}"), Some(version))
         }
-        Made::Simulated => ("simulation".into(), None),
+        RunMode::Simulated => ("simulation".into(), None),
     };
     let seed = format!("seed {}", run.plan.seed);
     let class = class(verdict.outcome);
@@ -285,8 +285,8 @@ fn again(run: &Run) -> Markup {
         pre { "chaos " (repro::replay(&run.made)) "\nchaos shrink .\nchaos check ." }
         p.soft {
             @match run.made {
-                Made::Real { .. } => "The plan is made again as it is. What real processes make of it differs from run to run.",
-                Made::Simulated => "The same plan makes the same run.",
+                RunMode::Real { .. } => "The plan is made again as it is. What real processes make of it differs from run to run.",
+                RunMode::Simulated => "The same plan makes the same run.",
             }
         }
         details { summary { "The plan" } pre { (plan) } }

@@ -1,14 +1,14 @@
-//! The script that makes a run again.
+//! Generates the shell script that reproduces a run.
 
 use std::path::Path;
 
-use crate::run::{Made, Run};
+use crate::run::{Run, RunMode};
 
 /// What `chaos` is asked for to make a run again, from the directory that holds it.
-pub fn replay(made: &Made) -> String {
+pub fn replay(made: &RunMode) -> String {
     match made {
-        Made::Real { server, .. } => format!("replay --bin {} plan.json", quoted(server)),
-        Made::Simulated => "replay plan.json".into(),
+        RunMode::Real { server, .. } => format!("replay --bin {} plan.json", quoted(server)),
+        RunMode::Simulated => "replay plan.json".into(),
     }
 }
 
@@ -16,12 +16,12 @@ pub fn replay(made: &Made) -> String {
 pub fn script(run: &Run) -> String {
     let what = run.plan.name.replace(char::is_control, " ");
     let how = match &run.made {
-        Made::Real { version, .. } => format!(
+        RunMode::Real { version, .. } => format!(
             "# The server said of itself: {}\n\
              # Real processes do not do the same twice: the plan is the same, the interleaving is not. Try it some times.\n",
             version.replace(char::is_control, " ")
         ),
-        Made::Simulated => "# In simulation the same plan makes the same run.\n".into(),
+        RunMode::Simulated => "# In simulation the same plan makes the same run.\n".into(),
     };
     let chaos = std::env::current_exe().ok();
     let chaos = chaos.filter(|program| program.ends_with("chaos"));

@@ -1,4 +1,4 @@
-//! The timeline drawn: faults, members, clients, latency and throughput under one another, by one scale of time.
+//! The SVG timeline: faults, members, clients, latency and throughput on one time axis.
 
 use std::collections::BTreeSet;
 

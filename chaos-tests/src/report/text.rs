@@ -1,4 +1,4 @@
-//! The verdict and the timeline as text, for terminals and logs of builds.
+//! The verdict and timeline as plain text, for terminals and CI logs.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

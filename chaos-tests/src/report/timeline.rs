@@ -1,4 +1,4 @@
-//! What a timeline shows, before it is drawn: bands of faults, lanes of members, lanes of clients.
+//! The data behind the text and SVG timelines: fault bands, member lanes and client rows.
 
 use std::collections::BTreeMap;
 

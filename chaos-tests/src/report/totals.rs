@@ -1,4 +1,4 @@
-//! What a run amounts to, in numbers.
+//! Summary statistics of a run.
 
 use std::collections::BTreeMap;
 

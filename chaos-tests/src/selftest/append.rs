@@ -1,4 +1,4 @@
-//! Mutations about lists that are appended to.
+//! History mutations of the list-append workload.
 
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
@@ -28,10 +28,10 @@ mutations! {
 /// Lets `change` have the lists that operations read, until it says that it changed one.
 fn change_list(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     mut change: impl FnMut(&Operation, &Bytes, &mut Vec<String>) -> bool,
 ) -> bool {
-    change_answer(history, chance, |operation, answer| {
+    change_answer(history, rng, |operation, answer| {
         lists(answer).any(|(key, value)| {
             let text = String::from_utf8_lossy(value).into_owned();
             let mut elements: Vec<String> = text.split(',').map(str::to_owned).collect();
@@ -56,8 +56,8 @@ fn lists(answer: &mut Answer) -> impl Iterator<Item = (&Bytes, &mut Bytes)> {
         .map(|kv| (&kv.key, &mut kv.value))
 }
 
-fn lose(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_list(history, chance, |_, _, list| {
+fn lose(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_list(history, rng, |_, _, list| {
         let long = list.len() > 2;
         if long {
             list.remove(0);
@@ -66,23 +66,23 @@ fn lose(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn repeat(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_list(history, chance, |_, _, list| {
+fn repeat(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_list(history, rng, |_, _, list| {
         let last = list.last().cloned();
         list.extend(last);
         true
     })
 }
 
-fn invent(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_list(history, chance, |_, _, list| {
+fn invent(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_list(history, rng, |_, _, list| {
         list.push("77".into());
         true
     })
 }
 
-fn swap(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_list(history, chance, |_, _, list| {
+fn swap(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_list(history, rng, |_, _, list| {
         let long = list.len() > 2;
         if long {
             list.swap(0, 1);
@@ -123,9 +123,9 @@ fn read(history: &History) -> Vec<String> {
     elements
 }
 
-fn refuse(history: &mut History, chance: &mut SmallRng) -> bool {
+fn refuse(history: &mut History, rng: &mut SmallRng) -> bool {
     let read = read(history);
-    let drawn = draw(history, chance, |operation| {
+    let drawn = draw(history, rng, |operation| {
         appended(operation)
             .iter()
             .any(|(_, element)| read.contains(element))
@@ -137,7 +137,7 @@ fn refuse(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn read_old(history: &mut History, chance: &mut SmallRng) -> bool {
+fn read_old(history: &mut History, rng: &mut SmallRng) -> bool {
     let appends: Vec<(u64, String)> = history
         .operations
         .iter()
@@ -147,7 +147,7 @@ fn read_old(history: &mut History, chance: &mut SmallRng) -> bool {
                 .map(|(_, element)| (operation.returned, element))
         })
         .collect();
-    change_list(history, chance, |operation, _, list| {
+    change_list(history, rng, |operation, _, list| {
         let stale = list.len() > 1
             && list.last().is_some_and(|last| {
                 appends
@@ -162,14 +162,14 @@ fn read_old(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// Of a read of two lists that both end with what one transaction appended, one is as before it.
-fn skew(history: &mut History, chance: &mut SmallRng) -> bool {
+fn skew(history: &mut History, rng: &mut SmallRng) -> bool {
     let pairs: Vec<Vec<(Bytes, String)>> = history
         .operations
         .iter()
         .map(appended)
         .filter(|appended| appended.len() > 1)
         .collect();
-    change_answer(history, chance, |operation, answer| {
+    change_answer(history, rng, |operation, answer| {
         let reads_only = match &operation.request {
             Request::Txn(request) => request
                 .success

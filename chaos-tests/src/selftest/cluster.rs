@@ -1,4 +1,4 @@
-//! Mutations about leaders, hashes and how a cluster serves in the end.
+//! History mutations of leadership, state hashes and liveness.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,12 +37,12 @@ mutations! {
     }
 }
 
-fn any_member(chance: &mut SmallRng) -> Member {
-    chance.random_range(1..=3)
+fn any_member(rng: &mut SmallRng) -> Member {
+    rng.random_range(1..=3)
 }
 
 /// Who follows the leader of a term says that it leads, too, for as long as it applies more.
-fn two_leaders(history: &mut History, chance: &mut SmallRng) -> bool {
+fn two_leaders(history: &mut History, rng: &mut SmallRng) -> bool {
     let mut told: BTreeMap<(u64, bool, Member), BTreeSet<u64>> = BTreeMap::new();
     for step in &history.members {
         if let MemberEvent::Status {
@@ -64,7 +64,7 @@ fn two_leaders(history: &mut History, chance: &mut SmallRng) -> bool {
     let followers = told
         .keys()
         .filter(|(term, leads, follower)| !leads && another_leads(*term, *follower));
-    let Some((of, _, follower)) = followers.choose(chance) else {
+    let Some((of, _, follower)) = followers.choose(rng) else {
         return false;
     };
     for step in history
@@ -84,7 +84,7 @@ fn two_leaders(history: &mut History, chance: &mut SmallRng) -> bool {
 /// Changes the term and the applied index that a member tells which had told some since it was started.
 fn go_back(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     change: impl FnOnce(&mut u64, &mut u64),
 ) -> bool {
     let mut told: BTreeMap<Member, usize> = BTreeMap::new();
@@ -106,20 +106,20 @@ fn go_back(
             _ => {}
         }
     }
-    let drawn = later.into_iter().choose(chance);
+    let drawn = later.into_iter().choose(rng);
     drawn.map(|(term, applied)| change(term, applied)).is_some()
 }
 
-fn term_back(history: &mut History, chance: &mut SmallRng) -> bool {
-    go_back(history, chance, |term, _| *term = 0)
+fn term_back(history: &mut History, rng: &mut SmallRng) -> bool {
+    go_back(history, rng, |term, _| *term = 0)
 }
 
-fn applied_back(history: &mut History, chance: &mut SmallRng) -> bool {
-    go_back(history, chance, |_, applied| *applied = 0)
+fn applied_back(history: &mut History, rng: &mut SmallRng) -> bool {
+    go_back(history, rng, |_, applied| *applied = 0)
 }
 
 /// Draws what the state of a member was after an entry of which another one tells as well.
-fn compared_hash(history: &History, chance: &mut SmallRng) -> Option<(MemberStep, u64)> {
+fn compared_hash(history: &History, rng: &mut SmallRng) -> Option<(MemberStep, u64)> {
     let mut told: BTreeMap<u64, BTreeSet<Member>> = BTreeMap::new();
     let mut hashes = Vec::new();
     for step in &history.members {
@@ -131,12 +131,12 @@ fn compared_hash(history: &History, chance: &mut SmallRng) -> Option<(MemberStep
     let compared = hashes
         .into_iter()
         .filter(|(_, index)| told[index].len() > 1);
-    let drawn = compared.choose(chance);
+    let drawn = compared.choose(rng);
     drawn.map(|(step, index)| (step.clone(), index))
 }
 
-fn states_part(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((parts, from)) = compared_hash(history, chance) else {
+fn states_part(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((parts, from)) = compared_hash(history, rng) else {
         return false;
     };
     for step in &mut history.members {
@@ -150,8 +150,8 @@ fn states_part(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn applied_otherwise(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((mut again, _)) = compared_hash(history, chance) else {
+fn applied_otherwise(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((mut again, _)) = compared_hash(history, rng) else {
         return false;
     };
     again.at = fault_spans::end(history) + 1;
@@ -165,10 +165,10 @@ fn applied_otherwise(history: &mut History, chance: &mut SmallRng) -> bool {
 /// Changes an answer that a drawn member gave in the end.
 fn change_final(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     change: impl Fn(&mut Answer) -> bool,
 ) -> bool {
-    let member = any_member(chance);
+    let member = any_member(rng);
     let mut changed = false;
     for op in &mut history.operations {
         if op.workload == FINAL
@@ -181,8 +181,8 @@ fn change_final(
     changed
 }
 
-fn keys_part(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_final(history, chance, |answer| match answer {
+fn keys_part(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_final(history, rng, |answer| match answer {
         Answer::HashKv(answer) => {
             answer.hash ^= 1;
             true
@@ -191,8 +191,8 @@ fn keys_part(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn another_leader(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_final(history, chance, |answer| match answer {
+fn another_leader(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_final(history, rng, |answer| match answer {
         Answer::Status(status) => {
             status.leader += 1;
             true
@@ -210,8 +210,8 @@ fn no_leader(history: &mut History, _: &mut SmallRng) -> bool {
     true
 }
 
-fn stays_behind(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_final(history, chance, |answer| match answer {
+fn stays_behind(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_final(history, rng, |answer| match answer {
         Answer::Status(status) => {
             if let Some(header) = &mut status.header {
                 header.revision -= 7;
@@ -222,9 +222,9 @@ fn stays_behind(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn too_late(history: &mut History, chance: &mut SmallRng) -> bool {
+fn too_late(history: &mut History, rng: &mut SmallRng) -> bool {
     const TOO_LONG: Nanos = 60_000_000_000;
-    let member = any_member(chance);
+    let member = any_member(rng);
     let mut answers = history
         .operations
         .iter_mut()
@@ -242,9 +242,9 @@ fn too_late(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn hangs(history: &mut History, chance: &mut SmallRng) -> bool {
+fn hangs(history: &mut History, rng: &mut SmallRng) -> bool {
     const SECOND: Nanos = 1_000_000_000;
-    let member = any_member(chance);
+    let member = any_member(rng);
     let is_put = |op: &&Operation| op.member == member && matches!(op.request, Request::Put(_));
     let Some(put) = history.operations.iter().find(is_put).cloned() else {
         return false;
@@ -260,8 +260,8 @@ fn hangs(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn blind_witness(history: &mut History, chance: &mut SmallRng) -> bool {
-    let member = any_member(chance);
+fn blind_witness(history: &mut History, rng: &mut SmallRng) -> bool {
+    let member = any_member(rng);
     let writes = history.answered().filter_map(|(op, answer)| match answer {
         Answer::Put(_) if op.workload == FINAL => Some(answer.header().revision),
         _ => None,

@@ -1,4 +1,4 @@
-//! Mutations about leases, locks, elections, queues and barriers.
+//! History mutations of leases, locks, elections, queues and barriers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::check::creators::Creators;
 use crate::check::deleters::{Deleters, place};
 use crate::check::lease::account::accounts;
 use crate::check::timing::Timing;
-use crate::check::wait_queue::{Place, lines};
+use crate::check::wait_queue::{Waiter, lines};
 use crate::check::{
     barrier, effects, election, event_log, exclusion, lease, queue, renewals, waiters,
 };
@@ -90,7 +90,7 @@ mutations! {
 // Finding things.
 
 /// Draws a lease that ended by itself, with so many keys or more, and the revision at which it did.
-fn expired(history: &History, chance: &mut SmallRng, keys: usize) -> Option<(i64, i64)> {
+fn expired(history: &History, rng: &mut SmallRng, keys: usize) -> Option<(i64, i64)> {
     let (accounts, deleters) = (accounts(history), Deleters::of(history));
     let (model, timing) = (model(history), Timing::of(history));
     let mut ends: BTreeMap<(i64, i64), usize> = BTreeMap::new();
@@ -107,34 +107,34 @@ fn expired(history: &History, chance: &mut SmallRng, keys: usize) -> Option<(i64
         }
     }
     let ends = ends.into_iter().filter(|(_, gone)| *gone >= keys);
-    ends.map(|(end, _)| end).choose(chance)
+    ends.map(|(end, _)| end).choose(rng)
 }
 
 /// Draws a place of a line of locks that had to wait and came to be first.
 fn waited(
     history: &History,
-    chance: &mut SmallRng,
-    wanted: impl Fn(&Place) -> bool,
-) -> Option<Place> {
+    rng: &mut SmallRng,
+    wanted: impl Fn(&Waiter) -> bool,
+) -> Option<Waiter> {
     let lines = lines(&event_log::gather(history), workload::lock::LINES);
     let places = lines.values().flat_map(|line| &line.places);
     let waited = places.filter(|place| place.first.is_some_and(|first| first > place.token));
-    waited.filter(|place| wanted(place)).choose(chance).cloned()
+    waited.filter(|place| wanted(place)).choose(rng).cloned()
 }
 
 /// Draws a wait that was given up before its turn, and the place that its key had.
 fn given_up(
     history: &History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     prefix: &str,
-    wanted: impl Fn(&Operation, &Place) -> bool,
-) -> Option<(usize, Place)> {
+    wanted: impl Fn(&Operation, &Waiter) -> bool,
+) -> Option<(usize, Waiter)> {
     let (lines, timing) = (
         lines(&event_log::gather(history), prefix),
         Timing::of(history),
     );
     let places = lines.values().flat_map(|line| &line.places);
-    let left: Vec<&Place> = places.filter(|place| place.first.is_none()).collect();
+    let left: Vec<&Waiter> = places.filter(|place| place.first.is_none()).collect();
     let waits = history
         .operations
         .iter()
@@ -145,7 +145,7 @@ fn given_up(
                 Request::Campaign(request) => place(&request.name, request.lease),
                 _ => return None,
             };
-            let made = |place: &Place| {
+            let made = |place: &Waiter| {
                 timing.not_before(place.token) <= op.returned
                     && op.called <= timing.known(place.token)
             };
@@ -153,7 +153,7 @@ fn given_up(
             let own = own.find(|place| wanted(op, place))?;
             matches!(op.outcome, Outcome::Unknown(_)).then(|| (at, (*own).clone()))
         });
-    waits.choose(chance)
+    waits.choose(rng)
 }
 
 /// The event of the witnesses at a revision whose key begins with `prefix`.
@@ -178,13 +178,13 @@ fn change_event(
 /// Draws an event of the witnesses.
 fn draw_event(
     history: &History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     wanted: impl Fn(&Event, &KeyValue) -> bool,
 ) -> Option<KeyValue> {
     let gathered = event_log::gather(history);
     let events = gathered.revisions.iter().flat_map(|seen| &seen.events);
     let wanted = events.filter(|event| event.kv.as_ref().is_some_and(|kv| wanted(event, kv)));
-    wanted.choose(chance).and_then(|event| event.kv.clone())
+    wanted.choose(rng).and_then(|event| event.kv.clone())
 }
 
 /// Longer than any run, so that nothing that went wrong in it excuses what comes so late.
@@ -259,8 +259,8 @@ fn repeat(history: &mut History, at: usize) {
 
 // Leases.
 
-fn end_early(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((lease, revision)) = expired(history, chance, 1) else {
+fn end_early(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((lease, revision)) = expired(history, rng, 1) else {
         return false;
     };
     let known = Timing::of(history).known(revision);
@@ -275,16 +275,16 @@ fn end_early(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn end_late(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((_, revision)) = expired(history, chance, 1) else {
+fn end_late(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((_, revision)) = expired(history, rng, 1) else {
         return false;
     };
     delay_revision(history, revision);
     true
 }
 
-fn leave_key(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((_, revision)) = expired(history, chance, 2) else {
+fn leave_key(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((_, revision)) = expired(history, rng, 2) else {
         return false;
     };
     change_events(history, |events| {
@@ -296,9 +296,9 @@ fn leave_key(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn renew_revoked(history: &mut History, chance: &mut SmallRng) -> bool {
+fn renew_revoked(history: &mut History, rng: &mut SmallRng) -> bool {
     let accounts = accounts(history);
-    change_answer(history, chance, |op, answer| match answer {
+    change_answer(history, rng, |op, answer| match answer {
         Answer::LeaseKeepAlive(answer) if answer.ttl == 0 => {
             let gone = accounts.get(&answer.id).and_then(|account| {
                 let revoked = account
@@ -319,7 +319,7 @@ fn renew_revoked(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn refuse_timely_renewal(history: &mut History, chance: &mut SmallRng) -> bool {
+fn refuse_timely_renewal(history: &mut History, rng: &mut SmallRng) -> bool {
     // Faults and leader changes would excuse the expiry.
     history.faults.clear();
     history.members.clear();
@@ -327,7 +327,7 @@ fn refuse_timely_renewal(history: &mut History, chance: &mut SmallRng) -> bool {
         .operations
         .retain(|op| !matches!(op.outcome, Outcome::Failed(_)));
     let accounts = accounts(history);
-    change_answer(history, chance, |op, answer| match answer {
+    change_answer(history, rng, |op, answer| match answer {
         Answer::LeaseKeepAlive(answer) if answer.ttl > 0 => {
             let is_timely = accounts.get(&answer.id).is_some_and(|account| {
                 let until = account.promised_before(op.called).unwrap_or_default();
@@ -344,8 +344,8 @@ fn refuse_timely_renewal(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn say_gone(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_left(history, chance, |answer| {
+fn say_gone(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_left(history, rng, |answer| {
         answer.ttl = -1;
         answer.granted_ttl = 0;
     })
@@ -354,12 +354,12 @@ fn say_gone(history: &mut History, chance: &mut SmallRng) -> bool {
 /// Changes what a member says is left of a lease that certainly has a second or more.
 fn change_left(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     change: impl Fn(&mut pb::LeaseTimeToLiveResponse),
 ) -> bool {
     const SECOND: Nanos = 1_000_000_000;
     let accounts = accounts(history);
-    change_answer(history, chance, |op, answer| match answer {
+    change_answer(history, rng, |op, answer| match answer {
         Answer::LeaseTimeToLive(answer) if answer.ttl > 0 => {
             let lives = accounts.get(&answer.id).is_some_and(|account| {
                 let until = account.promised_before(op.called).unwrap_or_default();
@@ -376,17 +376,17 @@ fn change_left(
     })
 }
 
-fn say_less(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_left(history, chance, |answer| answer.ttl = 0)
+fn say_less(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_left(history, rng, |answer| answer.ttl = 0)
 }
 
-fn say_longer(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_left(history, chance, |answer| answer.granted_ttl += 1)
+fn say_longer(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_left(history, rng, |answer| answer.granted_ttl += 1)
 }
 
-fn grant_twice(history: &mut History, chance: &mut SmallRng) -> bool {
+fn grant_twice(history: &mut History, rng: &mut SmallRng) -> bool {
     let is_grant = |op: &Operation| matches!(op.outcome, Outcome::Ok(Answer::LeaseGrant(_)));
-    match draw(history, chance, is_grant) {
+    match draw(history, rng, is_grant) {
         Some(at) => {
             repeat(history, at);
             true
@@ -395,7 +395,7 @@ fn grant_twice(history: &mut History, chance: &mut SmallRng) -> bool {
     }
 }
 
-fn list_less(history: &mut History, chance: &mut SmallRng) -> bool {
+fn list_less(history: &mut History, rng: &mut SmallRng) -> bool {
     let accounts = accounts(history);
     let started: Vec<(u64, Nanos)> = history
         .members
@@ -403,7 +403,7 @@ fn list_less(history: &mut History, chance: &mut SmallRng) -> bool {
         .filter(|step| matches!(step.event, MemberEvent::Started { .. }))
         .map(|step| (step.member, step.at))
         .collect();
-    change_answer(history, chance, |op, answer| {
+    change_answer(history, rng, |op, answer| {
         let Answer::LeaseLeases(list) = answer else {
             return false;
         };
@@ -427,8 +427,8 @@ fn list_less(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn put_under_ended(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((lease, _)) = expired(history, chance, 1) else {
+fn put_under_ended(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((lease, _)) = expired(history, rng, 1) else {
         return false;
     };
     add_revision(history, |draft| {
@@ -438,9 +438,9 @@ fn put_under_ended(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// Whoever waits is told that its lease ended, which lives on.
-fn take_place(history: &mut History, chance: &mut SmallRng) -> bool {
+fn take_place(history: &mut History, rng: &mut SmallRng) -> bool {
     let (accounts, timing) = (accounts(history), Timing::of(history));
-    let wanted = |op: &Operation, place: &Place| {
+    let wanted = |op: &Operation, place: &Waiter| {
         let gone = timing.known(place.end.unwrap_or(i64::MAX));
         accounts.get(&place.lease).is_some_and(|account| {
             let mut revoked = account.revocations.iter();
@@ -448,7 +448,7 @@ fn take_place(history: &mut History, chance: &mut SmallRng) -> bool {
                 && revoked.any(|r| r.acknowledged.is_some() && r.called > gone.max(op.returned))
         })
     };
-    let Some((at, _)) = given_up(history, chance, workload::lock::LINES, wanted) else {
+    let Some((at, _)) = given_up(history, rng, workload::lock::LINES, wanted) else {
         return false;
     };
     let told = Error::new(2, "mutex: session is expired");
@@ -459,7 +459,7 @@ fn take_place(history: &mut History, chance: &mut SmallRng) -> bool {
 // Locks.
 
 /// A hold and the next one of the same, by their places in the history.
-fn successive_holds(history: &History, chance: &mut SmallRng) -> Option<(usize, usize)> {
+fn successive_holds(history: &History, rng: &mut SmallRng) -> Option<(usize, usize)> {
     let holds = &history.holds;
     let counts = |at: &usize| holds[*at].from < holds[*at].until;
     let pairs = (0..holds.len()).filter(counts).flat_map(|first| {
@@ -472,28 +472,28 @@ fn successive_holds(history: &History, chance: &mut SmallRng) -> Option<(usize, 
         next.min_by_key(|next| holds[*next].from)
             .map(|next| (first, next))
     });
-    pairs.choose(chance)
+    pairs.choose(rng)
 }
 
-fn hold_both(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((first, next)) = successive_holds(history, chance) else {
+fn hold_both(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((first, next)) = successive_holds(history, rng) else {
         return false;
     };
     history.holds[first].until = history.holds[next].from + 1;
     true
 }
 
-fn token_back(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((first, next)) = successive_holds(history, chance) else {
+fn token_back(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((first, next)) = successive_holds(history, rng) else {
         return false;
     };
     history.holds[next].token = history.holds[first].token - 1;
     true
 }
 
-fn answer_gone(history: &mut History, chance: &mut SmallRng) -> bool {
+fn answer_gone(history: &mut History, rng: &mut SmallRng) -> bool {
     let end = event_log::gather(history).end();
-    change_answer(history, chance, |_, answer| match answer {
+    change_answer(history, rng, |_, answer| match answer {
         Answer::Lock(answer) => answer
             .header
             .as_mut()
@@ -503,7 +503,7 @@ fn answer_gone(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn answer_out_of_turn(history: &mut History, chance: &mut SmallRng) -> bool {
+fn answer_out_of_turn(history: &mut History, rng: &mut SmallRng) -> bool {
     let answered: BTreeSet<Bytes> = history
         .answered()
         .filter_map(|(_, answer)| match answer {
@@ -511,10 +511,10 @@ fn answer_out_of_turn(history: &mut History, chance: &mut SmallRng) -> bool {
             _ => None,
         })
         .collect();
-    let Some(waited) = waited(history, chance, |place| answered.contains(&place.key)) else {
+    let Some(waited) = waited(history, rng, |place| answered.contains(&place.key)) else {
         return false;
     };
-    change_answer(history, chance, |_, answer| match answer {
+    change_answer(history, rng, |_, answer| match answer {
         Answer::Lock(answer) if answer.key == waited.key => answer
             .header
             .as_mut()
@@ -524,8 +524,8 @@ fn answer_out_of_turn(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn answer_other(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |op, answer| match (&op.request, answer) {
+fn answer_other(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |op, answer| match (&op.request, answer) {
         (Request::Lock(request), Answer::Lock(answer)) => {
             answer.key = place(&request.name, request.lease + 1);
             true
@@ -534,16 +534,16 @@ fn answer_other(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn write_late(history: &mut History, chance: &mut SmallRng) -> bool {
+fn write_late(history: &mut History, rng: &mut SmallRng) -> bool {
     let prefix = workload::lock::RECORDS;
     let token = |kv: &KeyValue| {
         let mut parts = kv.value.split(|byte| *byte == b'/');
         parts.next().map(<[u8]>::to_vec)
     };
-    let Some(new) = draw_put(history, chance, prefix) else {
+    let Some(new) = draw_put(history, rng, prefix) else {
         return false;
     };
-    let old = draw_event(history, chance, |_, kv| {
+    let old = draw_event(history, rng, |_, kv| {
         kv.key == new.key && kv.mod_revision < new.mod_revision && token(kv) != token(&new)
     });
     let Some(old) = old else { return false };
@@ -553,12 +553,12 @@ fn write_late(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn lose_update(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_update(history: &mut History, rng: &mut SmallRng) -> bool {
     let fenced = history
         .effects
         .iter_mut()
         .filter(|effect| effect.fenced && effect.accepted);
-    match fenced.choose(chance) {
+    match fenced.choose(rng) {
         Some(effect) => {
             effect.found += 1;
             true
@@ -567,7 +567,7 @@ fn lose_update(history: &mut History, chance: &mut SmallRng) -> bool {
     }
 }
 
-fn lose_hold(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_hold(history: &mut History, rng: &mut SmallRng) -> bool {
     let (deleters, timing) = (Deleters::of(history), Timing::of(history));
     let gathered = event_log::gather(history);
     let lines = lines(&gathered, workload::lock::LINES);
@@ -583,7 +583,7 @@ fn lose_hold(history: &mut History, chance: &mut SmallRng) -> bool {
     let lost = history.holds.iter_mut().filter(|hold| {
         hold.end == HoldEnd::Lost && hold.from < hold.until && ended.contains(&hold.token)
     });
-    match lost.choose(chance) {
+    match lost.choose(rng) {
         Some(hold) => {
             hold.until += nanos(LONG);
             true
@@ -594,9 +594,9 @@ fn lose_hold(history: &mut History, chance: &mut SmallRng) -> bool {
 
 // Waiters.
 
-fn serve_early(history: &mut History, chance: &mut SmallRng) -> bool {
+fn serve_early(history: &mut History, rng: &mut SmallRng) -> bool {
     let held: BTreeSet<i64> = history.holds.iter().map(|hold| hold.token).collect();
-    let Some(waited) = waited(history, chance, |place| held.contains(&place.token)) else {
+    let Some(waited) = waited(history, rng, |place| held.contains(&place.token)) else {
         return false;
     };
     let early = Timing::of(history).not_before(waited.first.unwrap_or_default()) - 1;
@@ -605,11 +605,11 @@ fn serve_early(history: &mut History, chance: &mut SmallRng) -> bool {
     hold.map(|hold| hold.from = early).is_some()
 }
 
-fn hold_nothing(history: &mut History, chance: &mut SmallRng) -> bool {
+fn hold_nothing(history: &mut History, rng: &mut SmallRng) -> bool {
     let holds = history.holds.iter_mut();
     let of_lines =
         holds.filter(|hold| hold.workload != workload::queue::QUEUE && hold.from < hold.until);
-    match of_lines.choose(chance) {
+    match of_lines.choose(rng) {
         Some(hold) => {
             hold.token += 1;
             true
@@ -618,11 +618,11 @@ fn hold_nothing(history: &mut History, chance: &mut SmallRng) -> bool {
     }
 }
 
-fn forget_waiter(history: &mut History, chance: &mut SmallRng) -> bool {
+fn forget_waiter(history: &mut History, rng: &mut SmallRng) -> bool {
     let timing = Timing::of(history);
-    let first = |place: &Place| timing.known(place.first.unwrap_or_default());
+    let first = |place: &Waiter| timing.known(place.first.unwrap_or_default());
     // Its key is certainly still there when others are served after that.
-    let is_told = |place: &Place| {
+    let is_told = |place: &Waiter| {
         let first = first(place);
         let stays = |end| timing.not_before(end) > first;
         place.end.is_none_or(stays)
@@ -633,34 +633,34 @@ fn forget_waiter(history: &mut History, chance: &mut SmallRng) -> bool {
                     && timing.is_calm(first, op.returned)
             })
     };
-    let Some(waited) = waited(history, chance, is_told) else {
+    let Some(waited) = waited(history, rng, is_told) else {
         return false;
     };
     delay(history, first(&waited) + 1);
     true
 }
 
-fn keep_given_up(history: &mut History, chance: &mut SmallRng) -> bool {
+fn keep_given_up(history: &mut History, rng: &mut SmallRng) -> bool {
     let timing = Timing::of(history);
-    let is_calm = |op: &Operation, place: &Place| {
+    let is_calm = |op: &Operation, place: &Waiter| {
         place.end.is_some_and(|end| timing.known(end) > op.returned)
             && timing.is_calm(op.called, op.returned + nanos(LONG))
     };
-    let Some((_, place)) = given_up(history, chance, workload::lock::LINES, is_calm) else {
+    let Some((_, place)) = given_up(history, rng, workload::lock::LINES, is_calm) else {
         return false;
     };
     delay_revision(history, place.end.unwrap_or_default());
     true
 }
 
-fn haunt(history: &mut History, chance: &mut SmallRng) -> bool {
+fn haunt(history: &mut History, rng: &mut SmallRng) -> bool {
     let (creators, timing) = (Creators::of(history), Timing::of(history));
     let next = event_log::gather(history).end() + 1;
     let unlocked = |op: &Operation| {
         matches!(&op.request, Request::Unlock(unlock) if !creators.may_have(&unlock.key, next, &timing))
             && matches!(op.outcome, Outcome::Ok(_))
     };
-    let Some(at) = draw(history, chance, unlocked) else {
+    let Some(at) = draw(history, rng, unlocked) else {
         return false;
     };
     let Request::Unlock(request) = history.operations[at].request.clone() else {
@@ -674,9 +674,9 @@ fn haunt(history: &mut History, chance: &mut SmallRng) -> bool {
 
 // Elections.
 
-fn win_gone(history: &mut History, chance: &mut SmallRng) -> bool {
+fn win_gone(history: &mut History, rng: &mut SmallRng) -> bool {
     let prefix = workload::election::LINES;
-    let Some((at, place)) = given_up(history, chance, prefix, |_, _| true) else {
+    let Some((at, place)) = given_up(history, rng, prefix, |_, _| true) else {
         return false;
     };
     let leader = elections::LeaderKey {
@@ -692,11 +692,11 @@ fn win_gone(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn hear_deposed(history: &mut History, chance: &mut SmallRng) -> bool {
+fn hear_deposed(history: &mut History, rng: &mut SmallRng) -> bool {
     let refused = |op: &Operation| {
         matches!(op.request, Request::Proclaim(_)) && matches!(op.outcome, Outcome::Unknown(_))
     };
-    let Some(at) = draw(history, chance, refused) else {
+    let Some(at) = draw(history, rng, refused) else {
         return false;
     };
     let Request::Proclaim(request) = history.operations[at].request.clone() else {
@@ -709,11 +709,11 @@ fn hear_deposed(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn lose_proclamation(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_proclamation(history: &mut History, rng: &mut SmallRng) -> bool {
     let accepted = |op: &Operation| {
         matches!(op.request, Request::Proclaim(_)) && matches!(op.outcome, Outcome::Ok(_))
     };
-    let Some(at) = draw(history, chance, accepted) else {
+    let Some(at) = draw(history, rng, accepted) else {
         return false;
     };
     if let Request::Proclaim(request) = &mut history.operations[at].request {
@@ -723,7 +723,7 @@ fn lose_proclamation(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// Draws what an observer was told after one leader and before another.
-fn told_between(history: &History, chance: &mut SmallRng) -> Option<usize> {
+fn told_between(history: &History, rng: &mut SmallRng) -> Option<usize> {
     let observed = &history.observed;
     let inner = (0..observed.len()).filter(|at| {
         let told = &observed[*at];
@@ -733,11 +733,11 @@ fn told_between(history: &History, chance: &mut SmallRng) -> Option<usize> {
         of_others.clone().any(|other| other.token < told.token)
             && of_others.any(|other| other.token > told.token)
     });
-    inner.choose(chance)
+    inner.choose(rng)
 }
 
-fn skip_leader(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(at) = told_between(history, chance) else {
+fn skip_leader(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(at) = told_between(history, rng) else {
         return false;
     };
     let skipped = history.observed[at].clone();
@@ -747,8 +747,8 @@ fn skip_leader(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn skip_proclamation(history: &mut History, chance: &mut SmallRng) -> bool {
-    match told_between(history, chance) {
+fn skip_proclamation(history: &mut History, rng: &mut SmallRng) -> bool {
+    match told_between(history, rng) {
         Some(at) => {
             history.observed.remove(at);
             true
@@ -757,8 +757,8 @@ fn skip_proclamation(history: &mut History, chance: &mut SmallRng) -> bool {
     }
 }
 
-fn tell_twice(history: &mut History, chance: &mut SmallRng) -> bool {
-    match told_between(history, chance) {
+fn tell_twice(history: &mut History, rng: &mut SmallRng) -> bool {
+    match told_between(history, rng) {
         Some(at) => {
             let again = history.observed[at].clone();
             history.observed.insert(at, again);
@@ -768,8 +768,8 @@ fn tell_twice(history: &mut History, chance: &mut SmallRng) -> bool {
     }
 }
 
-fn tell_invented(history: &mut History, chance: &mut SmallRng) -> bool {
-    match history.observed.iter_mut().choose(chance) {
+fn tell_invented(history: &mut History, rng: &mut SmallRng) -> bool {
+    match history.observed.iter_mut().choose(rng) {
         Some(told) => {
             told.token += 1;
             true
@@ -778,8 +778,8 @@ fn tell_invented(history: &mut History, chance: &mut SmallRng) -> bool {
     }
 }
 
-fn say_other_leads(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |_, answer| match answer {
+fn say_other_leads(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |_, answer| match answer {
         Answer::Leader(answer) => {
             if let Some(kv) = &mut answer.kv {
                 kv.create_revision -= 1;
@@ -793,7 +793,7 @@ fn say_other_leads(history: &mut History, chance: &mut SmallRng) -> bool {
 // Queues.
 
 /// A claim that ended with its worker's lease stays, and the job is claimed again all the same.
-fn claim_twice(history: &mut History, chance: &mut SmallRng) -> bool {
+fn claim_twice(history: &mut History, rng: &mut SmallRng) -> bool {
     let prefix = workload::queue::CLAIMS;
     let gathered = event_log::gather(history);
     let events = || gathered.revisions.iter().flat_map(|seen| &seen.events);
@@ -804,7 +804,7 @@ fn claim_twice(history: &mut History, chance: &mut SmallRng) -> bool {
                 && kv.is_some_and(|kv| kv.key == died.key && kv.mod_revision > died.mod_revision)
         })
     };
-    let died = draw_event(history, chance, |event, kv| {
+    let died = draw_event(history, rng, |event, kv| {
         event.r#type != 0 && kv.key.starts_with(prefix.as_bytes()) && again(kv)
     });
     let Some(died) = died else { return false };
@@ -815,9 +815,9 @@ fn claim_twice(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn lose_job(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_job(history: &mut History, rng: &mut SmallRng) -> bool {
     let jobs = workload::queue::JOBS.as_bytes();
-    let done = draw_event(history, chance, |event, kv| {
+    let done = draw_event(history, rng, |event, kv| {
         event.r#type != 0 && kv.key.starts_with(jobs)
     });
     let Some(done) = done else { return false };
@@ -833,15 +833,15 @@ fn lose_job(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// Draws what was written to a key below a prefix.
-fn draw_put(history: &History, chance: &mut SmallRng, prefix: &str) -> Option<KeyValue> {
-    draw_event(history, chance, |event, kv| {
+fn draw_put(history: &History, rng: &mut SmallRng, prefix: &str) -> Option<KeyValue> {
+    draw_event(history, rng, |event, kv| {
         event.r#type == 0 && kv.key.starts_with(prefix.as_bytes())
     })
 }
 
-fn lose_enqueued(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_enqueued(history: &mut History, rng: &mut SmallRng) -> bool {
     let prefix = workload::queue::JOBS;
-    let Some(put) = draw_put(history, chance, prefix) else {
+    let Some(put) = draw_put(history, rng, prefix) else {
         return false;
     };
     change_event(history, put.mod_revision, prefix, |kv| {
@@ -850,14 +850,14 @@ fn lose_enqueued(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn lose_claim(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_claim(history: &mut History, rng: &mut SmallRng) -> bool {
     let prefix = workload::queue::CLAIMS;
     let acknowledged: BTreeSet<i64> = history
         .answered()
         .filter(|(_, answer)| matches!(answer, Answer::Txn(answer) if answer.succeeded))
         .map(|(_, answer)| answer.header().revision)
         .collect();
-    let put = draw_event(history, chance, |event, kv| {
+    let put = draw_event(history, rng, |event, kv| {
         event.r#type == 0
             && kv.key.starts_with(prefix.as_bytes())
             && acknowledged.contains(&kv.mod_revision)
@@ -869,14 +869,14 @@ fn lose_claim(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn do_twice(history: &mut History, chance: &mut SmallRng) -> bool {
+fn do_twice(history: &mut History, rng: &mut SmallRng) -> bool {
     let jobs = workload::queue::JOBS.as_bytes();
     let is_ack = |op: &Operation| {
         let mut deletions = effects::writes_of(&op.request).deletions.into_iter();
         deletions.any(|deletion| deletion.key.starts_with(jobs))
             && matches!(&op.outcome, Outcome::Ok(Answer::Txn(answer)) if answer.succeeded)
     };
-    match draw(history, chance, is_ack) {
+    match draw(history, rng, is_ack) {
         Some(at) => {
             repeat(history, at);
             true
@@ -886,15 +886,15 @@ fn do_twice(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// Two claims of a queue change places, of jobs that both were there at the first.
-fn claim_worse(history: &mut History, chance: &mut SmallRng) -> bool {
+fn claim_worse(history: &mut History, rng: &mut SmallRng) -> bool {
     let (jobs, claims) = (workload::queue::JOBS, workload::queue::CLAIMS);
-    let Some(first) = draw_put(history, chance, claims) else {
+    let Some(first) = draw_put(history, rng, claims) else {
         return false;
     };
     let job = |claim: &[u8]| [jobs.as_bytes(), &claim[claims.len()..]].concat();
     let queue = |claim: &[u8]| claim.split(|byte| *byte == b'/').nth(2).map(<[u8]>::to_vec);
     let model = model(history);
-    let next = draw_event(history, chance, |event, kv| {
+    let next = draw_event(history, rng, |event, kv| {
         event.r#type == 0
             && kv.key.starts_with(claims.as_bytes())
             && queue(&kv.key) == queue(&first.key)
@@ -917,12 +917,12 @@ fn claim_worse(history: &mut History, chance: &mut SmallRng) -> bool {
 /// Lets somebody say that it passed when the first key that begins with what `until` gives had just come.
 fn passes_early(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     prefix: &str,
     part: &str,
     until: impl Fn(&str) -> String,
 ) -> bool {
-    let passed = draw_event(history, chance, |event, kv| {
+    let passed = draw_event(history, rng, |event, kv| {
         event.r#type == 0
             && kv.key.starts_with(prefix.as_bytes())
             && String::from_utf8_lossy(&kv.key).contains(part)
@@ -945,27 +945,21 @@ fn passes_early(
     true
 }
 
-fn pass_early(history: &mut History, chance: &mut SmallRng) -> bool {
+fn pass_early(history: &mut History, rng: &mut SmallRng) -> bool {
     let gate = |number: &str| format!("{}{number}", workload::barrier::GATES);
-    passes_early(history, chance, workload::barrier::PASSED, "/", gate)
+    passes_early(history, rng, workload::barrier::PASSED, "/", gate)
 }
 
 fn members(place: &str) -> String {
     format!("{}{place}/m/", workload::barrier::DOUBLES)
 }
 
-fn enter_early(history: &mut History, chance: &mut SmallRng) -> bool {
-    passes_early(history, chance, workload::barrier::DOUBLES, "/in/", members)
+fn enter_early(history: &mut History, rng: &mut SmallRng) -> bool {
+    passes_early(history, rng, workload::barrier::DOUBLES, "/in/", members)
 }
 
-fn leave_early(history: &mut History, chance: &mut SmallRng) -> bool {
-    passes_early(
-        history,
-        chance,
-        workload::barrier::DOUBLES,
-        "/out/",
-        members,
-    )
+fn leave_early(history: &mut History, rng: &mut SmallRng) -> bool {
+    passes_early(history, rng, workload::barrier::DOUBLES, "/out/", members)
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Finding and changing what a history shows, for mutations.
+//! Helpers that find and edit the records of a history.
 
 use baton_proto::mvccpb::{Event, KeyValue};
 use bytes::Bytes;
@@ -12,21 +12,21 @@ use crate::model::{Change, Draft, Model};
 /// Draws one of the operations for which `wanted` holds.
 pub fn draw(
     history: &History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     wanted: impl Fn(&Operation) -> bool,
 ) -> Option<usize> {
     let operations = history.operations.iter().enumerate();
     let wanted = operations.filter(|(_, operation)| wanted(operation));
-    wanted.map(|(at, _)| at).choose(chance)
+    wanted.map(|(at, _)| at).choose(rng)
 }
 
 /// Lets `change` have the answer of an operation, until it says that it changed one, beginning with a drawn operation.
 pub fn change_answer(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     mut change: impl FnMut(&Operation, &mut Answer) -> bool,
 ) -> bool {
-    let Some(first) = draw(history, chance, |_| true) else {
+    let Some(first) = draw(history, rng, |_| true) else {
         return false;
     };
     let (before, after) = history.operations.split_at_mut(first);

@@ -1,4 +1,4 @@
-//! Mutations of what happened: events, revisions, and writes that happened or did not.
+//! History mutations of the event log: lost, duplicated, torn and phantom writes.
 
 use bytes::Bytes;
 use rand::Rng;
@@ -7,7 +7,7 @@ use rand::seq::IteratorRandom;
 
 use super::edit::{add_revision, change_events, draw, model, revision_of};
 use crate::check::effects::{self, Kind};
-use crate::check::known_revisions::Known;
+use crate::check::known_revisions::KnownRevisions;
 use crate::check::revisions;
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::Change;
@@ -33,30 +33,30 @@ mutations! {
 }
 
 /// A revision, drawn, that is the work of an acknowledged transaction with more than one effect.
-fn several(history: &History, chance: &mut SmallRng) -> Option<i64> {
+fn several(history: &History, rng: &mut SmallRng) -> Option<i64> {
     let model = model(history);
     let acknowledged = history.answered().filter_map(|(operation, answer)| {
         let revision = answer.header().revision;
         let wrote = effects::kind(operation) == Some(Kind::Write);
         (wrote && model.changes(revision).len() > 1).then_some(revision)
     });
-    acknowledged.choose(chance)
+    acknowledged.choose(rng)
 }
 
-fn lose_revision(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_revision(history: &mut History, rng: &mut SmallRng) -> bool {
     let end = model(history).revision();
     if end < 4 {
         return false;
     }
-    let lost = chance.random_range(3..end);
+    let lost = rng.random_range(3..end);
     change_events(history, |events| {
         events.retain(|event| revision_of(event) != lost);
     });
     true
 }
 
-fn tear_at_one(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(torn) = several(history, chance) else {
+fn tear_at_one(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(torn) = several(history, rng) else {
         return false;
     };
     let mut done = false;
@@ -72,8 +72,8 @@ fn tear_at_one(history: &mut History, chance: &mut SmallRng) -> bool {
     done
 }
 
-fn tear_everywhere(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(torn) = several(history, chance) else {
+fn tear_everywhere(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(torn) = several(history, rng) else {
         return false;
     };
     change_events(history, |events| {
@@ -84,8 +84,8 @@ fn tear_everywhere(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn reorder(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(revision) = several(history, chance) else {
+fn reorder(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(revision) = several(history, rng) else {
         return false;
     };
     change_events(history, |events| {
@@ -100,15 +100,15 @@ fn reorder(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// A revision, drawn, that begins with a put.
-fn put(history: &History, chance: &mut SmallRng) -> Option<i64> {
+fn put(history: &History, rng: &mut SmallRng) -> Option<i64> {
     let model = model(history);
     (2..=model.revision())
         .filter(|revision| matches!(model.changes(*revision), [Change::Put(_), ..]))
-        .choose(chance)
+        .choose(rng)
 }
 
-fn other_value(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(revision) = put(history, chance) else {
+fn other_value(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(revision) = put(history, rng) else {
         return false;
     };
     let mut done = false;
@@ -126,8 +126,8 @@ fn other_value(history: &mut History, chance: &mut SmallRng) -> bool {
     done
 }
 
-fn miscount_versions(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(revision) = put(history, chance) else {
+fn miscount_versions(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(revision) = put(history, rng) else {
         return false;
     };
     change_events(history, |events| {
@@ -141,8 +141,8 @@ fn miscount_versions(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn wrong_event_before(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(revision) = put(history, chance) else {
+fn wrong_event_before(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(revision) = put(history, rng) else {
         return false;
     };
     let mut done = false;
@@ -160,9 +160,9 @@ fn wrong_event_before(history: &mut History, chance: &mut SmallRng) -> bool {
     done
 }
 
-fn forget_write(history: &mut History, chance: &mut SmallRng) -> bool {
+fn forget_write(history: &mut History, rng: &mut SmallRng) -> bool {
     let end = model(history).revision();
-    let forgotten = draw(history, chance, |operation| {
+    let forgotten = draw(history, rng, |operation| {
         matches!(&operation.outcome, Outcome::Ok(Answer::Put(answer))
             if answer.header.unwrap_or_default().revision < end)
     });
@@ -187,7 +187,7 @@ fn forget_write(history: &mut History, chance: &mut SmallRng) -> bool {
 /// Does again what a drawn put did, of those for which `wanted` holds.
 fn repeat(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     wanted: impl Fn(&Outcome, bool) -> bool,
 ) -> bool {
     let model = model(history);
@@ -198,7 +198,7 @@ fn repeat(
             Change::Delete(_) => None,
         })
         .collect();
-    let drawn = draw(history, chance, |operation| match &operation.request {
+    let drawn = draw(history, rng, |operation| match &operation.request {
         Request::Put(put) if !put.ignore_value => {
             wanted(&operation.outcome, values.contains(&put.value))
         }
@@ -216,27 +216,25 @@ fn repeat(
     true
 }
 
-fn repeat_acknowledged(history: &mut History, chance: &mut SmallRng) -> bool {
-    repeat(history, chance, |outcome, _| {
-        matches!(outcome, Outcome::Ok(_))
-    })
+fn repeat_acknowledged(history: &mut History, rng: &mut SmallRng) -> bool {
+    repeat(history, rng, |outcome, _| matches!(outcome, Outcome::Ok(_)))
 }
 
-fn repeat_unknown(history: &mut History, chance: &mut SmallRng) -> bool {
-    repeat(history, chance, |outcome, happened| {
+fn repeat_unknown(history: &mut History, rng: &mut SmallRng) -> bool {
+    repeat(history, rng, |outcome, happened| {
         matches!(outcome, Outcome::Unknown(_)) && happened
     })
 }
 
-fn do_refused(history: &mut History, chance: &mut SmallRng) -> bool {
-    repeat(history, chance, |outcome, _| {
+fn do_refused(history: &mut History, rng: &mut SmallRng) -> bool {
+    repeat(history, rng, |outcome, _| {
         matches!(outcome, Outcome::Failed(_))
     })
 }
 
-fn happen_too_early(history: &mut History, chance: &mut SmallRng) -> bool {
+fn happen_too_early(history: &mut History, rng: &mut SmallRng) -> bool {
     let model = model(history);
-    let known = Known::of(history);
+    let known = KnownRevisions::of(history);
     let mut happened = Vec::new();
     for revision in 2..=model.revision() {
         for change in model.changes(revision) {
@@ -249,7 +247,7 @@ fn happen_too_early(history: &mut History, chance: &mut SmallRng) -> bool {
         Request::Put(put) => happened.iter().find(|(value, _)| *value == put.value),
         _ => None,
     };
-    let drawn = draw(history, chance, |operation| {
+    let drawn = draw(history, rng, |operation| {
         matches!(operation.outcome, Outcome::Unknown(_)) && made(operation).is_some()
     });
     let Some(at) = drawn else {
@@ -273,7 +271,7 @@ fn invent(history: &mut History, _: &mut SmallRng) -> bool {
     true
 }
 
-fn leave_leased(history: &mut History, chance: &mut SmallRng) -> bool {
+fn leave_leased(history: &mut History, rng: &mut SmallRng) -> bool {
     let model = model(history);
     let end = (2..=model.revision())
         .filter(|revision| {
@@ -283,7 +281,7 @@ fn leave_leased(history: &mut History, chance: &mut SmallRng) -> bool {
             };
             changes.len() > 1 && changes.iter().all(goes)
         })
-        .choose(chance);
+        .choose(rng);
     let Some(end) = end else {
         return false;
     };

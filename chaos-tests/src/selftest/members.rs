@@ -1,4 +1,4 @@
-//! Mutations about who the members are.
+//! History mutations of cluster membership.
 
 use baton_proto::etcdserverpb as pb;
 use rand::rngs::SmallRng;
@@ -39,9 +39,9 @@ fn changed_before<'a>(
     before.map(|(op, answer)| (&op.request, answer))
 }
 
-fn forget(history: &mut History, chance: &mut SmallRng) -> bool {
+fn forget(history: &mut History, rng: &mut SmallRng) -> bool {
     let before = history.clone();
-    change_answer(history, chance, |operation, answer| {
+    change_answer(history, rng, |operation, answer| {
         let removals = before.operations.iter().filter_map(|op| match op.request {
             Request::MemberRemove(removed) if op.called < operation.returned => Some(removed.id),
             _ => None,
@@ -60,9 +60,9 @@ fn forget(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn come_back(history: &mut History, chance: &mut SmallRng) -> bool {
+fn come_back(history: &mut History, rng: &mut SmallRng) -> bool {
     let before = history.clone();
-    change_answer(history, chance, |operation, answer| {
+    change_answer(history, rng, |operation, answer| {
         let mut removed =
             changed_before(&before, operation).filter_map(|(request, _)| match request {
                 Request::MemberRemove(removed) => Some(removed.id),
@@ -79,8 +79,8 @@ fn come_back(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn appear(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |_, answer| {
+fn appear(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |_, answer| {
         let stranger = pb::Member {
             id: 0xbad,
             ..Default::default()
@@ -91,16 +91,16 @@ fn appear(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn lose_vote(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |_, answer| {
+fn lose_vote(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |_, answer| {
         let member = listed(answer).and_then(|members| members.iter_mut().find(|m| !m.is_learner));
         member.map(|member| member.is_learner = true).is_some()
     })
 }
 
-fn reuse_id(history: &mut History, chance: &mut SmallRng) -> bool {
+fn reuse_id(history: &mut History, rng: &mut SmallRng) -> bool {
     let before = history.clone();
-    change_answer(history, chance, |operation, answer| {
+    change_answer(history, rng, |operation, answer| {
         let Answer::MemberAdd(added) = answer else {
             return false;
         };
@@ -119,7 +119,7 @@ fn reuse_id(history: &mut History, chance: &mut SmallRng) -> bool {
 
 /// Draws a removal after which the process on the machine ended before another member came there. Gives the removal, the end
 /// and the arrival among the steps of members.
-fn ended(history: &History, chance: &mut SmallRng) -> Option<(usize, usize, usize)> {
+fn ended(history: &History, rng: &mut SmallRng) -> Option<(usize, usize, usize)> {
     let removals = history.operations.iter().enumerate();
     let found = removals.filter_map(|(at, operation)| {
         let is_removal = matches!(operation.request, Request::MemberRemove(_));
@@ -141,11 +141,11 @@ fn ended(history: &History, chance: &mut SmallRng) -> Option<(usize, usize, usiz
         let is_in_order = history.members[end].at > operation.returned && end < join;
         is_in_order.then_some((at, end, join))
     });
-    found.choose(chance)
+    found.choose(rng)
 }
 
-fn serve(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some((removal, end, _)) = ended(history, chance) else {
+fn serve(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some((removal, end, _)) = ended(history, rng) else {
         return false;
     };
     let Request::MemberRemove(pb::MemberRemoveRequest { id }) = history.operations[removal].request
@@ -154,7 +154,7 @@ fn serve(history: &mut History, chance: &mut SmallRng) -> bool {
     };
     history.members[end].event = MemberEvent::Started { pid: 99 };
     let since = history.members[end].at;
-    let later = draw(history, chance, |op| {
+    let later = draw(history, rng, |op| {
         op.called > since && matches!(&op.outcome, Outcome::Ok(Answer::Range(_)))
     });
     let Some(Outcome::Ok(Answer::Range(answer))) =
@@ -166,9 +166,9 @@ fn serve(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn go_on(history: &mut History, chance: &mut SmallRng) -> bool {
+fn go_on(history: &mut History, rng: &mut SmallRng) -> bool {
     const LONG: Nanos = 11_000_000_000;
-    let Some((_, end, join)) = ended(history, chance) else {
+    let Some((_, end, join)) = ended(history, rng) else {
         return false;
     };
     // No fault stands in its way.

@@ -1,7 +1,7 @@
-//! Proof that the checkers have teeth: mutations of correct histories, which they must catch.
+//! Mutation testing of the checkers: each must reject specific corruptions of a correct history.
 //!
-//! The histories are those of simulated runs that were VALID, and lie here beside their plans. To record them anew, at the
-//! top of the repository:
+//! The baseline histories come from VALID simulated runs and are stored beside their plans. To record them again, run this at
+//! the top of the repository:
 //!
 //! ```sh
 //! for run in keys coordination roles members recipes; do
@@ -10,7 +10,7 @@
 //! done
 //! ```
 //!
-//! A run that leaves a mutation no place, as the tests here tell, or a member dead to its end, takes another seed in its plan.
+//! Change a plan's seed if the tests report that a mutation does not apply to its history, or if a member is dead at its end.
 
 /// Defines `MUTATIONS` from the recorded run to mutate and, for each checker, the mutations that it must catch.
 macro_rules! mutations {
@@ -50,7 +50,7 @@ use crate::verdict::{Outcome, Verdict};
 
 /// A run that kept every promise.
 #[derive(Debug)]
-pub struct Correct {
+pub struct Baseline {
     /// What it was to do, and has to have shown.
     pub plan: Plan,
     /// What was seen.
@@ -59,7 +59,7 @@ pub struct Correct {
     pub verdict: Verdict,
 }
 
-impl Correct {
+impl Baseline {
     fn read(plan: &str, history: &[u8]) -> Self {
         let plan = serde_json::from_str(plan).expect("a plan that was stored");
         let history = History::read(BufReader::new(GzDecoder::new(history)));
@@ -73,39 +73,39 @@ impl Correct {
 }
 
 /// A run about keys: read, written, watched and compacted, while leaders are lost and answers with them.
-pub static KEYS: LazyLock<Correct> =
-    LazyLock::new(|| Correct::read(include_str!("keys.json"), include_bytes!("keys.jsonl.gz")));
+pub static KEYS: LazyLock<Baseline> =
+    LazyLock::new(|| Baseline::read(include_str!("keys.json"), include_bytes!("keys.jsonl.gz")));
 
 /// A run about what is built of keys: leases, locks, elections, queues and barriers.
-pub static COORDINATION: LazyLock<Correct> = LazyLock::new(|| {
-    Correct::read(
+pub static COORDINATION: LazyLock<Baseline> = LazyLock::new(|| {
+    Baseline::read(
         include_str!("coordination.json"),
         include_bytes!("coordination.jsonl.gz"),
     )
 });
 
 /// A run about users whose rights come and go.
-pub static ROLES: LazyLock<Correct> =
-    LazyLock::new(|| Correct::read(include_str!("roles.json"), include_bytes!("roles.jsonl.gz")));
+pub static ROLES: LazyLock<Baseline> =
+    LazyLock::new(|| Baseline::read(include_str!("roles.json"), include_bytes!("roles.jsonl.gz")));
 
 /// A run in which members come and go.
-pub static MEMBERS: LazyLock<Correct> = LazyLock::new(|| {
-    Correct::read(
+pub static MEMBERS: LazyLock<Baseline> = LazyLock::new(|| {
+    Baseline::read(
         include_str!("members.json"),
         include_bytes!("members.jsonl.gz"),
     )
 });
 
 /// A run of programs that use the recipes.
-pub static RECIPES: LazyLock<Correct> = LazyLock::new(|| {
-    Correct::read(
+pub static RECIPES: LazyLock<Baseline> = LazyLock::new(|| {
+    Baseline::read(
         include_str!("recipes.json"),
         include_bytes!("recipes.jsonl.gz"),
     )
 });
 
 /// All of them.
-pub fn correct() -> [&'static Correct; 5] {
+pub fn correct() -> [&'static Baseline; 5] {
     [&KEYS, &COORDINATION, &ROLES, &MEMBERS, &RECIPES]
 }
 
@@ -120,20 +120,20 @@ pub struct Mutation {
     /// The checker that has to catch it.
     pub checker: &'static str,
     /// The history it is made in.
-    pub correct: fn() -> &'static Correct,
+    pub correct: fn() -> &'static Baseline,
     /// Makes it wrong.
     pub mutate: Mutate,
 }
 
 /// What became of a mutation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fate {
+pub enum Detection {
     /// The checker that has to catch it did.
     Caught,
     /// It did not.
     Missed,
     /// There was no place for it where it was tried.
-    NoPlace,
+    NotApplicable,
 }
 
 /// All mutations there are.
@@ -154,18 +154,18 @@ pub fn mutations() -> Vec<Mutation> {
 }
 
 /// Makes a history wrong, at a place drawn from `seed`, and has it judged.
-pub fn attempt(mutation: &Mutation, seed: u64) -> Fate {
+pub fn attempt(mutation: &Mutation, seed: u64) -> Detection {
     let correct = (mutation.correct)();
     let mut history = correct.history.clone();
-    let mut chance = seed::stream(seed, mutation.name);
-    if !(mutation.mutate)(&mut history, &mut chance) {
-        return Fate::NoPlace;
+    let mut rng = seed::stream(seed, mutation.name);
+    if !(mutation.mutate)(&mut history, &mut rng) {
+        return Detection::NotApplicable;
     }
     let judged = check::judge(mutation.checker, &history, &correct.plan);
     if judged.is_some_and(|judged| !judged.violations.is_empty()) {
-        Fate::Caught
+        Detection::Caught
     } else {
-        Fate::Missed
+        Detection::Missed
     }
 }
 
@@ -188,7 +188,7 @@ impl Trial {
     /// Tries a mutation at the places that these seeds give.
     pub fn of(mutation: &Mutation, seeds: std::ops::Range<u64>) -> Self {
         const COMPLAINTS_MAX: usize = 3;
-        let Correct { plan, verdict, .. } = (mutation.correct)();
+        let Baseline { plan, verdict, .. } = (mutation.correct)();
         let mut trial = Self::default();
         if verdict.outcome == Outcome::Valid {
             trial.correct = 1;
@@ -198,9 +198,9 @@ impl Trial {
         }
         for seed in seeds {
             match attempt(mutation, seed) {
-                Fate::Caught => trial.caught += 1,
-                Fate::NoPlace => trial.no_place += 1,
-                Fate::Missed => {
+                Detection::Caught => trial.caught += 1,
+                Detection::NotApplicable => trial.no_place += 1,
+                Detection::Missed => {
                     trial.missed += 1;
                     trial.complaints.push(format!("seed {seed}, missed"));
                 }
@@ -234,7 +234,7 @@ mod tests {
         let mut failed = mutations();
         failed.retain(|mutation| {
             let mut results = (0..3).map(|seed| attempt(mutation, seed));
-            results.find(|result| *result != Fate::NoPlace) != Some(Fate::Caught)
+            results.find(|result| *result != Detection::NotApplicable) != Some(Detection::Caught)
         });
         assert!(failed.is_empty(), "{failed:#?}");
     }

@@ -1,11 +1,11 @@
-//! Mutations about reads at old revisions and the last look at a cluster.
+//! History mutations of historical reads and final reads.
 
 use baton_proto::etcdserverpb as pb;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::edit::{change_answer, draw, floor};
-use crate::check::known_revisions::Known;
+use crate::check::known_revisions::KnownRevisions;
 use crate::check::{effects, final_reads, old_revisions};
 use crate::history::{Answer, Error, History, Nanos, Outcome, Request};
 use crate::workload::final_reads::FINAL;
@@ -29,8 +29,8 @@ mutations! {
     }
 }
 
-fn refuse_as_compacted(history: &mut History, chance: &mut SmallRng) -> bool {
-    let drawn = draw(history, chance, |operation| {
+fn refuse_as_compacted(history: &mut History, rng: &mut SmallRng) -> bool {
+    let drawn = draw(history, rng, |operation| {
         let revisions = effects::old_revisions(&operation.request);
         let floor = floor(history, operation.returned);
         matches!(operation.outcome, Outcome::Ok(_))
@@ -43,9 +43,9 @@ fn refuse_as_compacted(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn refuse_as_future(history: &mut History, chance: &mut SmallRng) -> bool {
-    let known = Known::of(history);
-    let drawn = draw(history, chance, |operation| {
+fn refuse_as_future(history: &mut History, rng: &mut SmallRng) -> bool {
+    let known = KnownRevisions::of(history);
+    let drawn = draw(history, rng, |operation| {
         let revisions = effects::old_revisions(&operation.request);
         let there = known.before(operation.called);
         matches!(operation.outcome, Outcome::Ok(_))
@@ -59,7 +59,7 @@ fn refuse_as_future(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn read_compacted(history: &mut History, chance: &mut SmallRng) -> bool {
+fn read_compacted(history: &mut History, rng: &mut SmallRng) -> bool {
     let is_compacted = |revision: i64, at: Nanos| {
         let mut answered = history.answered();
         answered.any(|(op, _)| {
@@ -67,7 +67,7 @@ fn read_compacted(history: &mut History, chance: &mut SmallRng) -> bool {
                 && op.returned < at
         })
     };
-    let drawn = draw(history, chance, |operation| {
+    let drawn = draw(history, rng, |operation| {
         matches!(&operation.request, Request::Range(range)
             if !range.serializable && is_compacted(range.revision, operation.called))
             && matches!(&operation.outcome, Outcome::Failed(error) if error.message == COMPACTED)
@@ -78,8 +78,8 @@ fn read_compacted(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn other_hash(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |operation, answer| match answer {
+fn other_hash(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |operation, answer| match answer {
         Answer::HashKv(answer) if operation.workload == FINAL => {
             answer.hash ^= 1;
             true
@@ -88,8 +88,8 @@ fn other_hash(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn no_write(history: &mut History, chance: &mut SmallRng) -> bool {
-    let member = chance.random_range(1..=3);
+fn no_write(history: &mut History, rng: &mut SmallRng) -> bool {
+    let member = rng.random_range(1..=3);
     for operation in &mut history.operations {
         let put = matches!(operation.request, Request::Put(_));
         if operation.workload == FINAL && operation.member == member && put {

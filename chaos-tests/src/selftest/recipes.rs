@@ -1,19 +1,19 @@
-//! Mutations about what recipes told their clients.
+//! History mutations of recipe results.
 
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
 use super::edit::add_revision;
 use crate::check::recipes::{counting, following, guarding, jobs, pace, sharing};
-use crate::history::{Deed, History, Share, What};
+use crate::history::{History, RecipeOp, Share, What};
 use crate::workload::recipes::{ARRIVALS, GUARDED};
 
 mutations! {
     RECIPES:
     sharing::CHECKER {
         "two hold what one can hold" => hold_both,
-        "more permits are out than there are" => |history, chance| {
-            change(history, chance, |what| match what {
+        "more permits are out than there are" => |history, rng| {
+            change(history, rng, |what| match what {
                 What::Held {
                     share: Share::Permits(_),
                     token,
@@ -26,17 +26,17 @@ mutations! {
         },
     }
     counting::CHECKER {
-        "a counter jumps" => |history, chance| {
-            change(history, chance, |what| match what {
+        "a counter jumps" => |history, rng| {
+            change(history, rng, |what| match what {
                 What::Added(Some(sum)) => Some(What::Added(Some(sum + 1000))),
                 _ => None,
             })
         },
-        "an id is given twice" => |history, chance| repeat(history, chance, |what| matches!(what, What::Drew(_))),
+        "an id is given twice" => |history, rng| repeat(history, rng, |what| matches!(what, What::Drew(_))),
         "a latch opens early" => open_latch,
     }
     jobs::CHECKER {
-        "a job is acknowledged twice" => |history, chance| repeat(history, chance, |what| *what == What::Done),
+        "a job is acknowledged twice" => |history, rng| repeat(history, rng, |what| *what == What::Done),
     }
     guarding::CHECKER {
         "a guarded key is changed by an earlier holder" => |history, _| {
@@ -48,9 +48,9 @@ mutations! {
         },
     }
     pace::CHECKER {
-        "a time is started twice" => |history, chance| repeat(history, chance, |what| matches!(what, What::Started(_))),
-        "more is permitted than a rate allows" => |history, chance| {
-            change(history, chance, |what| match what {
+        "a time is started twice" => |history, rng| repeat(history, rng, |what| matches!(what, What::Started(_))),
+        "more is permitted than a rate allows" => |history, rng| {
+            change(history, rng, |what| match what {
                 What::Permitted(_) => Some(What::Permitted(1000)),
                 _ => None,
             })
@@ -59,8 +59,8 @@ mutations! {
     following::CHECKER {
         "a member that is there is not found" => overlook,
         "a member that has gone is found" => find_gone,
-        "a configuration is used in part" => |history, chance| {
-            change(history, chance, |what| match what {
+        "a configuration is used in part" => |history, rng| {
+            change(history, rng, |what| match what {
                 What::Used {
                     numbers: (one, other),
                     revision,
@@ -75,10 +75,10 @@ mutations! {
 }
 
 /// Changes one of the deeds that can be changed so.
-fn change(history: &mut History, chance: &mut SmallRng, change: fn(&What) -> Option<What>) -> bool {
+fn change(history: &mut History, rng: &mut SmallRng, change: fn(&What) -> Option<What>) -> bool {
     let deeds = history.deeds.iter_mut();
     let changed = deeds.filter_map(|deed| change(&deed.what).map(|what| (deed, what)));
-    let Some((deed, what)) = changed.choose(chance) else {
+    let Some((deed, what)) = changed.choose(rng) else {
         return false;
     };
     deed.what = what;
@@ -86,27 +86,27 @@ fn change(history: &mut History, chance: &mut SmallRng, change: fn(&What) -> Opt
 }
 
 /// Has one of these deeds done a second time.
-fn repeat(history: &mut History, chance: &mut SmallRng, is_one: fn(&What) -> bool) -> bool {
+fn repeat(history: &mut History, rng: &mut SmallRng, is_one: fn(&What) -> bool) -> bool {
     let deeds = history.deeds.iter().filter(|deed| is_one(&deed.what));
-    let again = deeds.choose(chance).cloned();
+    let again = deeds.choose(rng).cloned();
     history.deeds.extend(again.clone());
     again.is_some()
 }
 
-fn is_alone(deed: &Deed) -> bool {
+fn is_alone(deed: &RecipeOp) -> bool {
     let alone = Share::Alone;
     matches!(deed.what, What::Held { share, .. } if share == alone) && deed.told < deed.until
 }
 
 /// The earlier of two holds lasts into the later one.
-fn hold_both(history: &mut History, chance: &mut SmallRng) -> bool {
+fn hold_both(history: &mut History, rng: &mut SmallRng) -> bool {
     let deeds = &history.deeds;
     let held = || deeds.iter().enumerate().filter(|(_, deed)| is_alone(deed));
     let pairs = held().flat_map(|(at, first)| {
         let later = held().filter(|(_, it)| it.name == first.name && it.told > first.until);
         later.map(move |(_, second)| (at, second.told + 1))
     });
-    let Some((at, until)) = pairs.choose(chance) else {
+    let Some((at, until)) = pairs.choose(rng) else {
         return false;
     };
     history.deeds[at].until = until;
@@ -114,7 +114,7 @@ fn hold_both(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// Where so few ever arrived that it stays closed.
-fn open_latch(history: &mut History, chance: &mut SmallRng) -> bool {
+fn open_latch(history: &mut History, rng: &mut SmallRng) -> bool {
     let deeds = &history.deeds;
     let is_closed = |name: &str| {
         let of_latch = deeds.iter().filter(|deed| deed.name == name);
@@ -123,9 +123,7 @@ fn open_latch(history: &mut History, chance: &mut SmallRng) -> bool {
     };
     let looks = deeds.iter().enumerate();
     let looks = looks.filter(|(_, deed)| matches!(deed.what, What::Missing(_)));
-    let look = looks
-        .filter(|(_, deed)| is_closed(&deed.name))
-        .choose(chance);
+    let look = looks.filter(|(_, deed)| is_closed(&deed.name)).choose(rng);
     let Some((at, _)) = look else {
         return false;
     };
@@ -136,9 +134,9 @@ fn open_latch(history: &mut History, chance: &mut SmallRng) -> bool {
 /// A look at a directory, and somebody of whom it has to tell the truth.
 fn look(
     history: &History,
-    chance: &mut SmallRng,
-    is_told: fn(&Deed, &Deed) -> bool,
-) -> Option<(usize, Deed)> {
+    rng: &mut SmallRng,
+    is_told: fn(&RecipeOp, &RecipeOp) -> bool,
+) -> Option<(usize, RecipeOp)> {
     let looks = history.deeds.iter().enumerate();
     let looks = looks.filter(|(_, look)| matches!(look.what, What::Found(_)));
     let pairs = looks.flat_map(|(at, look)| {
@@ -149,17 +147,18 @@ fn look(
         let told = of_directory.filter(move |deed| is_told(deed, look));
         told.map(move |deed| (at, deed.clone()))
     });
-    pairs.choose(chance)
+    pairs.choose(rng)
 }
 
-fn name_of(deed: &Deed) -> String {
+fn name_of(deed: &RecipeOp) -> String {
     deed.name.rsplit('/').next().unwrap_or_default().to_owned()
 }
 
-fn overlook(history: &mut History, chance: &mut SmallRng) -> bool {
-    let is_there =
-        |deed: &Deed, look: &Deed| matches!(deed.what, What::There(_)) && look.told <= deed.until;
-    let Some((at, deed)) = look(history, chance, is_there) else {
+fn overlook(history: &mut History, rng: &mut SmallRng) -> bool {
+    let is_there = |deed: &RecipeOp, look: &RecipeOp| {
+        matches!(deed.what, What::There(_)) && look.told <= deed.until
+    };
+    let Some((at, deed)) = look(history, rng, is_there) else {
         return false;
     };
     if let What::Found(found) = &mut history.deeds[at].what {
@@ -168,9 +167,9 @@ fn overlook(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn find_gone(history: &mut History, chance: &mut SmallRng) -> bool {
-    let has_gone = |deed: &Deed, _: &Deed| matches!(deed.what, What::Gone(_));
-    let Some((at, deed)) = look(history, chance, has_gone) else {
+fn find_gone(history: &mut History, rng: &mut SmallRng) -> bool {
+    let has_gone = |deed: &RecipeOp, _: &RecipeOp| matches!(deed.what, What::Gone(_));
+    let Some((at, deed)) = look(history, rng, has_gone) else {
         return false;
     };
     if let (What::Found(found), What::Gone(value)) = (&mut history.deeds[at].what, &deed.what) {

@@ -1,4 +1,4 @@
-//! Mutations of what clients were told about keys.
+//! History mutations of key-value responses.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use rand::rngs::SmallRng;
 
 use super::edit::{change_answer, draw, model};
 use crate::check::effects::{self, Kind};
-use crate::check::known_revisions::Known;
+use crate::check::known_revisions::KnownRevisions;
 use crate::check::{linearizable, real_time, revisions};
 use crate::history::{
     Answer, History, MemberEvent, MemberStep, Nanos, Operation, Outcome, Request,
@@ -55,8 +55,8 @@ fn header(answer: &mut Answer) -> Option<&mut pb::ResponseHeader> {
     }
 }
 
-fn lower_revision(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |operation, answer| {
+fn lower_revision(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |operation, answer| {
         if effects::kind(operation) != Some(Kind::Write) {
             return false;
         }
@@ -67,9 +67,9 @@ fn lower_revision(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn old_value(history: &mut History, chance: &mut SmallRng) -> bool {
+fn old_value(history: &mut History, rng: &mut SmallRng) -> bool {
     let model = model(history);
-    change_answer(history, chance, |operation, answer| {
+    change_answer(history, rng, |operation, answer| {
         let (Request::Range(request), Answer::Range(answer)) = (&operation.request, answer) else {
             return false;
         };
@@ -89,8 +89,8 @@ fn old_value(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn leave_key_out(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |_, answer| {
+fn leave_key_out(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |_, answer| {
         let Answer::Range(answer) = answer else {
             return false;
         };
@@ -98,8 +98,8 @@ fn leave_key_out(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn unsort(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |operation, answer| {
+fn unsort(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |operation, answer| {
         let (Request::Range(request), Answer::Range(answer)) = (&operation.request, answer) else {
             return false;
         };
@@ -111,8 +111,8 @@ fn unsort(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn miscount(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |_, answer| {
+fn miscount(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |_, answer| {
         let Answer::Range(answer) = answer else {
             return false;
         };
@@ -121,8 +121,8 @@ fn miscount(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn no_more(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |_, answer| match answer {
+fn no_more(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |_, answer| match answer {
         Answer::Range(answer) if answer.more => {
             answer.more = false;
             true
@@ -131,8 +131,8 @@ fn no_more(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn wrong_before(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |_, answer| {
+fn wrong_before(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |_, answer| {
         let before = match answer {
             Answer::Put(answer) => answer.prev_kv.as_mut(),
             Answer::DeleteRange(answer) => answer.prev_kvs.first_mut(),
@@ -145,8 +145,8 @@ fn wrong_before(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn miscount_deleted(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |_, answer| {
+fn miscount_deleted(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |_, answer| {
         let Answer::DeleteRange(answer) = answer else {
             return false;
         };
@@ -155,8 +155,8 @@ fn miscount_deleted(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn wrong_branch(history: &mut History, chance: &mut SmallRng) -> bool {
-    change_answer(history, chance, |operation, answer| {
+fn wrong_branch(history: &mut History, rng: &mut SmallRng) -> bool {
+    change_answer(history, rng, |operation, answer| {
         let Answer::Txn(answer) = answer else {
             return false;
         };
@@ -193,9 +193,9 @@ fn read_again_at(history: &mut History, at: usize, revision: i64) -> bool {
     true
 }
 
-fn stale_read(history: &mut History, chance: &mut SmallRng) -> bool {
-    let known = Known::of(history);
-    let drawn = draw(history, chance, |operation| {
+fn stale_read(history: &mut History, rng: &mut SmallRng) -> bool {
+    let known = KnownRevisions::of(history);
+    let drawn = draw(history, rng, |operation| {
         effects::kind(operation) == Some(Kind::Read)
             && known.before(operation.called) > 2
             && effects::old_revisions(&operation.request).is_empty()
@@ -206,7 +206,7 @@ fn stale_read(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn go_back(history: &mut History, chance: &mut SmallRng) -> bool {
+fn go_back(history: &mut History, rng: &mut SmallRng) -> bool {
     let turns: Vec<&MemberStep> = history
         .members
         .iter()
@@ -231,7 +231,7 @@ fn go_back(history: &mut History, chance: &mut SmallRng) -> bool {
         let shown = answers.map(|(_, answer)| answer.header().revision);
         shown.max().unwrap_or_default()
     };
-    let drawn = draw(history, chance, |operation| {
+    let drawn = draw(history, rng, |operation| {
         effects::kind(operation) == Some(Kind::SerializableRead)
             && effects::old_revisions(&operation.request).is_empty()
             && shown(operation) > 2
@@ -283,11 +283,11 @@ fn acknowledged(history: &History) -> BTreeMap<i64, (Nanos, Nanos)> {
 /// Lets `change` have a read of one key, with its answer: a value that had been acknowledged before.
 fn change_settled_read(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     mut change: impl FnMut(&Operation, &mut pb::RangeResponse) -> bool,
 ) -> bool {
     let acknowledged = acknowledged(history);
-    change_answer(history, chance, |operation, answer| {
+    change_answer(history, rng, |operation, answer| {
         let (Request::Range(request), Answer::Range(answer)) = (&operation.request, answer) else {
             return false;
         };
@@ -306,11 +306,11 @@ fn change_settled_read(
     })
 }
 
-fn overwritten(history: &mut History, chance: &mut SmallRng) -> bool {
+fn overwritten(history: &mut History, rng: &mut SmallRng) -> bool {
     let model = model(history);
     // A write of unknown outcome may still come after the one that it was overwritten by.
     let acknowledged = acknowledged(history);
-    change_settled_read(history, chance, |_, answer| {
+    change_settled_read(history, rng, |_, answer| {
         let kv = &mut answer.kvs[0];
         match model.get(&kv.key, kv.mod_revision - 1) {
             Some(old) if acknowledged.contains_key(&old.mod_revision) => {
@@ -322,7 +322,7 @@ fn overwritten(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn not_found(history: &mut History, chance: &mut SmallRng) -> bool {
+fn not_found(history: &mut History, rng: &mut SmallRng) -> bool {
     let acknowledged = acknowledged(history);
     let mut deletions = Vec::new();
     for op in &history.operations {
@@ -334,7 +334,7 @@ fn not_found(history: &mut History, chance: &mut SmallRng) -> bool {
         let own = effects::writes_of(&op.request).deletions.into_iter();
         deletions.extend(own.map(|deletion| (deletion.clone(), op.called, over)));
     }
-    change_settled_read(history, chance, |read, answer| {
+    change_settled_read(history, rng, |read, answer| {
         let kv = &answer.kvs[0];
         let (written, _) = acknowledged[&kv.mod_revision];
         // Whoever may have deleted it between the write and the read explains that it is gone.

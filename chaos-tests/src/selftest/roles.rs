@@ -1,4 +1,4 @@
-//! Mutations about users and what they may do.
+//! History mutations of authorization decisions.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::{Event, KeyValue};
@@ -7,7 +7,7 @@ use rand::seq::IteratorRandom;
 use tonic::Code;
 
 use super::edit::draw;
-use crate::check::known_revisions::Known;
+use crate::check::known_revisions::KnownRevisions;
 use crate::check::roles::CHECKER;
 use crate::history::{Answer, Error, History, Nanos, Operation, Outcome, Request, WatchEvent};
 use crate::workload::register::REGISTER;
@@ -52,15 +52,15 @@ fn is_refused(operation: &Operation) -> bool {
 /// Lets a request be answered that was refused while nothing changed.
 fn answer(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     answer: impl Fn(&Request, pb::ResponseHeader) -> Option<Answer>,
 ) -> bool {
-    let known = Known::of(history);
+    let known = KnownRevisions::of(history);
     let header = |operation: &Operation| pb::ResponseHeader {
         revision: known.before(operation.called) + 1,
         ..Default::default()
     };
-    let drawn = draw(history, chance, |operation| {
+    let drawn = draw(history, rng, |operation| {
         is_refused(operation)
             && answer(&operation.request, header(operation)).is_some()
             && is_settled(history, operation.called, operation.returned)
@@ -74,8 +74,8 @@ fn answer(
         .is_some()
 }
 
-fn read(history: &mut History, chance: &mut SmallRng) -> bool {
-    answer(history, chance, |request, header| match request {
+fn read(history: &mut History, rng: &mut SmallRng) -> bool {
+    answer(history, rng, |request, header| match request {
         Request::Range(range) if !range.serializable && range.range_end.is_empty() => {
             Some(Answer::Range(pb::RangeResponse {
                 header: Some(header),
@@ -86,8 +86,8 @@ fn read(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn write(history: &mut History, chance: &mut SmallRng) -> bool {
-    answer(history, chance, |request, header| match request {
+fn write(history: &mut History, rng: &mut SmallRng) -> bool {
+    answer(history, rng, |request, header| match request {
         Request::Put(_) => Some(Answer::Put(pb::PutResponse {
             header: Some(header),
             prev_kv: None,
@@ -97,7 +97,7 @@ fn write(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// What somebody put is found to be what another had tried to, who had no right to.
-fn write_unanswered(history: &mut History, chance: &mut SmallRng) -> bool {
+fn write_unanswered(history: &mut History, rng: &mut SmallRng) -> bool {
     let is_put = |op: &Operation| op.workload == ROLES && matches!(op.request, Request::Put(_));
     let next_put = |refused: &Operation| {
         let mut later = history.operations.iter().filter(|op| {
@@ -106,7 +106,7 @@ fn write_unanswered(history: &mut History, chance: &mut SmallRng) -> bool {
         let next = later.next()?;
         is_settled(history, refused.called, next.returned).then_some(next)
     };
-    let drawn = draw(history, chance, |operation| {
+    let drawn = draw(history, rng, |operation| {
         is_refused(operation) && is_put(operation) && next_put(operation).is_some()
     });
     let Some(at) = drawn else {
@@ -124,8 +124,8 @@ fn write_unanswered(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn refuse(history: &mut History, chance: &mut SmallRng) -> bool {
-    let drawn = draw(history, chance, |operation| {
+fn refuse(history: &mut History, rng: &mut SmallRng) -> bool {
+    let drawn = draw(history, rng, |operation| {
         let is_put = matches!(operation.request, Request::Put(_));
         operation.workload == REGISTER && is_put && matches!(operation.outcome, Outcome::Ok(_))
     });
@@ -138,7 +138,7 @@ fn refuse(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// Draws the end of a watch whose right was taken away, by what was the last change until then.
-fn lost_right(history: &History, chance: &mut SmallRng, after: Nanos) -> Option<usize> {
+fn lost_right(history: &History, rng: &mut SmallRng, after: Nanos) -> Option<usize> {
     let steps = history.watches.iter().enumerate();
     let ends = steps.filter(|(_, step)| {
         let is_end = matches!(
@@ -156,11 +156,11 @@ fn lost_right(history: &History, chance: &mut SmallRng, after: Nanos) -> Option<
         });
         step.workload == ROLES && step.at > after && is_end && takes
     });
-    ends.map(|(at, _)| at).choose(chance)
+    ends.map(|(at, _)| at).choose(rng)
 }
 
-fn tell(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(at) = lost_right(history, chance, 0) else {
+fn tell(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(at) = lost_right(history, rng, 0) else {
         return false;
     };
     let WatchEvent::Received(response) = &mut history.watches[at].step else {
@@ -183,12 +183,12 @@ fn tell(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// Rights that are taken when the load has ended are not given again.
-fn go_on(history: &mut History, chance: &mut SmallRng) -> bool {
+fn go_on(history: &mut History, rng: &mut SmallRng) -> bool {
     const LONG: Nanos = 11_000_000_000;
     let changes = history.operations.iter().filter(|op| is_change(op));
     let given = changes.filter(|change| !matches!(change.request, Request::RoleDelete(_)));
     let last = given.map(|change| change.returned).max();
-    let Some(at) = lost_right(history, chance, last.unwrap_or_default()) else {
+    let Some(at) = lost_right(history, rng, last.unwrap_or_default()) else {
         return false;
     };
     let end = &mut history.watches[at];

@@ -1,4 +1,4 @@
-//! Mutations about watches.
+//! History mutations of watch streams.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +66,7 @@ struct Found<'a> {
 /// A message, drawn of those for which `wanted` holds: its place among all steps.
 fn draw(
     history: &History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     wanted: impl Fn(&Found<'_>) -> bool,
 ) -> Option<usize> {
     let steps = &history.watches;
@@ -81,8 +81,8 @@ fn draw(
             .filter(|at| steps[*at].watcher == watcher)
             .collect();
         let begins = |at: &usize| matches!(steps[*at].step, WatchEvent::Asked(_));
-        for sitting in own.chunk_by(|_, next| !begins(next)) {
-            let begun = &steps[sitting[0]];
+        for subscription in own.chunk_by(|_, next| !begins(next)) {
+            let begun = &steps[subscription[0]];
             let WatchEvent::Asked(request) = &begun.step else {
                 continue;
             };
@@ -90,14 +90,14 @@ fn draw(
                 WatchEvent::Received(response) => Some(response),
                 _ => None,
             };
-            let with_events: Vec<usize> = sitting
+            let with_events: Vec<usize> = subscription
                 .iter()
                 .copied()
                 .filter(|at| response(*at).is_some_and(|r| !r.events.is_empty()))
                 .collect();
             let is_cancel = |at: &&usize| matches!(steps[**at].step, WatchEvent::Cancelled);
-            let cancelled = sitting.iter().find(is_cancel);
-            for at in sitting {
+            let cancelled = subscription.iter().find(is_cancel);
+            for at in subscription {
                 let Some(response) = response(*at) else {
                     continue;
                 };
@@ -118,7 +118,7 @@ fn draw(
             }
         }
     }
-    places.into_iter().choose(chance)
+    places.into_iter().choose(rng)
 }
 
 /// The message at a place, to be changed.
@@ -140,23 +140,19 @@ fn is_whole(found: &Found<'_>) -> bool {
 /// Changes a drawn message for which `wanted` holds.
 fn change(
     history: &mut History,
-    chance: &mut SmallRng,
+    rng: &mut SmallRng,
     wanted: impl Fn(&Found<'_>) -> bool,
     change: impl FnOnce(&mut pb::WatchResponse),
 ) -> bool {
-    let Some(at) = draw(history, chance, wanted) else {
+    let Some(at) = draw(history, rng, wanted) else {
         return false;
     };
     message(history, at).map(change).is_some()
 }
 
 /// Takes a drawn message out.
-fn remove(
-    history: &mut History,
-    chance: &mut SmallRng,
-    wanted: impl Fn(&Found<'_>) -> bool,
-) -> bool {
-    match draw(history, chance, wanted) {
+fn remove(history: &mut History, rng: &mut SmallRng, wanted: impl Fn(&Found<'_>) -> bool) -> bool {
+    match draw(history, rng, wanted) {
         Some(at) => {
             history.watches.remove(at);
             true
@@ -175,15 +171,15 @@ fn add(history: &mut History, at: usize, response: pb::WatchResponse) {
     history.watches.insert(at + 1, step);
 }
 
-fn lose_message(history: &mut History, chance: &mut SmallRng) -> bool {
-    remove(history, chance, |found| has_events(found) && !found.last)
+fn lose_message(history: &mut History, rng: &mut SmallRng) -> bool {
+    remove(history, rng, |found| has_events(found) && !found.last)
 }
 
 /// The watch stays for so long after that that it has to have been told.
-fn lose_last(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_last(history: &mut History, rng: &mut SmallRng) -> bool {
     const STAYS: Nanos = 60_000_000_000;
     let wanted = |found: &Found<'_>| is_whole(found) && found.last && !found.after_cancel;
-    let Some(at) = draw(history, chance, wanted) else {
+    let Some(at) = draw(history, rng, wanted) else {
         return false;
     };
     let end = WatchStep {
@@ -198,12 +194,12 @@ fn lose_last(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn lose_first(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_first(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| {
         let events = &found.response.events;
         found.first && events.len() > 1 && found.request.start_revision > 0
     };
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         response.events.remove(0);
     })
 }
@@ -214,9 +210,9 @@ fn pair(response: &pb::WatchResponse) -> Option<usize> {
     (1..events.len()).find(|at| revision_of(&events[*at]) == revision_of(&events[at - 1]))
 }
 
-fn lose_part(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_part(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| pair(found.response).is_some();
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         if let Some(at) = pair(response) {
             response.events.remove(at);
         }
@@ -224,16 +220,16 @@ fn lose_part(history: &mut History, chance: &mut SmallRng) -> bool {
 }
 
 /// The first of the two into which a message could have been parted.
-fn lose_fragment(history: &mut History, chance: &mut SmallRng) -> bool {
+fn lose_fragment(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| found.request.fragment && found.response.events.len() > 1;
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         let half = response.events.len() / 2;
         response.events.drain(..half);
     })
 }
 
-fn repeat_message(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, chance, is_whole) else {
+fn repeat_message(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(at) = draw(history, rng, is_whole) else {
         return false;
     };
     let again = message(history, at).cloned().unwrap_or_default();
@@ -241,19 +237,19 @@ fn repeat_message(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn swap_messages(history: &mut History, chance: &mut SmallRng) -> bool {
+fn swap_messages(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| {
         let events = &found.response.events;
         is_whole(found) && events.first().map(revision_of) != events.last().map(revision_of)
     };
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         response.events.reverse();
     })
 }
 
-fn split_transaction(history: &mut History, chance: &mut SmallRng) -> bool {
+fn split_transaction(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| is_whole(found) && pair(found.response).is_some();
-    let Some(at) = draw(history, chance, wanted) else {
+    let Some(at) = draw(history, rng, wanted) else {
         return false;
     };
     let Some(response) = message(history, at) else {
@@ -265,9 +261,9 @@ fn split_transaction(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn below_start(history: &mut History, chance: &mut SmallRng) -> bool {
+fn below_start(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| found.first && found.request.start_revision > 2;
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         let mut early = response.events[0].clone();
         if let Some(kv) = &mut early.kv {
             kv.mod_revision = 2;
@@ -276,18 +272,18 @@ fn below_start(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn pass_filter(history: &mut History, chance: &mut SmallRng) -> bool {
+fn pass_filter(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| has_events(found) && !found.request.filters.is_empty();
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         let mut event = response.events[0].clone();
         event.r#type = 1 - event.r#type;
         response.events.insert(0, event);
     })
 }
 
-fn another_key(history: &mut History, chance: &mut SmallRng) -> bool {
+fn another_key(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| has_events(found) && found.request.range_end != b"\0"[..];
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         if let Some(kv) = &mut response.events[0].kv {
             kv.key = Bytes::from_static(b"zzz");
         }
@@ -299,21 +295,21 @@ fn put(response: &mut pb::WatchResponse) -> Option<&mut Event> {
     response.events.iter_mut().find(|event| event.r#type == 0)
 }
 
-fn another_value(history: &mut History, chance: &mut SmallRng) -> bool {
+fn another_value(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| found.response.events.iter().any(|event| event.r#type == 0);
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         if let Some(kv) = put(response).and_then(|event| event.kv.as_mut()) {
             kv.value = Bytes::from_static(b"another");
         }
     })
 }
 
-fn another_previous(history: &mut History, chance: &mut SmallRng) -> bool {
+fn another_previous(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| {
         let mut events = found.response.events.iter();
         events.any(|event| event.prev_kv.is_some())
     };
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         let mut events = response.events.iter_mut();
         if let Some(kv) = events.find_map(|event| event.prev_kv.as_mut()) {
             kv.mod_revision -= 1;
@@ -321,7 +317,7 @@ fn another_previous(history: &mut History, chance: &mut SmallRng) -> bool {
     })
 }
 
-fn no_previous(history: &mut History, chance: &mut SmallRng) -> bool {
+fn no_previous(history: &mut History, rng: &mut SmallRng) -> bool {
     let lacks = |event: &Event, floor: i64| event.prev_kv.is_some() && revision_of(event) > floor;
     let wanted = |found: &Found<'_>| {
         let floor = floor(history, found.at);
@@ -331,7 +327,7 @@ fn no_previous(history: &mut History, chance: &mut SmallRng) -> bool {
             .iter()
             .any(|event| lacks(event, floor))
     };
-    let Some(at) = draw(history, chance, wanted) else {
+    let Some(at) = draw(history, rng, wanted) else {
         return false;
     };
     let floor = floor(history, history.watches[at].at);
@@ -340,16 +336,16 @@ fn no_previous(history: &mut History, chance: &mut SmallRng) -> bool {
     event.map(|event| event.prev_kv = None).is_some()
 }
 
-fn unasked_previous(history: &mut History, chance: &mut SmallRng) -> bool {
+fn unasked_previous(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| has_events(found) && !found.request.prev_kv;
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         let event = &mut response.events[0];
         event.prev_kv = event.kv.clone();
     })
 }
 
-fn progress_ahead(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, chance, |found| is_whole(found) && found.first) else {
+fn progress_ahead(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(at) = draw(history, rng, |found| is_whole(found) && found.first) else {
         return false;
     };
     let Some(response) = message(history, at) else {
@@ -364,14 +360,12 @@ fn progress_ahead(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn never_created(history: &mut History, chance: &mut SmallRng) -> bool {
-    remove(history, chance, |found| {
-        found.response.created && found.served
-    })
+fn never_created(history: &mut History, rng: &mut SmallRng) -> bool {
+    remove(history, rng, |found| found.response.created && found.served)
 }
 
-fn created_twice(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, chance, |found| found.response.created) else {
+fn created_twice(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(at) = draw(history, rng, |found| found.response.created) else {
         return false;
     };
     let again = message(history, at).cloned().unwrap_or_default();
@@ -379,8 +373,8 @@ fn created_twice(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn ended_behind(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, chance, |found| is_whole(found) && found.last) else {
+fn ended_behind(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(at) = draw(history, rng, |found| is_whole(found) && found.last) else {
         return false;
     };
     let end = pb::WatchResponse {
@@ -392,30 +386,30 @@ fn ended_behind(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn wrong_floor(history: &mut History, chance: &mut SmallRng) -> bool {
+fn wrong_floor(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| found.response.compact_revision > 0;
     let beyond = floor(history, Nanos::MAX) + 1;
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         response.compact_revision = beyond;
     })
 }
 
-fn not_ended(history: &mut History, chance: &mut SmallRng) -> bool {
+fn not_ended(history: &mut History, rng: &mut SmallRng) -> bool {
     let compactions = Compactions::of(history, false);
     let wanted = |found: &Found<'_>| {
         let start = found.request.start_revision;
         let floor = compactions.floor(found.member, found.asked);
         found.response.compact_revision > 0 && 0 < start && start < floor
     };
-    change(history, chance, wanted, |response| {
+    change(history, rng, wanted, |response| {
         response.canceled = false;
         response.compact_revision = 0;
     })
 }
 
-fn ended_silently(history: &mut History, chance: &mut SmallRng) -> bool {
+fn ended_silently(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| is_whole(found) && found.last && !found.after_cancel;
-    let Some(at) = draw(history, chance, wanted) else {
+    let Some(at) = draw(history, rng, wanted) else {
         return false;
     };
     let end = pb::WatchResponse {
@@ -426,16 +420,16 @@ fn ended_silently(history: &mut History, chance: &mut SmallRng) -> bool {
     true
 }
 
-fn after_end(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, chance, |found| found.response.canceled) else {
+fn after_end(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(at) = draw(history, rng, |found| found.response.canceled) else {
         return false;
     };
     add(history, at, pb::WatchResponse::default());
     true
 }
 
-fn stray(history: &mut History, chance: &mut SmallRng) -> bool {
-    let Some(at) = draw(history, chance, has_events) else {
+fn stray(history: &mut History, rng: &mut SmallRng) -> bool {
+    let Some(at) = draw(history, rng, has_events) else {
         return false;
     };
     let response = message(history, at).cloned().unwrap_or_default();

@@ -1,8 +1,7 @@
-//! Transactions that read lists and append to them, a few at a time.
+//! Elle-style list-append workload: transactions that read and append to a few lists.
 //!
-//! A list is the value of a key: numbers with commas between them, each unique in the run. A transaction reads its lists in
-//! one go and then writes them back longer, guarded by their `mod_revision`s, so that it happens as if all at once or not
-//! at all. What a list shows is in which order everybody appended to it.
+//! A list is a key whose value is a comma-separated sequence of numbers, each unique in the run. A transaction reads its lists
+//! atomically and writes them back, conditional on their `mod_revision`s. Each list therefore shows the order of its appends.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -49,21 +48,21 @@ pub fn prefix(made: u64) -> String {
 }
 
 async fn work(mut context: Context, number: u32, made: Arc<AtomicU64>) {
-    let mut chance = context.chance(&format!("{APPEND}/{number}"));
+    let mut rng = context.rng(&format!("{APPEND}/{number}"));
     let member = u64::from(number) % context.members + 1;
     let mut client = context.client(APPEND, member);
     let mut appender = Appender::new(number);
     loop {
-        context.rest(&mut chance).await;
+        context.rest(&mut rng).await;
         if context.stopped() {
             return;
         }
         let mut begun =
-            Some(appender.begin(&mut chance, &prefix(made.fetch_add(1, Ordering::Relaxed))));
+            Some(appender.begin(&mut rng, &prefix(made.fetch_add(1, Ordering::Relaxed))));
         while let Some(request) = begun {
             let outcome = client.call(request).await;
-            if !matches!(outcome, Outcome::Ok(_)) && chance.random_bool(0.3) {
-                client.move_to(context.any_member(&mut chance));
+            if !matches!(outcome, Outcome::Ok(_)) && rng.random_bool(0.3) {
+                client.move_to(context.any_member(&mut rng));
             }
             begun = appender.go_on(&outcome);
         }
@@ -92,16 +91,16 @@ impl Appender {
     }
 
     /// Begins a transaction on some of the lists at `prefix`: a read of all of them.
-    pub fn begin(&mut self, chance: &mut SmallRng, prefix: &str) -> Request {
+    pub fn begin(&mut self, rng: &mut SmallRng, prefix: &str) -> Request {
         let mut lists: Vec<Bytes> = (b'a'..)
             .take(LISTS)
             .map(|letter| format!("{prefix}{}", char::from(letter)).into())
             .collect();
-        lists.shuffle(chance);
-        lists.truncate(chance.random_range(1..=LISTS));
+        lists.shuffle(rng);
+        lists.truncate(rng.random_range(1..=LISTS));
         self.lists = lists
             .into_iter()
-            .map(|list| (list, chance.random_bool(0.5)))
+            .map(|list| (list, rng.random_bool(0.5)))
             .collect();
         self.tries = TRIES;
         pb::TxnRequest {

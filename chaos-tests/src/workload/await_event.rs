@@ -1,4 +1,4 @@
-//! Waiting for what happens to a key by a watch of it.
+//! Waits for an event on a key by watching it.
 
 use std::future::Future;
 use std::pin::pin;
@@ -14,7 +14,7 @@ use crate::client::Client;
 
 /// How waiting for an event went.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Waited {
+pub enum WaitResult {
     /// It came, at this revision.
     Came(i64),
     /// The watch broke, or said nothing for long: whether the key is there has to be asked again.
@@ -33,7 +33,7 @@ pub async fn event(
     (key, range_end): (Bytes, Bytes),
     revision: i64,
     give_up: impl Future<Output = ()>,
-) -> Waited {
+) -> WaitResult {
     let request = pb::WatchCreateRequest {
         key,
         range_end,
@@ -49,36 +49,36 @@ pub async fn event(
     let opening = Stream::open_on(context, workload, client, watcher, request);
     let opened = tokio::select! {
         biased;
-        () = &mut give_up => return Waited::GivenUp,
+        () = &mut give_up => return WaitResult::GivenUp,
         opened = opening => opened,
     };
     let Ok(mut stream) = opened else {
-        return Waited::Unsure;
+        return WaitResult::Unsure;
     };
     loop {
         let received = tokio::select! {
             biased;
             () = &mut give_up => {
                 drop(stream);
-                return Waited::GivenUp;
+                return WaitResult::GivenUp;
             }
             received = stream.receive_within(context.patience) => received,
         };
         match received {
-            Ok(Some((_, response))) if response.canceled => return Waited::Unsure,
+            Ok(Some((_, response))) if response.canceled => return WaitResult::Unsure,
             Ok(Some((_, response))) => {
                 let deleted = response.events.iter().find_map(|event| event.kv.as_ref());
                 if let Some(kv) = deleted {
                     let revision = kv.mod_revision;
                     drop(stream);
-                    return Waited::Came(revision);
+                    return WaitResult::Came(revision);
                 }
             }
             Ok(None) => {
                 drop(stream);
-                return Waited::Unsure;
+                return WaitResult::Unsure;
             }
-            Err(_) => return Waited::Unsure,
+            Err(_) => return WaitResult::Unsure,
         }
     }
 }

@@ -1,7 +1,7 @@
-//! Barriers by keys: a keeper who puts a barrier up and takes it down again, or dies and leaves that to its lease, and
-//! clients that wait for it; and double barriers, which all enter together and leave together.
+//! Barrier workload. One client sets a barrier and then removes it, or crashes and lets its lease expire, while others wait.
+//! Double barriers are entered and left by all participants together.
 //!
-//! Who passes writes at which revision it saw that it may.
+//! A client that passes writes the revision at which it saw that it could.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::await_event::{Waited, event};
+use super::await_event::{WaitResult, event};
 use super::kv_ops::{by_creation, created_at, delete, get, prefix_end, put, ranges, txn};
 use super::session::Session;
 use super::wait_queue::AGAIN;
@@ -37,13 +37,13 @@ pub async fn run(context: Context, clients: u32) {
     let at_gates = clients.div_ceil(2);
     let mut tasks = JoinSet::new();
     for number in 0..clients {
-        let mut chance = context.chance(&format!("barrier/{number}"));
-        let member = context.any_member(&mut chance);
-        let part = Part {
+        let mut rng = context.rng(&format!("barrier/{number}"));
+        let member = context.any_member(&mut rng);
+        let part = Actor {
             client: context.client(BARRIER, member),
             context: context.clone(),
             number,
-            chance,
+            rng,
         };
         match number {
             0 => tasks.spawn(part.keep_gates()),
@@ -54,16 +54,16 @@ pub async fn run(context: Context, clients: u32) {
     while tasks.join_next().await.is_some() {}
 }
 
-struct Part {
+struct Actor {
     context: Context,
     client: Client,
     number: u32,
-    chance: SmallRng,
+    rng: SmallRng,
 }
 
-impl Part {
+impl Actor {
     async fn go_elsewhere(&mut self) {
-        let member = self.context.any_member(&mut self.chance);
+        let member = self.context.any_member(&mut self.rng);
         self.client.move_to(member);
         self.context.sleep(AGAIN).await;
     }
@@ -75,9 +75,9 @@ impl Part {
     }
 
     async fn session(&mut self) -> Option<Session> {
-        let seconds = self.chance.random_range(1..=3);
-        let (client, chance) = (&mut self.client, &mut self.chance);
-        let session = Session::open(&self.context, client, BARRIER, seconds, chance).await;
+        let seconds = self.rng.random_range(1..=3);
+        let (client, rng) = (&mut self.client, &mut self.rng);
+        let session = Session::open(&self.context, client, BARRIER, seconds, rng).await;
         if session.is_none() {
             self.go_elsewhere().await;
         }
@@ -91,7 +91,7 @@ impl Part {
                 continue;
             };
             let mut dies = false;
-            for _ in 0..self.chance.random_range(1..=10) {
+            for _ in 0..self.rng.random_range(1..=10) {
                 if self.context.stopped() || !session.is_alive() {
                     break;
                 }
@@ -106,9 +106,9 @@ impl Part {
                     // It may come up later, and goes with the session.
                     break;
                 }
-                let open = Duration::from_millis(self.chance.random_range(20..=400));
+                let open = Duration::from_millis(self.rng.random_range(20..=400));
                 self.context.sleep(open).await;
-                if self.chance.random_bool(0.05) {
+                if self.rng.random_bool(0.05) {
                     // The next one is put up beside what this leaves.
                     session.freeze().await;
                     dies = true;
@@ -117,7 +117,7 @@ impl Part {
                 if !matches!(self.client.call(delete(&gate)).await, Outcome::Ok(_)) {
                     break;
                 }
-                self.context.rest(&mut self.chance).await;
+                self.context.rest(&mut self.rng).await;
             }
             if !dies {
                 session.close(&mut self.client).await;
@@ -139,7 +139,7 @@ impl Part {
             };
             let gate = found.kvs.first().map(|kv| kv.key.clone());
             let Some(gate) = gate.and_then(|gate| String::from_utf8(gate.into()).ok()) else {
-                self.context.rest(&mut self.chance).await;
+                self.context.rest(&mut self.rng).await;
                 continue;
             };
             let at = found.header.unwrap_or_default().revision;
@@ -169,9 +169,9 @@ impl Part {
                 Self::stopped(self.context.clone()),
             );
             match waited.await {
-                Waited::Came(revision) => return Some(revision),
-                Waited::GivenUp => return None,
-                Waited::Unsure => {}
+                WaitResult::Came(revision) => return Some(revision),
+                WaitResult::GivenUp => return None,
+                WaitResult::Unsure => {}
             }
             loop {
                 self.go_elsewhere().await;
@@ -227,7 +227,7 @@ impl Part {
         };
         let key = format!("{place}in/{}", self.number);
         self.client.call(put(&key, ready.to_string(), 0)).await;
-        self.context.rest(&mut self.chance).await;
+        self.context.rest(&mut self.rng).await;
         let own = format!("{place}m/{}", self.number);
         while !matches!(self.client.call(delete(&own)).await, Outcome::Ok(_)) {
             if self.context.stopped() {
@@ -319,7 +319,7 @@ impl Part {
                 at + 1,
                 give_up,
             );
-            if waited.await == Waited::Unsure {
+            if waited.await == WaitResult::Unsure {
                 self.go_elsewhere().await;
             }
         }
@@ -351,7 +351,7 @@ impl Part {
                 at + 1,
                 Self::stopped(self.context.clone()),
             );
-            if waited.await == Waited::Unsure {
+            if waited.await == WaitResult::Unsure {
                 self.go_elsewhere().await;
             }
         }

@@ -44,16 +44,16 @@ pub async fn run(context: Context, clients: u32) {
 
 async fn write(mut context: Context, number: u32, compact_every: Option<usize>) {
     let prefix = format!("{BULK}/{number}/");
-    let mut chance = context.chance(&prefix);
-    let mut client = context.client(BULK, context.any_member(&mut chance));
+    let mut rng = context.rng(&prefix);
+    let mut client = context.client(BULK, context.any_member(&mut rng));
     // Revisions of this writer's acknowledged transactions since it last compacted.
     let mut written = Vec::new();
     let mut reads = JoinSet::new();
     while !context.stopped() {
         let puts = puts(&context, &prefix, 0..BATCH_KEYS);
         let Outcome::Ok(answer) = client.call_within(puts, TIMEOUT).await else {
-            client.move_to(context.any_member(&mut chance));
-            context.rest(&mut chance).await;
+            client.move_to(context.any_member(&mut rng));
+            context.rest(&mut rng).await;
             continue;
         };
         let revision = answer.header().revision;
@@ -61,8 +61,8 @@ async fn write(mut context: Context, number: u32, compact_every: Option<usize>) 
         // The server keeps no overwritten value in its value cache.
         for member in 1..=context.members {
             let read = pb::RangeRequest {
-                revision: written[chance.random_range(0..written.len())],
-                ..kv_ops::get(&format!("{prefix}{}", chance.random_range(0..BATCH_KEYS)))
+                revision: written[rng.random_range(0..written.len())],
+                ..kv_ops::get(&format!("{prefix}{}", rng.random_range(0..BATCH_KEYS)))
             };
             // Not awaited: a member that is down or behind must not slow down the writer.
             let mut reader = context.client(BULK, member);
@@ -72,7 +72,7 @@ async fn write(mut context: Context, number: u32, compact_every: Option<usize>) 
             compact(&context, &mut client, revision).await;
             written.clear();
         }
-        context.rest(&mut chance).await;
+        context.rest(&mut rng).await;
     }
     reads.join_all().await;
 }

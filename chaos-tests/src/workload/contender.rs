@@ -1,9 +1,9 @@
-//! Contenders in line for a lock or a leadership, some by the service for it, some by the client-side algorithm with keys,
-//! which is the same line to the server.
+//! The client loop shared by the lock and election workloads. Some contenders use the server's service and others the
+//! client-side algorithm, in the same wait queue.
 //!
-//! Who has won writes to the store, guarded by its own key, and to two resources outside of it: one that checks tokens and,
-//! as the control, one that does not. Now and then a holder stands still for longer than its lease lives and goes on as if it
-//! still held; dies; or walks away from the line.
+//! A holder makes a guarded write to the store, and writes to two external resources: one that checks fencing tokens and, as a
+//! control, one that does not. Occasionally a holder pauses beyond its TTL and continues as if it still held the lock, crashes,
+//! or abandons its wait.
 
 use std::future::Future;
 use std::marker::PhantomData;
@@ -18,16 +18,16 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 
 use super::Context;
-use super::await_event::{Waited, event};
+use super::await_event::{WaitResult, event};
 use super::kv_ops::{created_at, created_before, delete, first_created, get, put, ranges, txn};
 use super::resource::{Reading, Resources};
 use super::session::Session;
-use super::wait_queue::{AGAIN, Held, LONGEST_WAIT, Manner};
+use super::wait_queue::{AGAIN, Behavior, Held, LONGEST_WAIT};
 use crate::client::Client;
 use crate::history::{Answer, HoldEnd, Nanos, Outcome, Request};
 
 /// What is contended for.
-pub trait Prize: Sized + Send + 'static {
+pub trait Contended: Sized + Send + 'static {
     /// The workload's name in histories.
     const WORKLOAD: &'static str;
     /// Where the lines are: `<this><name>/<lease in hex>`.
@@ -48,7 +48,7 @@ pub trait Prize: Sized + Send + 'static {
     fn ask(
         contender: &mut Contender<Self>,
         session: &Session,
-        manner: Manner,
+        manner: Behavior,
         value: Bytes,
     ) -> impl Future<Output = Attempt> + Send;
 
@@ -92,26 +92,26 @@ pub struct Contender<P> {
     /// The lock or election.
     pub name: String,
     /// Its chance.
-    pub chance: SmallRng,
+    pub rng: SmallRng,
     resources: Resources,
     serial: u64,
     prize: PhantomData<P>,
 }
 
-impl<P: Prize> Contender<P> {
+impl<P: Contended> Contender<P> {
     /// One that has not begun.
     pub fn new(
         context: &Context,
         client: Client,
         name: String,
-        chance: SmallRng,
+        rng: SmallRng,
         resources: &Resources,
     ) -> Self {
         Self {
             context: context.clone(),
             client,
             name,
-            chance,
+            rng,
             resources: resources.clone(),
             serial: 0,
             prize: PhantomData,
@@ -121,13 +121,13 @@ impl<P: Prize> Contender<P> {
     /// Contends until the load is to end.
     pub async fn run(mut self) {
         while !self.context.stopped() {
-            let seconds = self.chance.random_range(1..=3);
+            let seconds = self.rng.random_range(1..=3);
             let session = Session::open(
                 &self.context,
                 &mut self.client,
                 P::WORKLOAD,
                 seconds,
-                &mut self.chance,
+                &mut self.rng,
             );
             match session.await {
                 Some(session) => self.contend(session).await,
@@ -138,7 +138,7 @@ impl<P: Prize> Contender<P> {
 
     /// Goes on as a new process, which it has to where a call was given up.
     fn go_elsewhere_at_once(&mut self) {
-        let member = self.context.any_member(&mut self.chance);
+        let member = self.context.any_member(&mut self.rng);
         self.client.move_to(member);
     }
 
@@ -166,12 +166,12 @@ impl<P: Prize> Contender<P> {
 
     /// Contends a few times with one session.
     async fn contend(&mut self, mut session: Session) {
-        for _ in 0..self.chance.random_range(1..=P::ROUNDS) {
+        for _ in 0..self.rng.random_range(1..=P::ROUNDS) {
             if self.context.stopped() || !session.is_alive() {
                 break;
             }
-            let manner = Manner::draw(&mut self.chance);
-            let by_service = self.chance.random_bool(0.6);
+            let manner = Behavior::draw(&mut self.rng);
+            let by_service = self.rng.random_bool(0.6);
             let value = P::value(self);
             let attempt = if by_service {
                 P::ask(self, &session, manner, value).await
@@ -181,14 +181,14 @@ impl<P: Prize> Contender<P> {
             let held = match attempt {
                 Attempt::Held(held) => held,
                 Attempt::Not => {
-                    self.context.rest(&mut self.chance).await;
+                    self.context.rest(&mut self.rng).await;
                     continue;
                 }
                 Attempt::Unclear => {
                     self.go_elsewhere_at_once();
                     // The service is to take the key away by itself, while the lease lives on.
-                    if P::LOOKS_BACK || by_service && manner == Manner::WalksAway {
-                        let wait = manner.lives_on(&mut self.chance);
+                    if P::LOOKS_BACK || by_service && manner == Behavior::WalksAway {
+                        let wait = manner.lives_on(&mut self.rng);
                         patience_ends(&self.context, &session, wait).await;
                         self.client.call(get(&self.key(&session))).await;
                     }
@@ -196,23 +196,23 @@ impl<P: Prize> Contender<P> {
                 }
             };
             match manner {
-                Manner::Orderly | Manner::WalksAway | Manner::Outlived => {
+                Behavior::Orderly | Behavior::WalksAway | Behavior::Outlived => {
                     if !self.work_and_give_back(&session, held, by_service).await {
                         break;
                     }
                 }
-                Manner::Pauses => {
+                Behavior::Pauses => {
                     self.work_through_a_pause(&mut session, held, by_service)
                         .await;
                     break;
                 }
-                Manner::Dies => {
+                Behavior::Dies => {
                     session.freeze().await;
                     self.hold_ended(&session, &held, session.deadline(), HoldEnd::Lost);
                     return;
                 }
             }
-            self.context.rest(&mut self.chance).await;
+            self.context.rest(&mut self.rng).await;
         }
         session.close(&mut self.client).await;
     }
@@ -262,7 +262,7 @@ impl<P: Prize> Contender<P> {
         let read = self.resources.read(&self.name, &held);
         session.freeze().await;
         let deadline = session.deadline();
-        let over = Duration::from_millis(self.chance.random_range(500..=2500));
+        let over = Duration::from_millis(self.rng.random_range(500..=2500));
         self.context.sleep(session.ttl() + over).await;
         self.write(&held, read);
         P::say(self, session, &held, by_service).await;
@@ -286,11 +286,11 @@ impl<P: Prize> Contender<P> {
     pub async fn wait_at_service(
         &mut self,
         session: &Session,
-        manner: Manner,
+        manner: Behavior,
         request: impl Into<Request>,
     ) -> Option<Outcome> {
-        let limit = manner.patience(&mut self.chance);
-        if manner == Manner::Outlived {
+        let limit = manner.patience(&mut self.rng);
+        if manner == Behavior::Outlived {
             return self.outlive(session, request).await;
         }
         tokio::select! {
@@ -303,9 +303,9 @@ impl<P: Prize> Contender<P> {
     /// Somebody else ends the session while an answer is waited for, and it is still waited for: `None`, then, for what it
     /// says is of no use to whoever waited.
     async fn outlive(&mut self, session: &Session, request: impl Into<Request>) -> Option<Outcome> {
-        let member = self.context.any_member(&mut self.chance);
+        let member = self.context.any_member(&mut self.rng);
         let mut other = self.context.client(P::WORKLOAD, member);
-        let limit = Duration::from_millis(self.chance.random_range(1..=100));
+        let limit = Duration::from_millis(self.rng.random_range(1..=100));
         let mut answer = pin!(self.client.call_within(request, LONGEST_WAIT * 2));
         tokio::select! {
             biased;
@@ -327,10 +327,10 @@ impl<P: Prize> Contender<P> {
     }
 
     /// Stands in line by keys, as clients do that know nothing of services.
-    async fn stand(&mut self, session: &Session, manner: Manner, value: Bytes) -> Attempt {
-        let limit = manner.patience(&mut self.chance);
+    async fn stand(&mut self, session: &Session, manner: Behavior, value: Bytes) -> Attempt {
+        let limit = manner.patience(&mut self.rng);
         let attempt = self.come_first(session, value, limit).await;
-        let walks_away = P::LOOKS_BACK && manner == Manner::WalksAway && session.is_alive();
+        let walks_away = P::LOOKS_BACK && manner == Behavior::WalksAway && session.is_alive();
         if !matches!(attempt, Attempt::Unclear) || !walks_away {
             return attempt;
         }
@@ -411,9 +411,9 @@ impl<P: Prize> Contender<P> {
                 give_up.as_mut(),
             );
             match waited.await {
-                Waited::Came(_) => {}
-                Waited::Unsure => self.go_elsewhere().await,
-                Waited::GivenUp => return Attempt::Unclear,
+                WaitResult::Came(_) => {}
+                WaitResult::Unsure => self.go_elsewhere().await,
+                WaitResult::GivenUp => return Attempt::Unclear,
             }
         }
     }

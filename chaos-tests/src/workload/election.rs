@@ -1,4 +1,4 @@
-//! Elections: candidates, who proclaim while they lead, and observers, by the election service and by keys.
+//! Election workload: candidates that proclaim while they lead, and observers, using both the election service and plain keys.
 
 use std::time::Duration;
 
@@ -12,12 +12,12 @@ use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::contender::{Attempt, Contender, Prize};
+use super::contender::{Attempt, Contended, Contender};
 use super::kv_ops::{created_at, first_created, prefix_end, put, txn};
 use super::resource::Resources;
 use super::session::Session;
 use super::stream::Stream;
-use super::wait_queue::{AGAIN, Held, Manner};
+use super::wait_queue::{AGAIN, Behavior, Held};
 use crate::client::Client;
 use crate::history::{Answer, Observed, Outcome, Record, Request};
 
@@ -37,8 +37,8 @@ pub async fn run(context: Context, clients: u32) {
     let resources = Resources::of(ELECTION);
     let mut tasks = JoinSet::new();
     for number in 0..clients {
-        let mut chance = context.chance(&format!("election/{number}"));
-        let member = context.any_member(&mut chance);
+        let mut rng = context.rng(&format!("election/{number}"));
+        let member = context.any_member(&mut rng);
         let client = context.client(ELECTION, member);
         let election = format!("e{}", number % elections);
         let place = number / elections;
@@ -48,12 +48,12 @@ pub async fn run(context: Context, clients: u32) {
                 client,
                 context: context.clone(),
                 election,
-                chance,
+                rng,
             };
             tasks.spawn(observer.run(place == 1));
         } else {
             let candidate: Contender<Leadership> =
-                Contender::new(&context, client, election, chance, &resources);
+                Contender::new(&context, client, election, rng, &resources);
             tasks.spawn(candidate.run());
         }
     }
@@ -63,7 +63,7 @@ pub async fn run(context: Context, clients: u32) {
 /// A leadership, as something to contend for.
 struct Leadership;
 
-impl Prize for Leadership {
+impl Contended for Leadership {
     const WORKLOAD: &'static str = ELECTION;
     const LINES: &'static str = LINES;
     const ROUNDS: i32 = 4;
@@ -77,7 +77,7 @@ impl Prize for Leadership {
     async fn ask(
         candidate: &mut Contender<Self>,
         session: &Session,
-        manner: Manner,
+        manner: Behavior,
         value: Bytes,
     ) -> Attempt {
         let request = service::CampaignRequest {
@@ -127,8 +127,8 @@ impl Prize for Leadership {
         held: &Held,
         by_service: bool,
     ) -> bool {
-        for _ in 0..candidate.chance.random_range(0..=3) {
-            let work = Duration::from_millis(candidate.chance.random_range(5..=200));
+        for _ in 0..candidate.rng.random_range(0..=3) {
+            let work = Duration::from_millis(candidate.rng.random_range(5..=200));
             let lost = tokio::time::timeout(work, session.lost()).await.is_ok();
             if lost || !Self::say(candidate, session, held, by_service).await {
                 break;
@@ -160,7 +160,7 @@ struct Observer {
     context: Context,
     client: Client,
     election: String,
-    chance: SmallRng,
+    rng: SmallRng,
 }
 
 impl Observer {
@@ -170,7 +170,7 @@ impl Observer {
             self.client.call(service::LeaderRequest { name }).await;
             let observer = self.context.recorder.next_observer();
             // Begins anew now and then, though nothing is wrong.
-            let most = Duration::from_millis(self.chance.random_range(1000..=20_000));
+            let most = Duration::from_millis(self.rng.random_range(1000..=20_000));
             let context = self.context.clone();
             let observing = async {
                 if by_service {
@@ -186,7 +186,7 @@ impl Observer {
                 () = tokio::time::sleep(most) => {}
                 () = observing => {}
             }
-            let member = self.context.any_member(&mut self.chance);
+            let member = self.context.any_member(&mut self.rng);
             self.client.move_to(member);
             self.context.sleep(AGAIN).await;
         }

@@ -1,5 +1,4 @@
-//! What is left when everything is healed and the load has ended: at every member a write, everything read, the hash of it at
-//! one revision that all have, and whom it calls leader.
+//! The final reads after healing. At every member: a write, a read of all keys, `HashKV` at a common revision, and the status.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Requests on keys, drawn from all that the API has.
+//! Generator of random key-value requests that covers the whole KV API.
 
 use std::collections::BTreeMap;
 
@@ -56,16 +56,16 @@ impl Draw {
     }
 
     /// Draws a request.
-    pub fn next(&mut self, chance: &mut SmallRng) -> Request {
-        match chance.random_range(0..100) {
-            0..18 => self.put(chance).into(),
-            18..36 => self.get(chance).into(),
-            36..56 => self.compare_and_swap(chance).into(),
-            56..64 => self.delete(chance).into(),
-            64..67 => self.delete_range(chance).into(),
-            67..85 => self.range(chance).into(),
-            85..94 => self.several(chance).into(),
-            _ => self.nested(chance).into(),
+    pub fn next(&mut self, rng: &mut SmallRng) -> Request {
+        match rng.random_range(0..100) {
+            0..18 => self.put(rng).into(),
+            18..36 => self.get(rng).into(),
+            36..56 => self.compare_and_swap(rng).into(),
+            56..64 => self.delete(rng).into(),
+            64..67 => self.delete_range(rng).into(),
+            67..85 => self.range(rng).into(),
+            85..94 => self.several(rng).into(),
+            _ => self.nested(rng).into(),
         }
     }
 
@@ -109,8 +109,8 @@ impl Draw {
         }
     }
 
-    fn key(&self, chance: &mut SmallRng) -> Bytes {
-        self.keys.choose(chance).cloned().unwrap_or_default()
+    fn key(&self, rng: &mut SmallRng) -> Bytes {
+        self.keys.choose(rng).cloned().unwrap_or_default()
     }
 
     fn value(&mut self) -> Bytes {
@@ -118,41 +118,41 @@ impl Draw {
         format!("{}/{}", self.name, self.serial).into()
     }
 
-    fn put(&mut self, chance: &mut SmallRng) -> pb::PutRequest {
-        let keeps = chance.random_bool(0.05);
+    fn put(&mut self, rng: &mut SmallRng) -> pb::PutRequest {
+        let keeps = rng.random_bool(0.05);
         pb::PutRequest {
-            key: self.key(chance),
+            key: self.key(rng),
             value: if keeps { Bytes::new() } else { self.value() },
-            prev_kv: chance.random_bool(0.5),
+            prev_kv: rng.random_bool(0.5),
             ignore_value: keeps,
-            ignore_lease: chance.random_bool(0.05),
+            ignore_lease: rng.random_bool(0.05),
             ..Default::default()
         }
     }
 
-    fn get(&self, chance: &mut SmallRng) -> pb::RangeRequest {
+    fn get(&self, rng: &mut SmallRng) -> pb::RangeRequest {
         pb::RangeRequest {
-            key: self.key(chance),
-            serializable: chance.random_bool(0.3),
-            revision: self.revision(chance),
+            key: self.key(rng),
+            serializable: rng.random_bool(0.3),
+            revision: self.revision(rng),
             ..Default::default()
         }
     }
 
     /// Mostly 0, which is now; else one around what was seen last.
-    fn revision(&self, chance: &mut SmallRng) -> i64 {
-        match chance.random_range(0..100) {
+    fn revision(&self, rng: &mut SmallRng) -> i64 {
+        match rng.random_range(0..100) {
             0..80 => 0,
-            80..98 => (self.revision - chance.random_range(0..100)).max(1),
-            _ => self.revision + chance.random_range(0..50),
+            80..98 => (self.revision - rng.random_range(0..100)).max(1),
+            _ => self.revision + rng.random_range(0..50),
         }
     }
 
     /// All keys, or those from one to another.
-    fn span(&self, chance: &mut SmallRng) -> (Bytes, Bytes) {
-        match chance.random_range(0..4) {
-            0 => (self.key(chance), self.key(chance)),
-            1 => (self.key(chance), self.end()),
+    fn span(&self, rng: &mut SmallRng) -> (Bytes, Bytes) {
+        match rng.random_range(0..4) {
+            0 => (self.key(rng), self.key(rng)),
+            1 => (self.key(rng), self.end()),
             _ => (self.prefix.clone().into(), self.end()),
         }
     }
@@ -162,8 +162,8 @@ impl Draw {
         format!("{}0", self.prefix.trim_end_matches('/')).into()
     }
 
-    fn range(&self, chance: &mut SmallRng) -> pb::RangeRequest {
-        let (key, range_end) = self.span(chance);
+    fn range(&self, rng: &mut SmallRng) -> pb::RangeRequest {
+        let (key, range_end) = self.span(rng);
         let orders = [SortOrder::None, SortOrder::Ascend, SortOrder::Descend];
         let targets = [
             SortTarget::Key,
@@ -172,10 +172,10 @@ impl Draw {
             SortTarget::Mod,
             SortTarget::Value,
         ];
-        let sorted = chance.random_bool(0.3);
-        let bound = |chance: &mut SmallRng| {
-            if chance.random_bool(0.1) {
-                (self.revision - chance.random_range(0..20)).max(1)
+        let sorted = rng.random_bool(0.3);
+        let bound = |rng: &mut SmallRng| {
+            if rng.random_bool(0.1) {
+                (self.revision - rng.random_range(0..20)).max(1)
             } else {
                 0
             }
@@ -183,41 +183,41 @@ impl Draw {
         pb::RangeRequest {
             key,
             range_end,
-            limit: if chance.random_bool(0.3) {
-                chance.random_range(1..=3)
+            limit: if rng.random_bool(0.3) {
+                rng.random_range(1..=3)
             } else {
                 0
             },
-            revision: self.revision(chance),
+            revision: self.revision(rng),
             sort_order: *orders
-                .choose(chance)
+                .choose(rng)
                 .filter(|_| sorted)
                 .unwrap_or(&SortOrder::None) as i32,
             sort_target: *targets
-                .choose(chance)
+                .choose(rng)
                 .filter(|_| sorted)
                 .unwrap_or(&SortTarget::Key) as i32,
-            serializable: chance.random_bool(0.2),
-            keys_only: chance.random_bool(0.1),
-            count_only: chance.random_bool(0.1),
-            min_mod_revision: bound(chance),
-            max_mod_revision: bound(chance),
-            min_create_revision: bound(chance),
-            max_create_revision: bound(chance),
+            serializable: rng.random_bool(0.2),
+            keys_only: rng.random_bool(0.1),
+            count_only: rng.random_bool(0.1),
+            min_mod_revision: bound(rng),
+            max_mod_revision: bound(rng),
+            min_create_revision: bound(rng),
+            max_create_revision: bound(rng),
         }
     }
 
     /// A comparison that holds if `key` is as it was seen last; now and then another one.
-    fn guard(&self, chance: &mut SmallRng, key: Bytes) -> pb::Compare {
+    fn guard(&self, rng: &mut SmallRng, key: Bytes) -> pb::Compare {
         let seen = self.seen.get(&key).cloned().unwrap_or_default();
-        let union = match chance.random_range(0..5) {
+        let union = match rng.random_range(0..5) {
             0 | 1 if seen.version > 0 => TargetUnion::Value(seen.value),
             2 => TargetUnion::Version(seen.version),
             3 => TargetUnion::CreateRevision(seen.create_revision),
             4 => TargetUnion::Lease(seen.lease),
             _ => TargetUnion::ModRevision(seen.mod_revision),
         };
-        let result = match chance.random_range(0..20) {
+        let result = match rng.random_range(0..20) {
             0 => CompareResult::NotEqual,
             1 => CompareResult::Greater,
             2 => CompareResult::Less,
@@ -226,8 +226,8 @@ impl Draw {
         compare(key, Bytes::new(), result, union)
     }
 
-    fn compare_and_swap(&mut self, chance: &mut SmallRng) -> pb::TxnRequest {
-        let key = self.key(chance);
+    fn compare_and_swap(&mut self, rng: &mut SmallRng) -> pb::TxnRequest {
+        let key = self.key(rng);
         let read = pb::RangeRequest {
             key: key.clone(),
             ..Default::default()
@@ -235,54 +235,54 @@ impl Draw {
         let write = pb::PutRequest {
             key: key.clone(),
             value: self.value(),
-            prev_kv: chance.random_bool(0.3),
+            prev_kv: rng.random_bool(0.3),
             ..Default::default()
         };
         pb::TxnRequest {
-            compare: vec![self.guard(chance, key)],
+            compare: vec![self.guard(rng, key)],
             success: vec![op(Op::RequestPut(write))],
             failure: vec![op(Op::RequestRange(read))],
         }
     }
 
-    fn delete(&self, chance: &mut SmallRng) -> pb::DeleteRangeRequest {
+    fn delete(&self, rng: &mut SmallRng) -> pb::DeleteRangeRequest {
         pb::DeleteRangeRequest {
-            key: self.key(chance),
+            key: self.key(rng),
             range_end: Bytes::new(),
-            prev_kv: chance.random_bool(0.5),
+            prev_kv: rng.random_bool(0.5),
         }
     }
 
-    fn delete_range(&self, chance: &mut SmallRng) -> pb::DeleteRangeRequest {
-        let (key, range_end) = self.span(chance);
+    fn delete_range(&self, rng: &mut SmallRng) -> pb::DeleteRangeRequest {
+        let (key, range_end) = self.span(rng);
         pb::DeleteRangeRequest {
             key,
             range_end,
-            prev_kv: chance.random_bool(0.5),
+            prev_kv: rng.random_bool(0.5),
         }
     }
 
     /// A transaction of several operations, each on a key of its own.
-    fn several(&mut self, chance: &mut SmallRng) -> pb::TxnRequest {
+    fn several(&mut self, rng: &mut SmallRng) -> pb::TxnRequest {
         let mut keys = self.keys.clone();
-        keys.shuffle(chance);
-        let guarded = chance.random_range(0..=2usize);
+        keys.shuffle(rng);
+        let guarded = rng.random_range(0..=2usize);
         let compare = keys.iter().take(guarded).cloned();
-        let mut compare: Vec<pb::Compare> = compare.map(|key| self.guard(chance, key)).collect();
-        if chance.random_bool(0.1) {
+        let mut compare: Vec<pb::Compare> = compare.map(|key| self.guard(rng, key)).collect();
+        if rng.random_bool(0.1) {
             let (key, end) = (self.prefix.clone().into(), self.end());
             let union = TargetUnion::CreateRevision(self.revision);
             compare.push(self::compare(key, end, CompareResult::Less, union));
         }
         let success = keys
             .iter()
-            .take(chance.random_range(2..=4))
-            .map(|key| self.operation(chance, key.clone()))
+            .take(rng.random_range(2..=4))
+            .map(|key| self.operation(rng, key.clone()))
             .collect();
         let failure = keys
             .iter()
-            .take(chance.random_range(0..=2))
-            .map(|key| self.operation(chance, key.clone()))
+            .take(rng.random_range(0..=2))
+            .map(|key| self.operation(rng, key.clone()))
             .collect();
         pb::TxnRequest {
             compare,
@@ -292,22 +292,22 @@ impl Draw {
     }
 
     /// An operation of a transaction.
-    fn operation(&mut self, chance: &mut SmallRng, key: Bytes) -> pb::RequestOp {
-        op(match chance.random_range(0..10) {
+    fn operation(&mut self, rng: &mut SmallRng, key: Bytes) -> pb::RequestOp {
+        op(match rng.random_range(0..10) {
             0..5 => Op::RequestPut(pb::PutRequest {
                 key,
                 value: self.value(),
-                prev_kv: chance.random_bool(0.3),
+                prev_kv: rng.random_bool(0.3),
                 ..Default::default()
             }),
             5..7 => Op::RequestDeleteRange(pb::DeleteRangeRequest {
                 key,
                 range_end: Bytes::new(),
-                prev_kv: chance.random_bool(0.5),
+                prev_kv: rng.random_bool(0.5),
             }),
             7..9 => Op::RequestRange(pb::RangeRequest {
                 key,
-                revision: if chance.random_bool(0.1) {
+                revision: if rng.random_bool(0.1) {
                     self.revision
                 } else {
                     0
@@ -324,17 +324,14 @@ impl Draw {
     }
 
     /// A transaction within a transaction, after a write that its comparison must not see.
-    fn nested(&mut self, chance: &mut SmallRng) -> pb::TxnRequest {
+    fn nested(&mut self, rng: &mut SmallRng) -> pb::TxnRequest {
         let mut keys = self.keys.clone();
-        keys.shuffle(chance);
+        keys.shuffle(rng);
         let key = |at: usize| keys.get(at).cloned().unwrap_or_default();
         let inner = pb::TxnRequest {
-            compare: vec![self.guard(chance, key(0))],
-            success: vec![
-                self.operation(chance, key(1)),
-                self.operation(chance, key(2)),
-            ],
-            failure: vec![self.operation(chance, key(2))],
+            compare: vec![self.guard(rng, key(0))],
+            success: vec![self.operation(rng, key(1)), self.operation(rng, key(2))],
+            failure: vec![self.operation(rng, key(2))],
         };
         let write = pb::PutRequest {
             key: key(0),
@@ -342,9 +339,9 @@ impl Draw {
             ..Default::default()
         };
         pb::TxnRequest {
-            compare: vec![self.guard(chance, key(1))],
+            compare: vec![self.guard(rng, key(1))],
             success: vec![op(Op::RequestPut(write)), op(Op::RequestTxn(inner))],
-            failure: vec![self.operation(chance, key(3))],
+            failure: vec![self.operation(rng, key(3))],
         }
     }
 }

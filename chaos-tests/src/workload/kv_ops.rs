@@ -1,4 +1,4 @@
-//! Requests that several workloads make, in short.
+//! Builders for common key-value requests.
 
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;

@@ -1,7 +1,7 @@
-//! Leases: granted, renewed in time or just so or not at all, given keys, robbed of keys, revoked, and asked after at every
-//! member.
+//! Lease workload: grants leases, renews them on time, at the last moment or never, attaches and detaches keys, revokes leases,
+//! and queries them at every member.
 //!
-//! Each client has a few leases at once and does one thing at a time.
+//! Each client holds a few leases and has one request in flight.
 
 use std::time::Duration;
 
@@ -31,13 +31,13 @@ const REMEMBERED: usize = 4;
 pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     for number in 0..clients {
-        let mut chance = context.chance(&format!("lease/{number}"));
-        let member = context.any_member(&mut chance);
+        let mut rng = context.rng(&format!("lease/{number}"));
+        let member = context.any_member(&mut rng);
         let user = User {
             client: context.client(LEASE, member),
             context: context.clone(),
             number,
-            chance,
+            rng,
             serial: 0,
             held: Vec::new(),
             gone: Vec::new(),
@@ -49,7 +49,7 @@ pub async fn run(context: Context, clients: u32) {
 
 /// How a lease is renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Manner {
+enum RenewalPolicy {
     /// Three times in its life.
     Regularly,
     /// At any time in it, sometimes just before its end.
@@ -62,7 +62,7 @@ enum Manner {
 struct Lease {
     id: i64,
     ttl: Duration,
-    manner: Manner,
+    manner: RenewalPolicy,
     /// When it is renewed next.
     next: Nanos,
     /// When renewals are to stop, and it is left alone or revoked.
@@ -74,7 +74,7 @@ struct User {
     context: Context,
     client: Client,
     number: u32,
-    chance: SmallRng,
+    rng: SmallRng,
     serial: u64,
     held: Vec<Lease>,
     gone: Vec<i64>,
@@ -87,11 +87,11 @@ impl User {
             let due = self
                 .held
                 .iter()
-                .position(|lease| lease.manner != Manner::Never && lease.next <= now);
+                .position(|lease| lease.manner != RenewalPolicy::Never && lease.next <= now);
             match due {
                 Some(index) if self.held[index].until <= now => self.let_go(index).await,
                 Some(index) => self.renew(index).await,
-                None if self.held.len() < AT_ONCE && self.chance.random_bool(0.5) => {
+                None if self.held.len() < AT_ONCE && self.rng.random_bool(0.5) => {
                     self.grant().await;
                 }
                 None => self.anything().await,
@@ -107,15 +107,12 @@ impl User {
 
     /// Rests, but not past the next renewal.
     async fn pause(&mut self) {
-        let drawn = self
-            .context
-            .pause
-            .mul_f64(self.chance.random_range(0.0..=1.0));
+        let drawn = self.context.pause.mul_f64(self.rng.random_range(0.0..=1.0));
         let now = self.context.recorder.now();
         let next = self
             .held
             .iter()
-            .filter(|lease| lease.manner != Manner::Never)
+            .filter(|lease| lease.manner != RenewalPolicy::Never)
             .map(|lease| Duration::from_nanos(lease.next.saturating_sub(now)))
             .min();
         let pause = next.map_or(drawn, |next| drawn.min(next));
@@ -124,8 +121,8 @@ impl User {
 
     /// Any member for the next call, most often the same as for the last.
     fn wander(&mut self) {
-        if self.chance.random_bool(0.2) {
-            let member = self.context.any_member(&mut self.chance);
+        if self.rng.random_bool(0.2) {
+            let member = self.context.any_member(&mut self.rng);
             self.client.move_to(member);
         }
     }
@@ -142,28 +139,28 @@ impl User {
 
     async fn grant(&mut self) {
         self.wander();
-        let ttl = match self.chance.random_range(0..10) {
-            0..7 => self.chance.random_range(1..=2),
-            7..9 => self.chance.random_range(2..=5),
-            _ => self.chance.random_range(6..=10),
+        let ttl = match self.rng.random_range(0..10) {
+            0..7 => self.rng.random_range(1..=2),
+            7..9 => self.rng.random_range(2..=5),
+            _ => self.rng.random_range(6..=10),
         };
-        let id = if self.chance.random_bool(0.5) {
+        let id = if self.rng.random_bool(0.5) {
             0
         } else {
-            self.chance.random_range(1..i64::MAX)
+            self.rng.random_range(1..i64::MAX)
         };
         let sent = self.context.recorder.now();
         let outcome = self.client.call(pb::LeaseGrantRequest { ttl, id }).await;
         let Outcome::Ok(Answer::LeaseGrant(granted)) = outcome else {
             return;
         };
-        let manner = match self.chance.random_range(0..10) {
-            0..4 => Manner::Regularly,
-            4..7 => Manner::Irregularly,
-            _ => Manner::Never,
+        let manner = match self.rng.random_range(0..10) {
+            0..4 => RenewalPolicy::Regularly,
+            4..7 => RenewalPolicy::Irregularly,
+            _ => RenewalPolicy::Never,
         };
         let ttl = Duration::from_secs(granted.ttl.max(0).cast_unsigned());
-        let renewed_for = ttl.mul_f64(self.chance.random_range(0.5..3.0));
+        let renewed_for = ttl.mul_f64(self.rng.random_range(0.5..3.0));
         let mut lease = Lease {
             id: granted.id,
             ttl,
@@ -173,7 +170,7 @@ impl User {
             keys: Vec::new(),
         };
         self.plan_renewal(&mut lease, sent);
-        for _ in 0..self.chance.random_range(1..=3) {
+        for _ in 0..self.rng.random_range(1..=3) {
             let key = self.new_key();
             let value = self.new_value();
             if let Outcome::Ok(_) = self.client.call(put(&key, value, lease.id)).await {
@@ -185,9 +182,9 @@ impl User {
 
     fn plan_renewal(&mut self, lease: &mut Lease, sent: Nanos) {
         let part = match lease.manner {
-            Manner::Regularly => 1.0 / 3.0,
-            Manner::Irregularly => self.chance.random_range(0.05..0.98),
-            Manner::Never => 1.0,
+            RenewalPolicy::Regularly => 1.0 / 3.0,
+            RenewalPolicy::Irregularly => self.rng.random_range(0.05..0.98),
+            RenewalPolicy::Never => 1.0,
         };
         lease.next = sent + nanos(lease.ttl.mul_f64(part));
     }
@@ -204,7 +201,7 @@ impl User {
             }
             Outcome::Ok(_) => self.forget(lease.id),
             Outcome::Failed(_) | Outcome::Unknown(_) => {
-                let member = self.context.any_member(&mut self.chance);
+                let member = self.context.any_member(&mut self.rng);
                 self.client.move_to(member);
                 lease.next = self.context.recorder.now() + nanos(lease.ttl / 10);
                 self.held.push(lease);
@@ -221,8 +218,8 @@ impl User {
 
     /// Renews a lease no more: it ends by itself, or is revoked.
     async fn let_go(&mut self, index: usize) {
-        if self.chance.random_bool(0.6) {
-            self.held[index].manner = Manner::Never;
+        if self.rng.random_bool(0.6) {
+            self.held[index].manner = RenewalPolicy::Never;
             return;
         }
         let lease = self.held.swap_remove(index);
@@ -230,7 +227,7 @@ impl User {
             .call(pb::LeaseRevokeRequest { id: lease.id })
             .await;
         // A renewal of it must find it gone, at whichever member.
-        if self.chance.random_bool(0.5) {
+        if self.rng.random_bool(0.5) {
             self.wander();
             let renewal = pb::LeaseKeepAliveRequest { id: lease.id };
             self.client.call(renewal).await;
@@ -240,7 +237,7 @@ impl User {
 
     async fn anything(&mut self) {
         self.wander();
-        match self.chance.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..35 => self.ask_after_one().await,
             35..50 => self.read_a_key().await,
             50..60 => {
@@ -259,9 +256,9 @@ impl User {
         if self.held.is_empty() {
             return;
         }
-        let index = self.chance.random_range(0..self.held.len());
+        let index = self.rng.random_range(0..self.held.len());
         let id = self.held[index].id;
-        let keys = self.chance.random_bool(0.5);
+        let keys = self.rng.random_bool(0.5);
         let outcome = self
             .client
             .call(pb::LeaseTimeToLiveRequest { id, keys })
@@ -275,10 +272,10 @@ impl User {
     }
 
     async fn ask_after_what_is_gone(&mut self) {
-        let Some(id) = self.gone.choose(&mut self.chance).copied() else {
+        let Some(id) = self.gone.choose(&mut self.rng).copied() else {
             return;
         };
-        if self.chance.random_bool(0.5) {
+        if self.rng.random_bool(0.5) {
             let keys = true;
             self.client
                 .call(pb::LeaseTimeToLiveRequest { id, keys })
@@ -293,8 +290,8 @@ impl User {
         let with_keys: Vec<usize> = (0..self.held.len())
             .filter(|index| !self.held[*index].keys.is_empty())
             .collect();
-        let index = *with_keys.choose(&mut self.chance)?;
-        let key = self.held[index].keys.choose(&mut self.chance)?.clone();
+        let index = *with_keys.choose(&mut self.rng)?;
+        let key = self.held[index].keys.choose(&mut self.rng)?.clone();
         Some((index, key))
     }
 
@@ -309,7 +306,7 @@ impl User {
         let Some((from, key)) = self.a_key() else {
             return;
         };
-        let to = self.chance.random_range(0..self.held.len());
+        let to = self.rng.random_range(0..self.held.len());
         let value = self.new_value();
         let lease = self.held[to].id;
         if let Outcome::Ok(_) = self.client.call(put(&key, value, lease)).await {
@@ -324,10 +321,10 @@ impl User {
             return;
         };
         self.held[index].keys.retain(|known| *known != key);
-        if self.chance.random_bool(0.5) {
+        if self.rng.random_bool(0.5) {
             let value = self.new_value();
             self.client.call(put(&key, value, 0)).await;
-            self.context.rest(&mut self.chance).await;
+            self.context.rest(&mut self.rng).await;
         }
         self.client.call(delete(&key)).await;
     }
@@ -337,7 +334,7 @@ impl User {
         if self.held.is_empty() {
             return;
         }
-        let index = self.chance.random_range(0..self.held.len());
+        let index = self.rng.random_range(0..self.held.len());
         let lease = self.held[index].id;
         let keys = [self.new_key(), self.new_key()];
         let value = self.new_value();
@@ -351,7 +348,7 @@ impl User {
 
     /// Asks for a lease by a number that is taken.
     async fn grant_again(&mut self) {
-        if let Some(id) = self.held.choose(&mut self.chance).map(|lease| lease.id) {
+        if let Some(id) = self.held.choose(&mut self.rng).map(|lease| lease.id) {
             self.client.call(pb::LeaseGrantRequest { ttl: 5, id }).await;
         }
     }

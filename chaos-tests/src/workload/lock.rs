@@ -1,4 +1,4 @@
-//! Locks: contenders by the lock service and by keys, who write a guarded record while they hold.
+//! Lock workload: contenders that use the lock service or plain keys, and write a guarded record while they hold the lock.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use rand::Rng;
 use tokio::task::JoinSet;
 
 use super::Context;
-use super::contender::{Attempt, Contender, Prize};
+use super::contender::{Attempt, Contended, Contender};
 use super::kv_ops::{by_creation, created_at, get, put, txn};
 use super::resource::Resources;
 use super::session::Session;
-use super::wait_queue::{Held, Manner};
+use super::wait_queue::{Behavior, Held};
 use crate::history::{Answer, Outcome, Request};
 
 /// Its name in histories.
@@ -32,10 +32,10 @@ pub async fn run(context: Context, clients: u32) {
     let resources = Resources::of(LOCK);
     let mut contenders = JoinSet::new();
     for number in 0..clients {
-        let mut chance = context.chance(&format!("lock/{number}"));
-        let client = context.client(LOCK, context.any_member(&mut chance));
+        let mut rng = context.rng(&format!("lock/{number}"));
+        let client = context.client(LOCK, context.any_member(&mut rng));
         let lock = format!("l{}", number % locks);
-        let contender: Contender<Lock> = Contender::new(&context, client, lock, chance, &resources);
+        let contender: Contender<Lock> = Contender::new(&context, client, lock, rng, &resources);
         contenders.spawn(contender.run());
     }
     while contenders.join_next().await.is_some() {}
@@ -44,7 +44,7 @@ pub async fn run(context: Context, clients: u32) {
 /// A lock, as something to contend for.
 struct Lock;
 
-impl Prize for Lock {
+impl Contended for Lock {
     const WORKLOAD: &'static str = LOCK;
     const LINES: &'static str = LINES;
     const ROUNDS: i32 = 5;
@@ -58,7 +58,7 @@ impl Prize for Lock {
     async fn ask(
         contender: &mut Contender<Self>,
         session: &Session,
-        manner: Manner,
+        manner: Behavior,
         _: Bytes,
     ) -> Attempt {
         let request = service::LockRequest {
@@ -115,12 +115,12 @@ impl Prize for Lock {
         held: &Held,
         by_service: bool,
     ) -> bool {
-        let most = if contender.chance.random_bool(0.8) {
+        let most = if contender.rng.random_bool(0.8) {
             100
         } else {
             500
         };
-        let work = Duration::from_millis(contender.chance.random_range(10..=most));
+        let work = Duration::from_millis(contender.rng.random_range(10..=most));
         let half = tokio::time::timeout(work / 2, session.lost()).await;
         if half.is_ok() || !Self::say(contender, session, held, by_service).await {
             return false;

@@ -1,4 +1,4 @@
-//! What an operator does to the machines that members run on, in simulation and with real processes.
+//! Interface through which the membership workload controls members' machines, real or simulated.
 
 use std::fmt;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::history::Member;
 
 /// What is done to a machine.
 #[derive(Debug, Clone)]
-pub enum Deed {
+pub enum MachineAction {
     /// Its member is about to be removed: from now on its process may end by itself.
     Excuse,
     /// It stays a member: its process may not end by itself any more.
@@ -24,20 +24,20 @@ pub enum Deed {
 
 /// The machines of a cluster. Cheap to clone.
 #[derive(Clone)]
-pub struct Machines(Arc<Do>);
+pub struct Machines(Arc<Handler>);
 
-type Do = dyn Fn(Member, Deed) -> BoxFuture<'static, ()> + Send + Sync;
+type Handler = dyn Fn(Member, MachineAction) -> BoxFuture<'static, ()> + Send + Sync;
 
 impl Machines {
     /// Machines to which `does` does what it is asked for.
     pub fn new(
-        does: impl Fn(Member, Deed) -> BoxFuture<'static, ()> + Send + Sync + 'static,
+        does: impl Fn(Member, MachineAction) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(does))
     }
 
     /// Does something to the machine of a member, and returns when it is done.
-    pub async fn act(&self, member: Member, deed: Deed) {
+    pub async fn act(&self, member: Member, deed: MachineAction) {
         self.0(member, deed).await;
     }
 }

@@ -1,5 +1,5 @@
-//! What operators do to a cluster that is in use: compaction, right at a deletion too, defragmentation, hashes compared
-//! between members, leader moves, status and alarms read.
+//! Maintenance workload: compaction (also exactly at a deletion), defragmentation, hash comparison, leader transfer, and status
+//! and alarm requests.
 
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
@@ -26,12 +26,12 @@ const AHEAD: i64 = 1_000_000;
 pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     for number in 0..clients {
-        let chance = context.chance(&format!("{WORKLOAD}/{number}"));
+        let rng = context.rng(&format!("{WORKLOAD}/{number}"));
         let members = 1..=context.members;
         let operator = Operator {
             clients: members.map(|m| context.client(WORKLOAD, m)).collect(),
             context: context.clone(),
-            chance,
+            rng,
             number,
             serial: 0,
         };
@@ -42,7 +42,7 @@ pub async fn run(context: Context, clients: u32) {
 
 struct Operator {
     context: Context,
-    chance: SmallRng,
+    rng: SmallRng,
     /// One for each member, in their order.
     clients: Vec<Client>,
     number: u32,
@@ -52,7 +52,7 @@ struct Operator {
 impl Operator {
     async fn run(mut self) {
         while !self.context.stopped() {
-            match self.chance.random_range(0..20) {
+            match self.rng.random_range(0..20) {
                 0..=3 => self.compact().await,
                 4..=6 => self.compact_at_a_deletion().await,
                 7 => {
@@ -68,13 +68,13 @@ impl Operator {
                     self.anywhere(pb::AlarmRequest::default()).await;
                 }
             }
-            self.context.rest(&mut self.chance).await;
+            self.context.rest(&mut self.rng).await;
         }
     }
 
     /// Asks any member.
     async fn anywhere(&mut self, request: impl Into<Request>) -> Option<Answer> {
-        let at = self.chance.random_range(0..self.clients.len());
+        let at = self.rng.random_range(0..self.clients.len());
         answer(self.clients[at].call(request).await)
     }
 
@@ -89,15 +89,15 @@ impl Operator {
         let Some(newest) = self.revision().await else {
             return;
         };
-        let revision = match self.chance.random_range(0..8) {
+        let revision = match self.rng.random_range(0..8) {
             0..=1 => newest,
             2 => newest + AHEAD,
-            _ => newest - self.chance.random_range(0..BEHIND),
+            _ => newest - self.rng.random_range(0..BEHIND),
         };
         if revision <= newest && !self.was_witnessed(revision).await {
             return;
         }
-        let physical = self.chance.random_bool(0.3);
+        let physical = self.rng.random_bool(0.3);
         self.anywhere(pb::CompactionRequest {
             revision: revision.max(1),
             physical,
@@ -136,7 +136,7 @@ impl Operator {
         if !self.was_witnessed(revision).await {
             return;
         }
-        let physical = self.chance.random_bool(0.5);
+        let physical = self.rng.random_bool(0.5);
         let compaction = pb::CompactionRequest { revision, physical };
         if self.anywhere(compaction).await.is_none() {
             return;
@@ -191,7 +191,7 @@ impl Operator {
         let Some(newest) = self.revision().await else {
             return;
         };
-        let behind = self.chance.random_range(0..4) * self.chance.random_range(0..20);
+        let behind = self.rng.random_range(0..4) * self.rng.random_range(0..20);
         let revision = (newest - behind).max(1);
         for client in &mut self.clients {
             client.call(pb::HashKvRequest { revision }).await;
@@ -225,7 +225,7 @@ impl Operator {
         if others.is_empty() {
             return;
         }
-        let target_id = others[self.chance.random_range(0..others.len())];
+        let target_id = others[self.rng.random_range(0..others.len())];
         let request = pb::MoveLeaderRequest { target_id };
         self.clients[leader].call(request).await;
     }

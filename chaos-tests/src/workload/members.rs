@@ -1,8 +1,8 @@
-//! Operators who change the cluster while it is in use: members are removed, and new ones with empty disks come in their
-//! places, as learners or with a vote; others are reached somewhere else from one moment to the next.
+//! Membership workload: removes members under load, adds replacements with empty disks as learners or voters, and changes peer
+//! URLs.
 //!
-//! As many as there are machines are members in the beginning and again in the end. Of a change whose answer is lost, an
-//! operator asks until it knows what became of it.
+//! Every machine hosts a member at the start and at the end. After an indeterminate change, the operator polls until it knows
+//! the outcome.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Context;
-use super::machines::Deed;
+use super::machines::MachineAction;
 use crate::client::Client;
 use crate::history::{Answer, Member, MemberEvent, MemberStep, Outcome, Record, Request};
 
@@ -47,7 +47,7 @@ pub async fn run(context: Context, clients: u32) {
     let Some(members) = first.list().await else {
         return;
     };
-    let places = members.iter().filter_map(Place::of).collect();
+    let places = members.iter().filter_map(Host::of).collect();
     let free = Arc::new(Mutex::new(places));
     let operators = (0..clients).map(|number| Operator::new(&context, number, Arc::clone(&free)));
     let operators: JoinSet<()> = operators.map(Operator::run).collect();
@@ -56,7 +56,7 @@ pub async fn run(context: Context, clients: u32) {
 
 /// A machine, and who lives there.
 #[derive(Debug)]
-struct Place {
+struct Host {
     machine: Member,
     /// The member on it.
     id: u64,
@@ -65,7 +65,7 @@ struct Place {
     urls: Vec<String>,
 }
 
-impl Place {
+impl Host {
     fn of(member: &pb::Member) -> Option<Self> {
         Some(Self {
             machine: member.name.strip_prefix('m')?.parse().ok()?,
@@ -78,21 +78,21 @@ impl Place {
 
 struct Operator {
     context: Context,
-    chance: SmallRng,
+    rng: SmallRng,
     client: Client,
     /// The places on which nobody works.
-    free: Arc<Mutex<Vec<Place>>>,
+    free: Arc<Mutex<Vec<Host>>>,
     /// When it stops trying, once it is to end.
     limit: Option<Instant>,
 }
 
 impl Operator {
-    fn new(context: &Context, number: u32, free: Arc<Mutex<Vec<Place>>>) -> Self {
-        let mut chance = context.chance(&format!("{MEMBERS}/{number}"));
+    fn new(context: &Context, number: u32, free: Arc<Mutex<Vec<Host>>>) -> Self {
+        let mut rng = context.rng(&format!("{MEMBERS}/{number}"));
         Self {
-            client: context.client(MEMBERS, context.any_member(&mut chance)),
+            client: context.client(MEMBERS, context.any_member(&mut rng)),
             context: context.clone(),
-            chance,
+            rng,
             free,
             limit: None,
         }
@@ -100,17 +100,17 @@ impl Operator {
 
     async fn run(mut self) {
         while !self.context.stopped() {
-            let pause = PAUSE.mul_f64(self.chance.random_range(0.0..=1.0));
+            let pause = PAUSE.mul_f64(self.rng.random_range(0.0..=1.0));
             self.context.sleep(pause).await;
             let place = {
                 let mut free = self.free.lock();
                 let many = free.len();
-                (many > 0).then(|| free.swap_remove(self.chance.random_range(0..many)))
+                (many > 0).then(|| free.swap_remove(self.rng.random_range(0..many)))
             };
             let Some(mut place) = place else {
                 continue;
             };
-            match self.chance.random_range(0..3) {
+            match self.rng.random_range(0..3) {
                 0 => self.reach_elsewhere(&place).await,
                 _ => self.replace(&mut place).await,
             }
@@ -119,7 +119,7 @@ impl Operator {
     }
 
     /// Has the others reach a member at another port from now on. One that never served has to find itself first.
-    async fn reach_elsewhere(&mut self, place: &Place) {
+    async fn reach_elsewhere(&mut self, place: &Host) {
         let members = self.list().await.unwrap_or_default();
         let has_served = |m: &pb::Member| m.id == place.id && !m.name.is_empty();
         if !members.iter().any(has_served) {
@@ -127,7 +127,7 @@ impl Operator {
         }
         let [first, other] = PORTS.map(|port| port.to_string());
         let elsewhere = |url: &String| url.replace(&first, &other);
-        let urls = match self.chance.random() {
+        let urls = match self.rng.random() {
             true => place.urls.clone(),
             false => place.urls.iter().map(elsewhere).collect(),
         };
@@ -139,18 +139,18 @@ impl Operator {
     }
 
     /// Removes a member, and puts a new one in its place, until there is one with a vote.
-    async fn replace(&mut self, place: &mut Place) {
+    async fn replace(&mut self, place: &mut Host) {
         loop {
             self.note(place.machine, MemberEvent::Leaves);
-            self.act(place, Deed::Excuse).await;
+            self.act(place, MachineAction::Excuse).await;
             if !self.remove(place.id).await {
-                self.act(place, Deed::Blame).await;
+                self.act(place, MachineAction::Blame).await;
                 self.note(place.machine, MemberEvent::Stays);
                 break;
             }
             // Some are in a hurry.
-            if self.chance.random_bool(0.7) {
-                self.act(place, Deed::Await(ENDS)).await;
+            if self.rng.random_bool(0.7) {
+                self.act(place, MachineAction::Await(ENDS)).await;
             }
             let Some(added) = self.add(place).await else {
                 return;
@@ -158,14 +158,14 @@ impl Operator {
             let member = added.member.clone().unwrap_or_default();
             (place.id, place.is_learner) = (member.id, member.is_learner);
             self.note(place.machine, MemberEvent::Joins { id: member.id });
-            self.act(place, Deed::Join(added)).await;
+            self.act(place, MachineAction::Join(added)).await;
             if !place.is_learner {
                 return;
             }
-            let pause = PAUSE.mul_f64(self.chance.random_range(0.0..=2.0));
+            let pause = PAUSE.mul_f64(self.rng.random_range(0.0..=2.0));
             self.context.sleep(pause).await;
             // Some learners never get a vote.
-            if self.context.stopped() || self.chance.random_bool(0.7) {
+            if self.context.stopped() || self.rng.random_bool(0.7) {
                 break;
             }
         }
@@ -185,7 +185,7 @@ impl Operator {
                 }
                 // The others are not as well as they have to be for it.
                 Outcome::Failed(_) if !may_be_under_way => {
-                    if self.context.stopped() || self.chance.random_bool(0.1) {
+                    if self.context.stopped() || self.rng.random_bool(0.1) {
                         return false;
                     }
                 }
@@ -198,8 +198,8 @@ impl Operator {
     }
 
     /// Adds a member in the place of one that was removed. `None` if it had to be given up.
-    async fn add(&mut self, place: &Place) -> Option<pb::MemberAddResponse> {
-        let mut is_learner = self.chance.random_bool(0.4);
+    async fn add(&mut self, place: &Host) -> Option<pb::MemberAddResponse> {
+        let mut is_learner = self.rng.random_bool(0.4);
         // An answer was lost: it may be there already, or may come to be at any time.
         let mut may_be_there = false;
         while self.goes_on() {
@@ -234,7 +234,7 @@ impl Operator {
     }
 
     /// Gives a learner its vote as soon as it has what the others have.
-    async fn promote(&mut self, place: &mut Place) {
+    async fn promote(&mut self, place: &mut Host) {
         while self.goes_on() {
             let request = pb::MemberPromoteRequest { id: place.id };
             place.is_learner = match self.ask(request).await {
@@ -271,14 +271,14 @@ impl Operator {
     /// Asks, and goes to another member if that fails.
     async fn ask(&mut self, request: impl Into<Request>) -> Outcome {
         let outcome = self.client.call(request).await;
-        if !matches!(outcome, Outcome::Ok(_)) || self.chance.random_bool(0.3) {
-            let member = self.context.any_member(&mut self.chance);
+        if !matches!(outcome, Outcome::Ok(_)) || self.rng.random_bool(0.3) {
+            let member = self.context.any_member(&mut self.rng);
             self.client.move_to(member);
         }
         outcome
     }
 
-    async fn act(&self, place: &Place, deed: Deed) {
+    async fn act(&self, place: &Host, deed: MachineAction) {
         self.context.machines.act(place.machine, deed).await;
     }
 

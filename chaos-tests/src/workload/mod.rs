@@ -1,7 +1,7 @@
-//! What clients do while faults come and go. A workload makes calls and records what it believes; it judges nothing.
+//! The workloads. A workload issues operations and records what its clients believe; it checks nothing.
 //!
-//! The same workloads run against real processes and in simulation: they know a member only as something to dial, take time
-//! from tokio's clock and chance from the seed.
+//! The same code runs against real processes and in simulation: it reaches members through [`Dial`], takes time from tokio's
+//! clock and randomness from the seed.
 
 pub mod append;
 pub mod auth;
@@ -118,7 +118,7 @@ pub struct Context {
 
 impl Context {
     /// The stream of chance of the part `name`.
-    pub fn chance(&self, name: &str) -> SmallRng {
+    pub fn rng(&self, name: &str) -> SmallRng {
         seed::stream(self.seed, name)
     }
 
@@ -134,8 +134,8 @@ impl Context {
     }
 
     /// Any member.
-    pub fn any_member(&self, chance: &mut SmallRng) -> Member {
-        chance.random_range(1..=self.members)
+    pub fn any_member(&self, rng: &mut SmallRng) -> Member {
+        rng.random_range(1..=self.members)
     }
 
     /// Whether the load is to end.
@@ -144,8 +144,8 @@ impl Context {
     }
 
     /// Waits for a drawn pause, or until the load is to end.
-    pub async fn rest(&mut self, chance: &mut SmallRng) {
-        let pause = self.pause.mul_f64(chance.random_range(0.0..=1.0));
+    pub async fn rest(&mut self, rng: &mut SmallRng) {
+        let pause = self.pause.mul_f64(rng.random_range(0.0..=1.0));
         self.sleep(pause).await;
     }
 

@@ -78,11 +78,11 @@ pub async fn run(context: Context, clients: u32) {
 
 /// Keeps a key alive by a lease, and starts over if the lease expires. With authentication, the holder has a narrow role.
 async fn hold(mut context: Context, number: u32) {
-    let mut chance = context.chance(&format!("{PREFIX}{number}"));
+    let mut rng = context.rng(&format!("{PREFIX}{number}"));
     let mut client = context.client(LEASE, u64::from(number) % context.members + 1);
     let seconds = TTL.as_secs().cast_signed();
     while !context.stopped() {
-        let session = Session::open(&context, &mut client, LEASE, seconds, &mut chance).await;
+        let session = Session::open(&context, &mut client, LEASE, seconds, &mut rng).await;
         if let Some(session) = session {
             let key = format!("{LEASE}/holder/{:x}", session.lease());
             client
@@ -98,7 +98,7 @@ async fn hold(mut context: Context, number: u32) {
 }
 
 async fn make_noise(context: &Context) {
-    let mut chance = context.chance(NEIGHBOUR);
+    let mut rng = context.rng(NEIGHBOUR);
     let mut client = context.client(NEIGHBOUR, 1);
     let (mut filled, mut compares) = (0, 1);
     let (mut is_calibrated, mut was_heavy) = (false, false);
@@ -137,7 +137,7 @@ async fn make_noise(context: &Context) {
             if let Some(header) = compared {
                 bulk::compact(context, &mut client, header.revision).await;
             }
-            client.move_to(context.any_member(&mut chance));
+            client.move_to(context.any_member(&mut rng));
             filled = 0;
         }
     }

@@ -1,8 +1,8 @@
-//! More than the cluster can take, in bursts: many writers at once, values up to the limit and beyond, whole ranges read by
-//! many at once, connections and watchers that do not read. Members may refuse, but have to say so, and go on serving.
+//! Overload workload, in bursts: many concurrent writers, values at and above the size limit, concurrent large range reads, and
+//! connections and watchers that never read. A member may reject requests, but must respond and keep serving.
 //!
-//! Writes are in the history; reads of everything and idle connections are not, as they would fill it and show nothing that
-//! other workloads do not check. A run is bounded in what it writes and in how much it does at once.
+//! Only writes are recorded. Large reads and idle connections would bloat the history and show nothing that other workloads do
+//! not check. The volume and the concurrency are bounded.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 
 use super::Context;
 use super::watch::prefix;
-use crate::client::Line;
+use crate::client::Connection;
 use crate::history::Member;
 
 /// Its name in histories.
@@ -54,7 +54,7 @@ pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     for number in 0..clients {
         let overload = Overload {
-            chance: context.chance(&format!("{WORKLOAD}/{number}")),
+            rng: context.rng(&format!("{WORKLOAD}/{number}")),
             context: context.clone(),
             number,
             serial: 0,
@@ -67,7 +67,7 @@ pub async fn run(context: Context, clients: u32) {
 
 struct Overload {
     context: Context,
-    chance: SmallRng,
+    rng: SmallRng,
     number: u32,
     serial: u64,
     /// What is left of the large values, of all clients together.
@@ -83,13 +83,13 @@ impl Overload {
             }
         }
         while !self.context.stopped() {
-            match self.chance.random_range(0..6) {
+            match self.rng.random_range(0..6) {
                 0..=1 => self.burst().await,
                 2 => self.large().await,
                 3..=4 => self.read_everything().await,
                 _ => self.idle().await,
             }
-            self.context.rest(&mut self.chance).await;
+            self.context.rest(&mut self.rng).await;
         }
     }
 
@@ -101,13 +101,13 @@ impl Overload {
     }
 
     /// A connection of its own.
-    fn channel(&self, member: Member) -> Line {
+    fn channel(&self, member: Member) -> Connection {
         let dial = &self.context.dial;
         dial.channel(member, dial.user_of(WORKLOAD))
     }
 
     fn member(&mut self) -> Member {
-        self.context.any_member(&mut self.chance)
+        self.context.any_member(&mut self.rng)
     }
 
     /// Many writers, all at once.
@@ -140,7 +140,7 @@ impl Overload {
 
     /// A large value, as long as the run may write any.
     async fn large(&mut self) {
-        let bytes = self.chance.random_range(LARGEST_VALUE / 8..=LARGEST_VALUE);
+        let bytes = self.rng.random_range(LARGEST_VALUE / 8..=LARGEST_VALUE);
         let take = |left: usize| left.checked_sub(bytes);
         let order = Ordering::Relaxed;
         if self.large_left.fetch_update(order, order, take).is_ok() {
@@ -170,7 +170,7 @@ impl Overload {
             let request = pb::RangeRequest {
                 key: key.clone(),
                 range_end: range_end.clone(),
-                serializable: self.chance.random(),
+                serializable: self.rng.random(),
                 ..Default::default()
             };
             let patience = self.context.patience;

@@ -1,5 +1,5 @@
-//! Small calls of each kind through every member, begun at a steady pace whatever becomes of those before them: the times of
-//! their answers show when a member served, and for how long it did not.
+//! Open-loop availability probes: small requests of each kind at a fixed rate through every member. Their completion times show
+//! when a member was unavailable.
 
 use std::collections::VecDeque;
 use std::pin::pin;

@@ -1,8 +1,8 @@
-//! Queues by keys: producers put jobs of a priority, workers claim the best one by a transaction with a lease, and
-//! acknowledge it, give it back, die with it, or stand still until they have lost it.
+//! Priority queue workload on plain keys. Producers enqueue jobs. A worker claims the best job in a transaction under a lease,
+//! then acknowledges it, releases it, crashes, or pauses until the claim expires.
 //!
-//! A claim is refused if a job or a claim came after the worker looked, so that it is the best one at its own revision,
-//! but for jobs that were given back in between.
+//! A claim fails if a job or claim was added after the worker's read. The claimed job is therefore the best at the claim's
+//! revision, except for jobs released in between.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use super::Context;
 use super::generator::compare;
 use super::kv_ops::{by_creation, created_at, delete, prefix_end, put, ranges, txn};
 use super::session::Session;
-use super::wait_queue::{AGAIN, Held, Manner};
+use super::wait_queue::{AGAIN, Behavior, Held};
 use crate::client::Client;
 use crate::history::{Answer, HoldEnd, Nanos, Outcome};
 
@@ -45,14 +45,14 @@ pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     let producing = Arc::new(());
     for number in 0..clients {
-        let mut chance = context.chance(&format!("queue/{number}"));
-        let member = context.any_member(&mut chance);
-        let part = Part {
+        let mut rng = context.rng(&format!("queue/{number}"));
+        let member = context.any_member(&mut rng);
+        let part = Actor {
             client: context.client(QUEUE, member),
             context: context.clone(),
             queue: format!("q{}", number % queues),
             number,
-            chance,
+            rng,
             serial: 0,
             producers: Arc::downgrade(&producing),
         };
@@ -82,18 +82,18 @@ struct Job {
     created: i64,
 }
 
-struct Part {
+struct Actor {
     context: Context,
     client: Client,
     queue: String,
     number: u32,
-    chance: SmallRng,
+    rng: SmallRng,
     serial: u64,
     /// Gone when nobody produces any more.
     producers: Weak<()>,
 }
 
-impl Part {
+impl Actor {
     /// Whether no job comes any more.
     fn no_more_come(&self) -> bool {
         self.context.stopped() && self.producers.strong_count() == 0
@@ -108,13 +108,13 @@ impl Part {
     }
 
     async fn go_elsewhere(&mut self) {
-        let member = self.context.any_member(&mut self.chance);
+        let member = self.context.any_member(&mut self.rng);
         self.client.move_to(member);
         tokio::time::sleep(AGAIN).await;
     }
 
     async fn pause(&mut self) {
-        let pause = self.chance.random_range(5..=60);
+        let pause = self.rng.random_range(5..=60);
         tokio::time::sleep(Duration::from_millis(pause)).await;
     }
 
@@ -151,7 +151,7 @@ impl Part {
             return;
         }
         let id = self.unique();
-        let priority = self.chance.random_range(0..4);
+        let priority = self.rng.random_range(0..4);
         let key = format!("{}{priority:05}/{id}", self.jobs());
         let enqueue = txn(
             [created_at(&key, 0)],
@@ -172,13 +172,13 @@ impl Part {
                     return;
                 }
             }
-            let seconds = self.chance.random_range(1..=3);
+            let seconds = self.rng.random_range(1..=3);
             let session = Session::open(
                 &self.context,
                 &mut self.client,
                 QUEUE,
                 seconds,
-                &mut self.chance,
+                &mut self.rng,
             );
             match session.await {
                 Some(session) => {
@@ -194,7 +194,7 @@ impl Part {
     /// Works on a few jobs with one session. Whether the queue was seen empty when no job came any more.
     async fn work_with(&mut self, mut session: Session, end: Option<Instant>) -> bool {
         let mut is_done = false;
-        for _ in 0..self.chance.random_range(3..=30) {
+        for _ in 0..self.rng.random_range(3..=30) {
             let is_over = end.is_some_and(|end| Instant::now() >= end);
             if !session.is_alive() || is_over || is_done {
                 break;
@@ -219,30 +219,30 @@ impl Part {
                 Err(()) => break,
             };
             let manner = if self.context.stopped() {
-                Manner::Orderly
+                Behavior::Orderly
             } else {
-                Manner::draw(&mut self.chance)
+                Behavior::draw(&mut self.rng)
             };
             match manner {
                 // There is no line to wait in.
-                Manner::Orderly | Manner::Outlived => {
+                Behavior::Orderly | Behavior::Outlived => {
                     if !self.finish(&session, &job, &held, true).await {
                         break;
                     }
                 }
-                Manner::WalksAway => {
+                Behavior::WalksAway => {
                     if !self.finish(&session, &job, &held, false).await {
                         break;
                     }
                 }
-                Manner::Dies => {
+                Behavior::Dies => {
                     session.freeze().await;
                     self.ended(&session, &job, &held, session.deadline(), HoldEnd::Lost);
                     return false;
                 }
-                Manner::Pauses => {
+                Behavior::Pauses => {
                     session.freeze().await;
-                    let over = Duration::from_millis(self.chance.random_range(300..=2000));
+                    let over = Duration::from_millis(self.rng.random_range(300..=2000));
                     tokio::time::sleep(session.ttl() + over).await;
                     // Another has it by now, or had it.
                     let ack = self.end_of(&job, &held, true);
@@ -340,7 +340,7 @@ impl Part {
 
     /// Works, and acknowledges the job or gives it back. Whether the session can be used again.
     async fn finish(&mut self, session: &Session, job: &Job, held: &Held, is_done: bool) -> bool {
-        let work = Duration::from_millis(self.chance.random_range(5..=60));
+        let work = Duration::from_millis(self.rng.random_range(5..=60));
         let lost = tokio::time::timeout(work, session.lost()).await.is_ok();
         let now = self.context.recorder.now();
         let deadline = session.deadline();

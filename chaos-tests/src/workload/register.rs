@@ -1,7 +1,7 @@
-//! Reads, writes, compare-and-swap, deletions, ranges and transactions over a few keys.
+//! Register workload: reads, writes, compare-and-swap, deletes, ranges and transactions on a few keys.
 //!
-//! Clients work in groups of at most [`GROUP`] on [`KEYS`] keys, and every group goes to new keys after [`PER_KEYS`]
-//! operations: searching an order for what happened to one key gets out of hand beyond that. Values are unique in the run.
+//! Groups of at most [`GROUP`] clients share [`KEYS`] keys, and move to fresh keys after [`PER_KEYS`] operations to keep the
+//! linearizability search tractable. Values are unique in the run.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -46,29 +46,29 @@ pub fn prefix(group: u32, made: u64) -> String {
 
 /// One client. `made` counts the operations of its group.
 async fn work(mut context: Context, number: u32, made: Arc<AtomicU64>) {
-    let mut chance = context.chance(&format!("{REGISTER}/{number}"));
+    let mut rng = context.rng(&format!("{REGISTER}/{number}"));
     let member = u64::from(number) % context.members + 1;
     let mut client = context.client(REGISTER, member);
     let mut draw = Draw::new(format!("{REGISTER}/{number}"));
     loop {
-        context.rest(&mut chance).await;
+        context.rest(&mut rng).await;
         if context.stopped() {
             return;
         }
         let made = made.fetch_add(1, Ordering::Relaxed);
         draw.on(&prefix(number / GROUP, made), KEYS);
-        let request = draw.next(&mut chance);
+        let request = draw.next(&mut rng);
         let outcome = client.call(request.clone()).await;
         draw.learn(&request, &outcome);
-        if moves(&mut chance, &outcome) {
-            client.move_to(context.any_member(&mut chance));
+        if moves(&mut rng, &outcome) {
+            client.move_to(context.any_member(&mut rng));
         }
     }
 }
 
 /// Whether a client goes to another member after this.
-fn moves(chance: &mut SmallRng, outcome: &Outcome) -> bool {
-    chance.random_bool(match outcome {
+fn moves(rng: &mut SmallRng, outcome: &Outcome) -> bool {
+    rng.random_bool(match outcome {
         Outcome::Ok(_) => 0.01,
         Outcome::Failed(_) | Outcome::Unknown(_) => 0.3,
     })

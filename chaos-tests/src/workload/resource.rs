@@ -1,5 +1,4 @@
-//! What holders count on outside of the cluster: a number in a resource that checks fencing tokens, and the same, as the
-//! control, in one that does not.
+//! External resources that lock holders update: a counter that checks fencing tokens and, as a control, one that does not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

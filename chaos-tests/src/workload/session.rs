@@ -1,4 +1,4 @@
-//! A lease that is renewed beside what its client does, and how long its client may count on it.
+//! A lease with background keep-alives, and the deadline until which its client may rely on it.
 
 use std::time::Duration;
 
@@ -33,13 +33,13 @@ impl Session {
         client: &mut Client,
         workload: &'static str,
         seconds: i64,
-        chance: &mut SmallRng,
+        rng: &mut SmallRng,
     ) -> Option<Self> {
         // Its own number is known even when the answer is lost; the server draws one as well now and then.
-        let id = if chance.random_bool(0.2) {
+        let id = if rng.random_bool(0.2) {
             0
         } else {
-            chance.random_range(1..i64::MAX)
+            rng.random_range(1..i64::MAX)
         };
         let sent = context.recorder.now();
         let outcome = client
@@ -52,7 +52,7 @@ impl Session {
         let (deadline, deadline_seen) = watch::channel(sent.saturating_add(nanos(ttl)));
         let (renewing, renewing_seen) = watch::channel(true);
         let renewer = Renewer {
-            client: context.client(workload, context.any_member(chance)),
+            client: context.client(workload, context.any_member(rng)),
             members: context.members,
             recorder: context.recorder.clone(),
             lease: granted.id,

@@ -1,5 +1,4 @@
-//! A watch stream at one member, with as many watchers on it as are asked for. What is sent and received on it goes into
-//! the history, each message under the watcher it is for.
+//! A multiplexed watch stream to one member. Records every message in the history under its watcher.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;

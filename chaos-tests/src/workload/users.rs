@@ -1,5 +1,4 @@
-//! The users of a run whose clients have to say who they are: one for each workload, who may do what that asks for and no
-//! more.
+//! Sets up authentication: one least-privilege user per workload.
 
 use std::time::Duration;
 

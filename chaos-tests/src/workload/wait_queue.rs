@@ -1,4 +1,4 @@
-//! What a contender may do with its place in a line, and with what it stands there for.
+//! Client behaviors in a wait queue, and the recording of holds. Shared by the lock, election and queue workloads.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub const AGAIN: Duration = Duration::from_millis(50);
 
 /// What a contender is about to do with its place, or with what it stands in line for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Manner {
+pub enum Behavior {
     /// Waits, works, gives back.
     Orderly,
     /// Stands still for longer than its lease lives, then goes on.
@@ -29,10 +29,10 @@ pub enum Manner {
     Outlived,
 }
 
-impl Manner {
+impl Behavior {
     /// Most are orderly.
-    pub fn draw(chance: &mut SmallRng) -> Self {
-        match chance.random_range(0..100) {
+    pub fn draw(rng: &mut SmallRng) -> Self {
+        match rng.random_range(0..100) {
             0..82 => Self::Orderly,
             82..87 => Self::Pauses,
             87..91 => Self::Dies,
@@ -42,19 +42,19 @@ impl Manner {
     }
 
     /// How long its place is waited for.
-    pub fn patience(self, chance: &mut SmallRng) -> Duration {
+    pub fn patience(self, rng: &mut SmallRng) -> Duration {
         match self {
-            Self::WalksAway => Duration::from_millis(chance.random_range(1..=400)),
+            Self::WalksAway => Duration::from_millis(rng.random_range(1..=400)),
             _ => LONGEST_WAIT,
         }
     }
 
     /// How long the session goes on after a wait at a service that was given up. Of those who walk away, some live on for
     /// longer than the server may take to remove their key by itself.
-    pub fn lives_on(self, chance: &mut SmallRng) -> Duration {
+    pub fn lives_on(self, rng: &mut SmallRng) -> Duration {
         match self {
-            Self::WalksAway if chance.random_bool(0.5) => Duration::from_millis(6500),
-            _ => Duration::from_millis(chance.random_range(500..=1500)),
+            Self::WalksAway if rng.random_bool(0.5) => Duration::from_millis(6500),
+            _ => Duration::from_millis(rng.random_range(500..=1500)),
         }
     }
 }

@@ -1,9 +1,9 @@
-//! Witnesses: at every member one watch of everything, from the first revision to the last. Together they are the log of
-//! events that the checkers replay.
+//! Witnesses: one watch of all keys per member, from the first revision to the last. The checkers merge their streams into the
+//! event log.
 //!
-//! A witness stays at its member through breaks and restarts and goes on after the last whole revision it was given, never
-//! after what a progress notification claims: a server that lies there must not cost the log its events. Where history was
-//! compacted away meanwhile, it goes on from the compact revision, which the history has as the revision it asks for next.
+//! A witness stays with its member across disconnects and restarts. It resumes after the last complete revision that it
+//! received and ignores progress notifications, so that a wrong notification cannot cost the log any events. After a compaction
+//! it resumes from the compacted revision, which the history shows as its next start revision.
 
 use std::time::Duration;
 

@@ -1,3 +1,5 @@
+//! `chaos availability`: measures client-visible downtime of Baton and etcd under the same faults.
+
 use std::fs;
 use std::io::{IsTerminal, stderr};
 use std::path::{Path, PathBuf};
@@ -7,7 +9,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use chaos_tests::availability::catalogue::{Row, rows};
 use chaos_tests::availability::comparison::middle;
 use chaos_tests::availability::outage::{Figures, Missing, figures};
-use chaos_tests::availability::table::{PLACE, Played, head, markdown, put};
+use chaos_tests::availability::table::{PLACE, RowResult, head, markdown, put};
 use chaos_tests::history::History;
 use chaos_tests::real::{host, interrupt};
 use chaos_tests::verdict::Outcome;
@@ -65,7 +67,7 @@ impl Availability {
             progress(&format!("{}/{} {}", number + 1, rows.len(), row.name));
             let row = play(&mut products, *row, self.rounds.into())?;
             progress("");
-            if interrupt::is_wished() {
+            if interrupt::is_requested() {
                 break;
             }
             println!("{}", row.line());
@@ -78,7 +80,7 @@ impl Availability {
         }
         let broken: Vec<&PathBuf> = products[0].broken.iter().collect();
         let outcome = sum_up(&played, &broken);
-        if interrupt::is_wished() {
+        if interrupt::is_requested() {
             return Ok(outcome.max(Outcome::Inconclusive));
         }
         if let Some(page) = &self.markdown {
@@ -153,7 +155,7 @@ impl Product {
         let plan = row.plan(&round.to_string());
         let outcome = self.series.play(&plan)?;
         let episode = self.series.last_episode();
-        let Some(episode) = episode.filter(|_| !interrupt::is_wished()) else {
+        let Some(episode) = episode.filter(|_| !interrupt::is_requested()) else {
             return Ok(Err(Missing::Unclear("it was interrupted".into())));
         };
         let run = episode.directory.clone();
@@ -187,12 +189,12 @@ impl Product {
 }
 
 /// Plays a row on all products, and again if the first did worse or something is not clear.
-fn play(products: &mut [Product], row: Row, at_most: usize) -> Result<Played> {
+fn play(products: &mut [Product], row: Row, at_most: usize) -> Result<RowResult> {
     let mut rounds: Vec<Vec<Figures>> = vec![Vec::new(); products.len()];
     let mut round = 0;
     loop {
         round += 1;
-        let mut played = Played {
+        let mut played = RowResult {
             row,
             products: play_once(products, &row, round)?,
         };
@@ -208,7 +210,7 @@ fn play(products: &mut [Product], row: Row, at_most: usize) -> Result<Played> {
         }
         let is_worse = rounds[0].len() > 1 || !played.worse().is_empty();
         let is_settled = !is_worse && !played.is_unclear();
-        if is_settled || round == at_most || interrupt::is_wished() {
+        if is_settled || round == at_most || interrupt::is_requested() {
             return Ok(played);
         }
     }
@@ -259,8 +261,8 @@ fn progress(text: &str) {
 }
 
 /// Says what came of all rows, and what the exit code is to be.
-fn sum_up(played: &[Played], broken: &[&PathBuf]) -> Outcome {
-    let worse: Vec<&Played> = played
+fn sum_up(played: &[RowResult], broken: &[&PathBuf]) -> Outcome {
+    let worse: Vec<&RowResult> = played
         .iter()
         .filter(|row| !row.worse().is_empty())
         .collect();

@@ -1,3 +1,5 @@
+//! `chaos check`: runs the checkers on recorded histories again and rewrites their reports.
+
 use std::path::PathBuf;
 
 use anyhow::Result;

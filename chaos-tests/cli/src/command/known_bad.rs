@@ -1,5 +1,7 @@
+//! `chaos known-bad`: verifies that the checkers report the known bugs of etcd 3.4, and nothing else.
+
 use anyhow::Result;
-use chaos_tests::known_bad::{CASES, Case, Said};
+use chaos_tests::known_bad::{CASES, Case, CaseResult};
 use chaos_tests::real::host;
 use chaos_tests::verdict::Outcome;
 
@@ -31,10 +33,10 @@ impl KnownBad {
         for case in CASES {
             let (said, found) = try_out(case, self.seed, &mut series)?;
             let (verdict, outcome) = match said {
-                Said::AsItIs => ("as it is", Outcome::Valid),
-                Said::NotYet => ("NOT FOUND", Outcome::HarnessError),
-                Said::Nothing => ("nothing said", Outcome::Inconclusive),
-                Said::Wrong => ("WRONG", Outcome::HarnessError),
+                CaseResult::AsExpected => ("as it is", Outcome::Valid),
+                CaseResult::NotYet => ("NOT FOUND", Outcome::HarnessError),
+                CaseResult::Nothing => ("nothing said", Outcome::Inconclusive),
+                CaseResult::Wrong => ("WRONG", Outcome::HarnessError),
             };
             println!("{:12} {verdict}: {found} ({})", case.name, case.about);
             gravest = gravest.max(outcome);
@@ -45,14 +47,14 @@ impl KnownBad {
 }
 
 /// Runs a case until it says what it has to or what it must not, and tells what was found in the last run.
-fn try_out(case: &Case, seed: u64, series: &mut Series) -> Result<(Said, String)> {
+fn try_out(case: &Case, seed: u64, series: &mut Series) -> Result<(CaseResult, String)> {
     let mut run = 1;
     loop {
         let outcome = series.play(&case.plan(seed, run))?;
         let said = series
             .last_verdict()
-            .map_or(Said::Nothing, |verdict| case.said(verdict));
-        if matches!(said, Said::AsItIs | Said::Wrong) || run == RUNS {
+            .map_or(CaseResult::Nothing, |verdict| case.said(verdict));
+        if matches!(said, CaseResult::AsExpected | CaseResult::Wrong) || run == RUNS {
             let broken = series.last_broken();
             let found = match broken.is_empty() {
                 true => outcome.to_string(),

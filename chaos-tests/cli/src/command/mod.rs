@@ -1,4 +1,4 @@
-//! One file per command. Each ends with what its exit code is to say; an error is the harness's own.
+//! The subcommands, one file each. A subcommand returns the outcome that becomes the exit code; an error is a harness error.
 
 mod availability;
 mod check;
@@ -54,7 +54,7 @@ pub enum Command {
 impl Command {
     /// Does it.
     pub fn run(self) -> Result<Outcome> {
-        if interrupt::is_part() && !host::in_sandbox() {
+        if interrupt::is_child() && !host::in_sandbox() {
             interrupt::end_with_parent()?;
         }
         match self {

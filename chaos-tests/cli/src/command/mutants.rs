@@ -1,3 +1,5 @@
+//! `chaos mutants`: builds the server with mutants and verifies that the checkers catch each one.
+
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
@@ -37,7 +39,7 @@ impl Mutants {
             None => build()?,
         };
         self.common.bin = Some(bin.clone());
-        let mut hunter = Hunter {
+        let mut hunter = MutantRunner {
             series: Series::begin(self.common, "mutants")?,
             chaos: bin.with_file_name("chaos"),
             seed: self.seed,
@@ -59,7 +61,7 @@ impl Mutants {
         for (mutant, hunt) in &hunts {
             println!("{mutant:26} {hunt}");
         }
-        let outcomes = || hunts.values().map(Hunt::outcome);
+        let outcomes = || hunts.values().map(MutantResult::outcome);
         let failed = outcomes().filter(|outcome| *outcome != Outcome::Valid);
         println!("{} bugs, {} not caught", hunts.len(), failed.count());
         Ok(outcomes().max().unwrap_or(Outcome::Valid))
@@ -67,7 +69,7 @@ impl Mutants {
 }
 
 /// What came of looking for a planted bug.
-pub enum Hunt {
+pub enum MutantResult {
     /// A checker that is to find it has.
     Caught {
         /// In which run.
@@ -85,7 +87,7 @@ pub enum Hunt {
     Doubtful(Outcome),
 }
 
-impl Hunt {
+impl MutantResult {
     /// What that says.
     pub fn outcome(&self) -> Outcome {
         match self {
@@ -97,7 +99,7 @@ impl Hunt {
     }
 }
 
-impl Display for Hunt {
+impl Display for MutantResult {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Caught {
@@ -116,14 +118,14 @@ impl Display for Hunt {
 }
 
 /// Looks for planted bugs.
-pub struct Hunter {
+pub struct MutantRunner {
     series: Series,
     /// A build of this program that can simulate them.
     chaos: PathBuf,
     seed: u64,
 }
 
-impl Hunter {
+impl MutantRunner {
     /// One for a server with planted bugs, with this program, built like it, beside it.
     pub fn begin(bin: PathBuf, out: PathBuf, seed: u64) -> Result<Self> {
         Ok(Self {
@@ -135,10 +137,10 @@ impl Hunter {
 
     /// Plays runs until a checker that is to find the bug has, and that same run without the bug, which must not be found to
     /// be wrong. That may see too little: some bugs come to light in what is not enough otherwise.
-    pub fn hunt(&mut self, trial: &Trial) -> Result<Hunt> {
+    pub fn hunt(&mut self, trial: &Trial) -> Result<MutantResult> {
         let began = Instant::now();
         for run in 1..=trial.runs {
-            if interrupt::is_wished() {
+            if interrupt::is_requested() {
                 break;
             }
             let plan = trial.plan(self.seed, run);
@@ -150,23 +152,23 @@ impl Hunter {
                 .into_iter()
                 .find(|checker| trial.checkers.contains(checker));
             if let Some(checker) = found.map(str::to_owned)
-                && !interrupt::is_wished()
+                && !interrupt::is_requested()
             {
                 let after = began.elapsed();
                 let without = self.play(trial.mode, &Trial::without(plan))?;
                 return Ok(match without {
-                    Outcome::Valid | Outcome::Inconclusive => Hunt::Caught {
+                    Outcome::Valid | Outcome::Inconclusive => MutantResult::Caught {
                         run,
                         after,
                         checker,
                     },
-                    Outcome::Invalid | Outcome::HarnessError => Hunt::Doubtful(without),
+                    Outcome::Invalid | Outcome::HarnessError => MutantResult::Doubtful(without),
                 });
             }
         }
-        Ok(match interrupt::is_wished() {
-            true => Hunt::Interrupted,
-            false => Hunt::Missed,
+        Ok(match interrupt::is_requested() {
+            true => MutantResult::Interrupted,
+            false => MutantResult::Missed,
         })
     }
 

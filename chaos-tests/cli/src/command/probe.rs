@@ -1,5 +1,7 @@
+//! `chaos probe`: lists the faults that this host can inject.
+
 use anyhow::Result;
-use chaos_tests::real::host::{self, Ability};
+use chaos_tests::real::host::{self, Capability};
 use chaos_tests::real::{probe, sandbox};
 use chaos_tests::verdict::Outcome;
 
@@ -14,20 +16,20 @@ pub struct Probe {
 impl Probe {
     /// Tries everything, and says what works.
     pub fn run(self) -> Result<Outcome> {
-        let mut abilities = vec![Ability {
+        let mut abilities = vec![Capability {
             name: "a box".into(),
             missing: sandbox::missing(),
         }];
         abilities.extend(host::programs());
         if abilities[0].missing.is_none() {
-            let boxed = sandbox::enter()?;
-            abilities.extend(super::runtime()?.block_on(probe::abilities(boxed)));
+            let sandbox = sandbox::enter()?;
+            abilities.extend(super::runtime()?.block_on(probe::abilities(sandbox)));
         }
         if self.json {
             println!("{}", serde_json::to_string_pretty(&abilities)?);
             return Ok(Outcome::Valid);
         }
-        for Ability { name, missing } in &abilities {
+        for Capability { name, missing } in &abilities {
             match missing {
                 None => println!("{name:<24} yes"),
                 Some(reason) => println!("{name:<24} no: {reason}"),

@@ -1,3 +1,5 @@
+//! `chaos quick`: the short campaign that CI runs.
+
 use std::fs;
 use std::path::Path;
 
@@ -38,7 +40,7 @@ impl Quick {
             true => series.ask(&["selftest", "--seeds", "10"])?,
             false => Outcome::Valid,
         };
-        if is_whole && self.sim_seeds > 0 && !interrupt::is_wished() {
+        if is_whole && self.sim_seeds > 0 && !interrupt::is_requested() {
             let seeds = self.sim_seeds.to_string();
             let from = self.seed.to_string();
             let out = series.out().display().to_string();
@@ -49,7 +51,7 @@ impl Quick {
             outcome = outcome.max(simulated);
         }
         for plan in plans {
-            if interrupt::is_wished() {
+            if interrupt::is_requested() {
                 break;
             }
             series.play(&plan)?;

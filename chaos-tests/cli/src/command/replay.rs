@@ -1,10 +1,12 @@
+//! `chaos replay`: runs a recorded plan again.
+
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use baton_chaos_sim::episode as simulated;
 use chaos_tests::plan::Plan;
 use chaos_tests::real::{episode, sandbox};
-use chaos_tests::run::{Made, Run, plan_of, read_json};
+use chaos_tests::run::{Run, RunMode, plan_of, read_json};
 use chaos_tests::verdict::Outcome;
 
 /// The command `replay`.
@@ -30,7 +32,7 @@ impl Replay {
             false => (self.plan.clone(), read_json(&self.plan)?),
         };
         let directory = self.out.unwrap_or_else(|| free(&planned, "replay"));
-        if let Ok(Made::Simulated) = read_json(&planned.with_file_name("run.json")) {
+        if let Ok(RunMode::Simulated) = read_json(&planned.with_file_name("run.json")) {
             ensure!(
                 self.bin.is_none(),
                 "this run was simulated: the server of a simulation is built into this program"
@@ -40,10 +42,10 @@ impl Replay {
             super::show(&Run::load(&directory)?, &episode.verdict);
             return Ok(episode.verdict.outcome);
         }
-        let boxed = sandbox::enter()?;
+        let sandbox = sandbox::enter()?;
         let server = super::server(self.bin)?;
         let verdict =
-            super::runtime()?.block_on(episode::play(boxed, &plan, &server, &directory))?;
+            super::runtime()?.block_on(episode::play(sandbox, &plan, &server, &directory))?;
         super::show(&Run::load(&directory)?, &verdict);
         Ok(verdict.outcome)
     }

@@ -1,8 +1,10 @@
+//! `chaos run`: generates one plan from a seed and runs it on real processes.
+
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use chaos_tests::campaign;
-use chaos_tests::generate::{self, Wish, fault_names};
+use chaos_tests::generate::{self, PlanSpec, fault_names};
 use chaos_tests::plan::{DiskKind, Workload};
 use chaos_tests::real::{episode, sandbox};
 use chaos_tests::verdict::Outcome;
@@ -70,10 +72,10 @@ pub fn members(count: &str) -> Result<u64, String> {
 impl Run {
     /// Plans a run, plays and judges it.
     pub fn run(self) -> Result<Outcome> {
-        let boxed = sandbox::enter()?;
+        let sandbox = sandbox::enter()?;
         let seed = self.seed.unwrap_or_else(rand::random);
         let server = super::server(self.bin)?;
-        let wish = Wish {
+        let spec = PlanSpec {
             members: self.members,
             seconds: self.seconds,
             workloads: self.workloads,
@@ -81,8 +83,8 @@ impl Run {
             disk: self.disk,
             flags: self.flags,
         };
-        let wants_faults = wish.faults.iter().all(|name| name != NONE);
-        let plan = campaign::with_gates(generate::plan(seed, &wish));
+        let wants_faults = spec.faults.iter().all(|name| name != NONE);
+        let plan = campaign::with_gates(generate::plan(seed, &spec));
         ensure!(
             !(wants_faults && plan.faults.is_empty()),
             "no fault that was asked for fits into {} ms of a cluster of {}: give it more --seconds, other --faults or \
@@ -94,7 +96,7 @@ impl Run {
             .out
             .unwrap_or_else(|| PathBuf::from(format!("out/seed-{seed}")));
         let verdict =
-            super::runtime()?.block_on(episode::play(boxed, &plan, &server, &directory))?;
+            super::runtime()?.block_on(episode::play(sandbox, &plan, &server, &directory))?;
         super::show(&chaos_tests::run::Run::load(&directory)?, &verdict);
         Ok(verdict.outcome)
     }

@@ -1,3 +1,5 @@
+//! `chaos selftest`: verifies that the checkers reject mutated histories.
+
 use anyhow::Result;
 use chaos_tests::selftest::{self, Trial};
 use chaos_tests::verdict::Outcome;

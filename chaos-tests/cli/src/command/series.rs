@@ -1,4 +1,4 @@
-//! Runs one after another, each in a process of its own: one that crashes or hangs does not take the others along.
+//! Runs plans sequentially, each in a child process, so that a run that crashes or hangs does not end the campaign.
 
 use std::fs::{self, File};
 use std::io::{IsTerminal, stderr};
@@ -158,14 +158,14 @@ impl Series {
             replay.stderr(to.try_clone()?);
         }
         replay.stdout(to);
-        let status = interrupt::have(&mut replay).context("cannot begin a run")?;
-        if interrupt::is_wished() && !verdict.exists() {
+        let status = interrupt::run_child(&mut replay).context("cannot begin a run")?;
+        if interrupt::is_requested() && !verdict.exists() {
             return Ok(Outcome::Inconclusive);
         }
         // A run may still fail when its verdict is written, and says so in how it ends.
         let stands = |summary: &Summary| {
             let code = summary.verdict.outcome.exit_code();
-            interrupt::is_wished() || status.code() == Some(code.into())
+            interrupt::is_requested() || status.code() == Some(code.into())
         };
         let summary = read_json(&verdict).ok().filter(stands).unwrap_or_else(|| {
             let said = fs::read_to_string(&output).unwrap_or_default();
@@ -192,7 +192,7 @@ impl Series {
         let output = self.out.join(arguments[0]).with_extension("txt");
         let mut part = Command::new(std::env::current_exe()?);
         part.args(arguments).stdout(File::create(&output)?);
-        let status = interrupt::have(&mut part)
+        let status = interrupt::run_child(&mut part)
             .with_context(|| format!("cannot run chaos {}", arguments.join(" ")))?;
         let all = [Outcome::Valid, Outcome::Invalid, Outcome::Inconclusive];
         let said = all
@@ -200,7 +200,7 @@ impl Series {
             .find(|outcome| status.code() == Some(i32::from(outcome.exit_code())));
         let outcome = match said {
             Some(outcome) => outcome,
-            None if interrupt::is_wished() => Outcome::Inconclusive,
+            None if interrupt::is_requested() => Outcome::Inconclusive,
             None => Outcome::HarnessError,
         };
         let said = fs::read_to_string(&output).unwrap_or_default();
@@ -242,7 +242,7 @@ impl Series {
     /// What all runs amount to, which have to have seen these facts together.
     pub fn end<'a>(mut self, wanted: impl IntoIterator<Item = &'a &'a str>) -> Result<Outcome> {
         self.campaign.missed = missing(&self.campaign, wanted);
-        if interrupt::is_wished() {
+        if interrupt::is_requested() {
             self.campaign.missed.push(INTERRUPTED.to_owned());
         }
         self.save()?;
@@ -258,7 +258,7 @@ impl Series {
 
 #[cfg(test)]
 mod tests {
-    use chaos_tests::generate::{self, Wish};
+    use chaos_tests::generate::{self, PlanSpec};
     use chaos_tests::history::History;
 
     use super::*;
@@ -271,7 +271,7 @@ mod tests {
         let valid = Summary::of(Verdict::of(Vec::new(), &[]), &History::default());
         write_json(&written, &valid).unwrap();
         let outcome = Series::begin(common, "").unwrap().make(
-            &generate::plan(1, &Wish::default()),
+            &generate::plan(1, &PlanSpec::default()),
             |_, directory| {
                 let mut run = Command::new("sh");
                 run.args(["-c", "cp \"$1\" \"$2\"; exit 3", "sh"]);

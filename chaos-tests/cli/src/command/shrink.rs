@@ -1,3 +1,5 @@
+//! `chaos shrink`: minimizes the plan of a failed run.
+
 use std::fs;
 use std::io::{self, IsTerminal, stderr};
 use std::path::{Path, PathBuf};
@@ -7,8 +9,8 @@ use anyhow::{Context, Result, bail, ensure};
 use chaos_tests::plan::Plan;
 use chaos_tests::real::interrupt;
 use chaos_tests::report::{Summary, describe};
-use chaos_tests::run::{Made, plan_of, read_json, write_json};
-use chaos_tests::shrink::{self, Effort};
+use chaos_tests::run::{RunMode, plan_of, read_json, write_json};
+use chaos_tests::shrink::{self, Budget};
 use chaos_tests::verdict::{Outcome, Verdict};
 
 /// The command `shrink`.
@@ -47,13 +49,13 @@ impl Shrink {
                 self.directory.display()
             );
         }
-        let made: Made = read_json(&self.directory.join("run.json"))?;
+        let made: RunMode = read_json(&self.directory.join("run.json"))?;
         let (server, tries) = match &made {
-            Made::Real { server, .. } => {
+            RunMode::Real { server, .. } => {
                 let server = self.bin.as_deref().unwrap_or(server);
                 (Some(server), self.tries)
             }
-            Made::Simulated => (self.bin.as_deref(), 1),
+            RunMode::Simulated => (self.bin.as_deref(), 1),
         };
         let (trial, kept) = (self.directory.join("trial"), self.directory.join("shrunk"));
         let mut number = 0;
@@ -70,7 +72,7 @@ impl Shrink {
             }
             Ok(verdict)
         };
-        let effort = Effort {
+        let effort = Budget {
             tries,
             runs: self.runs,
         };
@@ -91,7 +93,7 @@ impl Shrink {
 
 /// Plays a plan in a process of its own, the way a run was made. One that comes to no verdict counts as an error of the
 /// harness.
-fn play(plan: &Plan, made: &Made, server: Option<&Path>, directory: &Path) -> Result<Verdict> {
+fn play(plan: &Plan, made: &RunMode, server: Option<&Path>, directory: &Path) -> Result<Verdict> {
     clear(directory)?;
     fs::create_dir(directory)?;
     let planned = directory.join("plan.json");
@@ -107,8 +109,8 @@ fn play(plan: &Plan, made: &Made, server: Option<&Path>, directory: &Path) -> Re
     if !stderr().is_terminal() {
         replay.stderr(fs::File::create(directory.join("output"))?);
     }
-    let status = interrupt::have(&mut replay).context("cannot begin a run")?;
-    ensure!(!interrupt::is_wished(), "it was interrupted");
+    let status = interrupt::run_child(&mut replay).context("cannot begin a run")?;
+    ensure!(!interrupt::is_requested(), "it was interrupted");
     let verdict = read_json(&directory.join("verdict.json"));
     Ok(verdict
         .unwrap_or_else(|_| Summary::without_verdict(format!("no verdict ({status})")).verdict))

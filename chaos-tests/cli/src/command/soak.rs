@@ -1,3 +1,5 @@
+//! `chaos soak`: runs random plans for hours.
+
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -7,7 +9,7 @@ use chaos_tests::mutants::TRIALS;
 use chaos_tests::real::interrupt;
 use chaos_tests::verdict::Outcome;
 
-use super::mutants::Hunter;
+use super::mutants::MutantRunner;
 use super::series::{Common, Series};
 
 /// After so many runs a planted bug is looked for.
@@ -59,11 +61,11 @@ impl Soak {
         let mut hunter = self
             .planted_bin
             .clone()
-            .map(|bin| Hunter::begin(bin, planted, seed))
+            .map(|bin| MutantRunner::begin(bin, planted, seed))
             .transpose()?;
         let mut hunts = Vec::new();
         let began = Instant::now();
-        while began.elapsed() < length && !interrupt::is_wished() {
+        while began.elapsed() < length && !interrupt::is_requested() {
             let number = self.from + series.len();
             match &self.planted_bin {
                 _ if self.store => {

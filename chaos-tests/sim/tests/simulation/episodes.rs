@@ -1,4 +1,4 @@
-//! The simulation repeats itself, finds out a disk that lies, and finds nothing where nothing is wrong.
+//! The simulation is deterministic, a correct server passes, and a run without load is inconclusive.
 
 use baton_chaos_sim::episode::{self, Episode};
 use baton_chaos_sim::generate;

@@ -1,4 +1,4 @@
-//! Tests on simulated clusters.
+//! Tests on simulated clusters. They share one binary because each would link the whole server.
 
 mod episodes;
 mod recipes;

@@ -1,4 +1,4 @@
-//! The recipes keep their promises on a cluster that fails, and whoever judges them notices where they are used wrongly.
+//! The recipes keep their guarantees under faults, and their checkers detect misuse.
 
 use baton_chaos_sim::episode::{self, Episode};
 use chaos_tests::plan::{DiskKind, Fault, Load, Plan, Server, Target, Workload, in_turn};

@@ -1,4 +1,4 @@
-//! What campaigns have found stays mended.
+//! Replays the regression plans in `regress/`.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! All that was asked and answered about each lease.
+//! Groups the requests and responses of a history by lease.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,14 +1,14 @@
-//! Promise 5: *A lease never ends before its time to live since the last acknowledged keepalive, and ends soon after it,
-//! through any change of leader.*
+//! Lease checker (guarantee 5): a lease never expires before its TTL has passed since the last acknowledged keep-alive, and
+//! expires soon afterwards, even across leader changes.
 //!
-//! * Nothing shows a lease gone, neither the end of its keys nor an answer, before its time is over, counted from when its
-//!   last acknowledged renewal was called; unless a client revoked it, or may have.
-//! * It is gone an election timeout and some slack after its time is over, counted from the last renewal, the last change of
-//!   leader and the last trouble; where there is trouble at the end, nothing is said.
-//! * All its keys go in one revision, and none comes after that.
-//! * After it was revoked, or seen gone, no renewal succeeds.
-//! * Members tell the same time that is left of it, and list it while it is certainly there.
-//! * No number is given out twice.
+//! * No response or key deletion shows a lease as gone before its TTL has passed, counted from the invocation of the last
+//!   acknowledged renewal, unless a client may have revoked it.
+//! * A lease is gone within its TTL plus an election timeout and some slack, counted from the last renewal, leader change or
+//!   fault. This is not checked if the run ends with a fault.
+//! * All keys of a lease are deleted in one revision, and none is attached later.
+//! * No renewal succeeds after the lease was revoked or seen to be gone.
+//! * Members agree on the remaining TTL, and list the lease while it certainly exists.
+//! * No lease ID is issued twice.
 
 pub(crate) mod account;
 
@@ -19,7 +19,7 @@ use bytes::Bytes;
 
 use self::account::{Account, Promise, accounts};
 use super::deleters::Deleters;
-use super::event_log::{self, Witness};
+use super::event_log::{self, EventLog};
 use super::timing::Timing;
 use crate::history::{Answer, History, Member, MemberEvent, Nanos, nanos};
 use crate::model::FIRST_REVISION;
@@ -197,7 +197,7 @@ impl Judge {
     }
 
     /// What the log of events says of leases: when their keys went, and that they went together.
-    fn log(&mut self, witness: &Witness, deleters: &Deleters) {
+    fn log(&mut self, witness: &EventLog, deleters: &Deleters) {
         let mut leases: BTreeMap<i64, BTreeSet<Bytes>> = BTreeMap::new();
         let mut lease_of: BTreeMap<Bytes, i64> = BTreeMap::new();
         let mut ended: BTreeMap<i64, i64> = BTreeMap::new();

@@ -1,15 +1,15 @@
-//! *What is to happen once happens once: an addition, the giving of an id, work with a result.*
+//! Exactly-once checker for counters, ID generators, run-once work and latches.
 //!
-//! * A counter has no fewer than what was added for certain before somebody asked, and no more than what may have been added
-//!   before it was told. No two additions give the same sum.
-//! * Nobody gets an id that another has.
-//! * All are told the same result, and nobody begins work that somebody was told the result of.
-//! * At a latch, as many are missing as have not arrived, however often the others have.
+//! * A counter's value is at least the sum of the additions acknowledged before the read, and at most the sum of those invoked
+//!   before its response. No two additions return the same sum.
+//! * IDs are unique.
+//! * All clients get the same result of run-once work, and none starts the work after a client has received its result.
+//! * A latch counts each participant once, however often it arrives.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{by_name, violation};
-use crate::history::{Deed, History, Nanos, What};
+use crate::history::{History, Nanos, RecipeOp, What};
 use crate::verdict::Judgement;
 use crate::workload::recipes::ARRIVALS;
 
@@ -31,7 +31,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-fn sums(judgement: &mut Judgement, deeds: &[&Deed]) {
+fn sums(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
     let added = || {
         deeds.iter().filter_map(|deed| match deed.what {
             What::Added(sum) => Some((deed, sum)),
@@ -65,7 +65,7 @@ fn sums(judgement: &mut Judgement, deeds: &[&Deed]) {
     }
 }
 
-fn ids(judgement: &mut Judgement, deeds: &[&Deed]) {
+fn ids(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
     let mut drawn = BTreeMap::new();
     for deed in deeds {
         let What::Drew(id) = deed.what else { continue };
@@ -77,7 +77,7 @@ fn ids(judgement: &mut Judgement, deeds: &[&Deed]) {
     }
 }
 
-fn results(judgement: &mut Judgement, deeds: &[&Deed]) {
+fn results(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
     let results = deeds.iter().filter_map(|deed| match &deed.what {
         What::Ran(result) => Some((deed, result)),
         _ => None,
@@ -101,8 +101,8 @@ fn results(judgement: &mut Judgement, deeds: &[&Deed]) {
     }
 }
 
-fn arrivals(judgement: &mut Judgement, deeds: &[&Deed]) {
-    let missing = |is_there: &dyn Fn(&Deed) -> bool| {
+fn arrivals(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
+    let missing = |is_there: &dyn Fn(&RecipeOp) -> bool| {
         let arrived = deeds.iter().filter_map(|deed| match &deed.what {
             What::Arrived(who) if is_there(deed) => Some(who),
             _ => None,
@@ -129,11 +129,11 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn deed(asked: Nanos, told: Nanos, what: What) -> Deed {
+    fn deed(asked: Nanos, told: Nanos, what: What) -> RecipeOp {
         planted::deed("a", [asked, told, told], what)
     }
 
-    fn wrong(deeds: Vec<Deed>) -> usize {
+    fn wrong(deeds: Vec<RecipeOp>) -> usize {
         planted::violations(judge, deeds)
     }
 

@@ -1,14 +1,14 @@
-//! *Others are told of what is there.*
+//! Checker for group membership, service discovery and configuration.
 //!
-//! * Who is there is found, with its value, from when it was told so until it leaves, and not after that.
-//! * Who could not reach the cluster for long is found again when it can.
-//! * A configuration is used as it was set, whole, and never a bad one. Nobody goes back to an older one, or stays behind.
+//! * A member is listed with its value from its acknowledged registration until it leaves, and not afterwards.
+//! * A member that was partitioned for long is listed again after it reconnects.
+//! * Clients use only complete and valid configurations, never go back to an older one, and catch up with the latest.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::timing::Timing;
 use super::violation;
-use crate::history::{Deed, History, What, nanos};
+use crate::history::{History, RecipeOp, What, nanos};
 use crate::verdict::Judgement;
 use crate::workload::recipes::UNDONE;
 
@@ -36,7 +36,7 @@ pub fn judge(history: &History) -> Judgement {
 
 fn looks(judgement: &mut Judgement, history: &History) {
     // By the directory and the name in it.
-    let mut stays: BTreeMap<&str, Vec<(&str, &Deed)>> = BTreeMap::new();
+    let mut stays: BTreeMap<&str, Vec<(&str, &RecipeOp)>> = BTreeMap::new();
     for deed in &history.deeds {
         if let What::There(_) | What::Gone(_) = deed.what
             && let Some((directory, name)) = deed.name.rsplit_once('/')
@@ -79,7 +79,7 @@ fn configurations(judgement: &mut Judgement, history: &History) {
     });
     let set: BTreeSet<i64> = set.collect();
     let mut last = BTreeMap::new();
-    let mut used: Vec<&Deed> = history.deeds.iter().collect();
+    let mut used: Vec<&RecipeOp> = history.deeds.iter().collect();
     used.sort_by_key(|deed| deed.told);
     for deed in used {
         let What::Used { numbers, revision } = deed.what else {
@@ -109,7 +109,7 @@ mod tests {
     use crate::check::recipes::planted::{self, deed};
     use crate::history::Nanos;
 
-    fn wrong(deeds: Vec<Deed>) -> usize {
+    fn wrong(deeds: Vec<RecipeOp>) -> usize {
         planted::violations(judge, deeds)
     }
 

@@ -1,7 +1,6 @@
-//! *What is guarded by a lock is changed only by who holds it.*
+//! Write guard checker: only the holder of a lock changes the keys that the lock guards.
 //!
-//! Each change of a guarded key comes with the fencing token that it was made with. At that revision, this is the token of the first
-//! in line for the lock.
+//! Each write records its fencing token, which must be the token of the head of the wait queue at that revision.
 
 use std::collections::BTreeMap;
 

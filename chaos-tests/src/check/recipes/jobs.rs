@@ -1,10 +1,11 @@
-//! *A job that was pushed is acknowledged once or dead after its attempts, and those of a group are done in their order.*
+//! Job queue checker: a pushed job is acknowledged once or dead-lettered after its attempts, and the jobs of a group run in
+//! order.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::event_log;
 use super::{by_name, changes, violation};
-use crate::history::{Deed, History, Nanos, What};
+use crate::history::{History, Nanos, RecipeOp, What};
 use crate::verdict::Judgement;
 use crate::workload::recipes::{ATTEMPTS, QUEUE, RESULTS};
 
@@ -16,8 +17,8 @@ const PROMISE: &str = "No job is lost, and none is acknowledged twice; jobs of a
 
 /// What became of a job.
 #[derive(Debug, Default)]
-struct Fate<'a> {
-    pushed: Option<(&'a Deed, Option<&'a str>)>,
+struct JobHistory<'a> {
+    pushed: Option<(&'a RecipeOp, Option<&'a str>)>,
     /// When it was first in a worker's hands.
     taken: Option<Nanos>,
     /// When it was told to be over.
@@ -26,8 +27,8 @@ struct Fate<'a> {
     dead: Option<(&'a str, u32)>,
 }
 
-impl<'a> Fate<'a> {
-    fn pushed(&self) -> Option<&'a Deed> {
+impl<'a> JobHistory<'a> {
+    fn pushed(&self) -> Option<&'a RecipeOp> {
         self.pushed.map(|(deed, _)| deed)
     }
 }
@@ -50,7 +51,7 @@ pub fn judge(history: &History) -> Judgement {
     let jobs = all
         .iter()
         .filter_map(|(name, deeds)| Some((name.strip_prefix("job/")?, fate(deeds))));
-    let jobs: BTreeMap<&str, Fate<'_>> = jobs.collect();
+    let jobs: BTreeMap<&str, JobHistory<'_>> = jobs.collect();
     let drained = history.deeds.iter().find(|deed| deed.what == What::Drained);
     for (job, fate) in &jobs {
         let Some((pushed, _)) = fate.pushed else {
@@ -88,14 +89,15 @@ pub fn judge(history: &History) -> Judgement {
     }
     let groups = jobs.values().filter_map(|fate| fate.pushed?.1);
     for group in groups.collect::<BTreeSet<&str>>() {
-        let of_group = |fate: &&Fate<'_>| fate.pushed.is_some_and(|(_, of)| of == Some(group));
+        let of_group =
+            |fate: &&JobHistory<'_>| fate.pushed.is_some_and(|(_, of)| of == Some(group));
         in_order(&mut judgement, jobs.values().filter(of_group).collect());
     }
     judgement
 }
 
-fn fate<'a>(deeds: &[&'a Deed]) -> Fate<'a> {
-    let mut fate = Fate::default();
+fn fate<'a>(deeds: &[&'a RecipeOp]) -> JobHistory<'a> {
+    let mut fate = JobHistory::default();
     for deed in deeds {
         match &deed.what {
             What::Pushed(group) => fate.pushed = Some((deed, group.as_deref())),
@@ -115,7 +117,7 @@ fn fate<'a>(deeds: &[&'a Deed]) -> Fate<'a> {
 
 /// No job is in a worker's hands while one that was certainly pushed before it is not over. Those that were pushed together
 /// come in the order of their names.
-fn in_order(judgement: &mut Judgement, jobs: Vec<&Fate<'_>>) {
+fn in_order(judgement: &mut Judgement, jobs: Vec<&JobHistory<'_>>) {
     let mut earlier = jobs.clone();
     earlier.sort_by_key(|fate| fate.pushed().map(|deed| deed.told));
     let mut later = jobs;
@@ -127,7 +129,8 @@ fn in_order(judgement: &mut Judgement, jobs: Vec<&Fate<'_>>) {
         let (Some(deed), Some(taken)) = (fate.pushed(), fate.taken) else {
             continue;
         };
-        let is_before = |other: &&Fate<'_>| other.pushed().is_some_and(|it| it.told < deed.asked);
+        let is_before =
+            |other: &&JobHistory<'_>| other.pushed().is_some_and(|it| it.told < deed.asked);
         while let Some(before) = earlier.next_if(is_before) {
             over = over.max(before.over.unwrap_or(0));
         }
@@ -150,7 +153,7 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn deed(name: &str, asked: Nanos, what: What) -> Deed {
+    fn deed(name: &str, asked: Nanos, what: What) -> RecipeOp {
         planted::deed(name, [asked, asked + 1, asked + 1], what)
     }
 

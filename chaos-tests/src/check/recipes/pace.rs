@@ -1,12 +1,12 @@
-//! *What is set to a time or a rate keeps to it.*
+//! Cron and rate limit checker.
 //!
-//! * Each time is started once at most.
-//! * In no period are more permits of a rate given than it allows for it, and a burst.
+//! * Each scheduled time starts at most one run.
+//! * No interval has more permits than the rate allows, plus one burst.
 
 use std::collections::BTreeMap;
 
 use super::{by_name, violation};
-use crate::history::{Deed, History, Nanos, What};
+use crate::history::{History, Nanos, RecipeOp, What};
 use crate::verdict::Judgement;
 use crate::workload::recipes::{BURST, RATE};
 
@@ -30,7 +30,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-fn starts(judgement: &mut Judgement, deeds: &[&Deed]) {
+fn starts(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
     let mut started = BTreeMap::new();
     for deed in deeds {
         let What::Started(time) = deed.what else {
@@ -45,12 +45,12 @@ fn starts(judgement: &mut Judgement, deeds: &[&Deed]) {
 }
 
 /// A permit was given at some time between asking and being told. So of a period, those count that lie in it with both.
-fn rate(judgement: &mut Judgement, deeds: &[&Deed]) {
+fn rate(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
     let permitted = deeds.iter().filter_map(|deed| match deed.what {
         What::Permitted(permits) => Some((*deed, Nanos::from(permits))),
         _ => None,
     });
-    let mut permitted: Vec<(&Deed, Nanos)> = permitted.collect();
+    let mut permitted: Vec<(&RecipeOp, Nanos)> = permitted.collect();
     permitted.sort_by_key(|(deed, _)| deed.told);
     judgement.count("permits of a rate", permitted.len());
     for (first, _) in &permitted {

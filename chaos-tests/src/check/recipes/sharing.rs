@@ -1,17 +1,17 @@
-//! *What is shared is held by those alone who may hold it together, and nobody waits for what nobody has.*
+//! Checker for locks, read-write locks, semaphores and leaderships.
 //!
-//! * No two hold what one can hold alone; nobody writes while others read; never are more permits out than the limit that
-//!   stood. That holds for each of several locks, and for leaderships, slots, jobs and work.
-//! * Tokens grow.
-//! * When a leadership is handed over, there is a leader at every revision.
-//! * Nobody waits for ever, and nothing stays of what was given back or dropped.
+//! * Exclusive holds never overlap each other or shared holds, and the permits held never exceed the limit in effect. This also
+//!   applies to each lock of a multi-lock, and to leaderships, slots, jobs and run-once work.
+//! * Fencing tokens increase.
+//! * During a leadership handoff, there is a leader at every revision.
+//! * No client waits forever, and a released or dropped hold leaves no key behind.
 
 use std::collections::BTreeSet;
 
 use super::super::event_log;
 use super::super::timing::Timing;
 use super::{by_name, changes, violation};
-use crate::history::{Deed, History, Nanos, Share, What, nanos};
+use crate::history::{History, Nanos, RecipeOp, Share, What, nanos};
 use crate::verdict::Judgement;
 use crate::workload::recipes::{ELECTION, PERMITS, STUCK, UNDONE};
 
@@ -44,18 +44,18 @@ pub fn judge(history: &History) -> Judgement {
 }
 
 /// What was held of one thing: whether those who held it together may do so, and whether tokens grow.
-fn holds(judgement: &mut Judgement, deeds: &[&Deed]) {
+fn holds(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
     let held = deeds.iter().filter_map(|deed| match deed.what {
         // Who learned of it too late to count on it never held it.
         What::Held { share, token } if deed.told < deed.until => Some((*deed, share, token)),
         _ => None,
     });
-    let mut held: Vec<(&Deed, Share, i64)> = held.collect();
+    let mut held: Vec<(&RecipeOp, Share, i64)> = held.collect();
     held.sort_by_key(|(deed, ..)| deed.told);
     judgement.count("holds", held.len());
     let by_call = held.iter().filter(|(deed, ..)| deed.by_call);
     judgement.count("holds by calls", by_call.count());
-    let mut others: Vec<(&Deed, Share)> = Vec::new();
+    let mut others: Vec<(&RecipeOp, Share)> = Vec::new();
     let mut newest = 0;
     for (deed, share, token) in held {
         others.retain(|(other, _)| other.until > deed.told);
@@ -89,7 +89,7 @@ fn holds(judgement: &mut Judgement, deeds: &[&Deed]) {
 }
 
 /// The greatest limit of a semaphore that may have stood between two times.
-fn limit(deeds: &[&Deed], from: Nanos, to: Nanos) -> u32 {
+fn limit(deeds: &[&RecipeOp], from: Nanos, to: Nanos) -> u32 {
     let first = (0, 0, PERMITS);
     let set = deeds.iter().filter_map(|deed| match deed.what {
         What::Limit(limit) => Some((deed.asked, deed.told, limit)),
@@ -135,17 +135,17 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn deed(asked: Nanos, told: Nanos, until: Nanos, what: What) -> Deed {
+    fn deed(asked: Nanos, told: Nanos, until: Nanos, what: What) -> RecipeOp {
         planted::deed("a", [asked, told, until], what)
     }
 
-    fn held(asked: Nanos, told: Nanos, until: Nanos, share: Share) -> Deed {
+    fn held(asked: Nanos, told: Nanos, until: Nanos, share: Share) -> RecipeOp {
         let token = i64::try_from(told).unwrap();
         deed(asked, told, until, What::Held { share, token })
     }
 
     /// What is wrong with what was done with one thing.
-    fn wrong(deeds: &[Deed]) -> usize {
+    fn wrong(deeds: &[RecipeOp]) -> usize {
         let mut judgement = Judgement::new(CHECKER, PROMISE);
         holds(&mut judgement, &deeds.iter().collect::<Vec<_>>());
         judgement.violations.len()
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn permits_are_counted_against_the_greatest_limit_that_may_have_stood() {
         let two = Share::Permits(2);
-        let both = |limit: Deed| wrong(&[held(1, 2, 90, two), held(30, 40, 50, two), limit]);
+        let both = |limit: RecipeOp| wrong(&[held(1, 2, 90, two), held(30, 40, 50, two), limit]);
         let limit = |asked, told| deed(asked, told, told, What::Limit(5));
         // Set before the second asked, at some time, while it waited, and after it was told.
         assert_eq!(both(limit(10, 20)), 0);

@@ -1,8 +1,9 @@
-//! Users and their rights: nobody reads or writes what the rules forbid, nobody is refused what they allow, and a watch ends
-//! with the right to it.
+//! Authorization checker: the server permits exactly what a user's roles allow, and cancels a watch when its permission is
+//! revoked.
 //!
-//! Rules may change while a request is under way: it is judged by all that may have held at its moment. Of an answer that is
-//! known by its revision; what was written by a request whose answer was lost is found by its value among the events.
+//! Permissions may change while a request is in flight, so the request is checked against all rules that may have been in
+//! effect when it executed. A response's revision gives that time. An indeterminate write is located by its value in the event
+//! log.
 
 mod needs;
 mod rules;
@@ -17,7 +18,7 @@ use self::needs::{Access, Need, Span};
 use self::rules::{Certainty, Moment, Rules, State};
 use super::effects::{self, Kind};
 use super::timing::Timing;
-use super::watch::subscription::{self, Sitting};
+use super::watch::subscription::{self, Subscription};
 use crate::history::{History, Nanos, Operation, Outcome, WatchEvent, Who};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::roles::ROLES;
@@ -63,12 +64,14 @@ pub fn judge(history: &History) -> Judgement {
     }
     tokens::judge(history, &mut judgement);
     let timing = Timing::of(history);
-    for sitting in &subscription::sort(history).sittings {
-        let Some(user) = history.users.get(&Who::Watcher(sitting.watcher)) else {
+    for subscription in &subscription::sort(history).subscriptions {
+        let Some(user) = history.users.get(&Who::Watcher(subscription.watcher)) else {
             continue;
         };
-        if let Some(violation) = forbidden_watch(sitting, user, &rules, &timing, &mut judgement) {
-            judgement.violated(violation.seen_by(sitting.watcher));
+        if let Some(violation) =
+            forbidden_watch(subscription, user, &rules, &timing, &mut judgement)
+        {
+            judgement.violated(violation.seen_by(subscription.watcher));
         }
     }
     judgement
@@ -174,7 +177,7 @@ fn written(history: &History) -> BTreeMap<&Bytes, i64> {
 
 /// What is wrong with a watch: it was told what its user had no right to, or went on without any.
 fn forbidden_watch(
-    sitting: &Sitting<'_>,
+    subscription: &Subscription<'_>,
     user: &str,
     rules: &Rules,
     timing: &Timing,
@@ -182,10 +185,10 @@ fn forbidden_watch(
 ) -> Option<Violation> {
     let need = Need {
         access: Access::Read,
-        span: Span::new(&sitting.request.key, &sitting.request.range_end),
+        span: Span::new(&subscription.request.key, &subscription.request.range_end),
     };
-    let first = sitting.messages.first()?;
-    for message in &sitting.messages {
+    let first = subscription.messages.first()?;
+    for message in &subscription.messages {
         let revisions = message.events.iter().filter_map(|event| event.kv.as_ref());
         let Some(revision) = revisions.map(|kv| kv.mod_revision).max() else {
             continue;
@@ -202,18 +205,18 @@ fn forbidden_watch(
         if !all.any(|rules| rules.may(user, &need, Certainty::Perhaps)) {
             let what = format!(
                 "a watch of {user} at member {} was told of revision {revision}, to which its user had no right any more",
-                sitting.member
+                subscription.member
             );
             return Some(Violation::new(what).at_revision(revision).at(message.at));
         }
     }
-    let mut ends = sitting.messages.iter().filter(|m| m.head.canceled);
+    let mut ends = subscription.messages.iter().filter(|m| m.head.canceled);
     let ended = ends.next().map(|message| message.at);
     let is_refused = ended.is_some() && first.head.created && first.head.canceled;
     let ended_by_server = usize::from(ended.is_some() && !is_refused);
     judged.count("watches ended by the server", ended_by_server);
     judged.count("watches refused", usize::from(is_refused));
-    let until = [ended, sitting.cancelled, sitting.broken];
+    let until = [ended, subscription.cancelled, subscription.broken];
     let until = until.into_iter().flatten().min()?;
     let forbidden = rules.forbidden(user, &need, first.at, until);
     let too_long = forbidden
@@ -222,7 +225,7 @@ fn forbidden_watch(
     too_long.map(|(from, to)| {
         let what = format!(
             "a watch of {user} at member {} went on for {} ms without the right to it",
-            sitting.member,
+            subscription.member,
             (to - from) / 1_000_000
         );
         Violation::new(what).at(to)

@@ -1,4 +1,4 @@
-//! What a request takes.
+//! The permissions that a request requires.
 
 use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
@@ -27,12 +27,12 @@ pub struct Need<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Span<'a> {
     key: &'a [u8],
-    end: End<'a>,
+    end: RangeEnd<'a>,
 }
 
 /// Where keys end. The order is that of the ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum End<'a> {
+enum RangeEnd<'a> {
     /// Before this key, or right behind it.
     At(&'a [u8], Side),
     Nowhere,
@@ -48,21 +48,21 @@ impl<'a> Span<'a> {
     /// In the API's reading of the two.
     pub fn new(key: &'a [u8], range_end: &'a [u8]) -> Self {
         let end = match range_end {
-            [] => End::At(key, Side::Behind),
-            [0] => End::Nowhere,
-            _ => End::At(range_end, Side::Before),
+            [] => RangeEnd::At(key, Side::Behind),
+            [0] => RangeEnd::Nowhere,
+            _ => RangeEnd::At(range_end, Side::Before),
         };
         Self { key, end }
     }
 
     /// Whether there is no key at all in it.
     fn is_empty(&self) -> bool {
-        self.end <= End::At(self.key, Side::Before)
+        self.end <= RangeEnd::At(self.key, Side::Before)
     }
 
     /// Whether others together have all of it.
     pub fn is_covered_by(&self, others: &[Self]) -> bool {
-        let mut reached = End::At(self.key, Side::Before);
+        let mut reached = RangeEnd::At(self.key, Side::Before);
         while reached < self.end {
             // Nothing lies between what is right behind a key and whatever begins there.
             let from_here = others.iter().filter(|other| other.begins_by(reached));
@@ -74,13 +74,13 @@ impl<'a> Span<'a> {
         true
     }
 
-    fn begins_by(&self, place: End<'_>) -> bool {
+    fn begins_by(&self, place: RangeEnd<'_>) -> bool {
         match place {
-            End::At(key, Side::Before) => self.key <= key,
-            End::At(key, Side::Behind) => {
+            RangeEnd::At(key, Side::Before) => self.key <= key,
+            RangeEnd::At(key, Side::Behind) => {
                 self.key <= key || self.key.strip_prefix(key) == Some(&[0])
             }
-            End::Nowhere => true,
+            RangeEnd::Nowhere => true,
         }
     }
 }

@@ -1,10 +1,10 @@
-//! What users may do, as far as the answers to whoever manages them tell.
+//! Reconstructs each user's permissions over time from the administrator's operations.
 //!
-//! One administrator makes one change after another. When a change took effect is known by two pairs of bounds: it was between
-//! its call and its answer, and between the newest revision that anybody knew of before the call and the revision in the answer.
+//! One administrator makes changes sequentially. A change takes effect between its invocation and its response, and between the
+//! last revision observed before the invocation and the response's revision.
 //!
-//! A change whose outcome is unknown may still take effect at any time. From its call on, nothing about its role is certain any
-//! more, until the role is certainly removed: names are not used twice, and what is under way then finds no role.
+//! An indeterminate change may take effect at any later time, so its role is uncertain until the role is known to be deleted.
+//! Role names are never reused, so a delayed change then finds no role.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
 
 use super::needs::{Access, Need, Span};
-use crate::check::known_revisions::Known;
+use crate::check::known_revisions::KnownRevisions;
 use crate::history::{History, Nanos, Operation, Outcome, Request};
 use crate::workload::auth::ROOT;
 
@@ -64,7 +64,7 @@ impl Rules {
     /// Reads a history; `None` if clients never had to say who they are.
     pub fn of(history: &History) -> Option<Self> {
         let changes = history.operations.iter().filter(|op| is_change(op));
-        let known = Known::of(history);
+        let known = KnownRevisions::of(history);
         let mut state = State::default();
         let mut periods = vec![Period {
             began: Bounds {

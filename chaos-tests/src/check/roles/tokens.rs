@@ -1,7 +1,7 @@
-//! A token ends with the password that it was given for.
+//! Checks that a password change invalidates the user's auth tokens.
 //!
-//! Members hear of a new password one after another, and a token is looked at by the member that is asked. So it has to be
-//! refused by those that have shown that they know of all that was done before.
+//! Members apply the change at different times and validate tokens locally. Only a member that has shown that it applied all
+//! earlier operations must reject the token.
 
 use std::collections::BTreeMap;
 

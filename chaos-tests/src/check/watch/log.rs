@@ -1,4 +1,4 @@
-//! What there was to see: the witnesses' log, event by event, each with what its key was before.
+//! The events that a watch can deliver, each with its key's previous value.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use baton_proto::mvccpb::{Event, KeyValue};
 use bytes::Bytes;
 use pb::watch_create_request::FilterType;
 
-use crate::check::event_log::Witness;
+use crate::check::event_log::EventLog;
 use crate::history::Nanos;
 use crate::model::{FIRST_REVISION, covers};
 
@@ -35,7 +35,7 @@ pub struct Entry {
 
 impl Log {
     /// The log of the witnesses.
-    pub fn of(witness: Witness) -> Self {
+    pub fn of(witness: EventLog) -> Self {
         let mut keys: BTreeMap<Bytes, KeyValue> = BTreeMap::new();
         let mut log = Self {
             entries: Vec::new(),

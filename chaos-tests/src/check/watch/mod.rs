@@ -1,11 +1,10 @@
-//! "A watch delivers every event once, in revision order, whole revisions, resumable from any uncompacted revision; a watch
-//! that cannot says so."
+//! Watch checker (guarantee 4): a watch delivers every event once, in revision order and in whole revisions, and resumes from
+//! any uncompacted revision, or reports that it cannot.
 //!
-//! Every watcher's stream, the witnesses' own among them, is held against the log of what happened. etcd's guarantees are
-//! judged one by one: ordered, unique, atomic, reliable, resumable, bookmarkable; then that a watch is answered before it is
-//! served, sees nothing below its start, nothing it filtered out, and the right previous values, that it is ended for
-//! compaction if and only if it is below the floor, and that it keeps up when nothing stands in its way. A stream is judged
-//! up to the first thing that is wrong with it.
+//! Each stream, including the witnesses' own, is compared with the event log up to its first violation. The checker covers
+//! etcd's guarantees: ordered, unique, atomic, reliable, resumable and bookmarkable. It also checks that the creation response
+//! comes first, that start revision, filters and `prev_kv` are honored, that a watch is cancelled for compaction if and only if
+//! it is below the compacted revision, and that it keeps up while there are no faults.
 
 pub(crate) mod log;
 pub(crate) mod subscription;
@@ -17,10 +16,10 @@ use baton_proto::mvccpb::Event;
 use baton_proto::mvccpb::event::EventType;
 
 use self::log::{Entry, Log, concerns, lets_pass};
-use self::subscription::{Message, Sitting};
+use self::subscription::{Message, Subscription};
 use super::compactions::Compactions;
 use super::event_log;
-use super::fault_spans::{self, Life, fault_spans};
+use super::fault_spans::{self, FaultSpan, fault_spans};
 use crate::history::{History, MemberEvent, Nanos};
 use crate::verdict::{Judgement, Violation};
 
@@ -66,13 +65,13 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
         end: fault_spans::end(history),
     };
     let mut beyond = 0;
-    for sitting in &sorted.sittings {
-        let mut following = Following::new(sitting);
+    for subscription in &sorted.subscriptions {
+        let mut following = WatchState::new(subscription);
         let judged = judge
             .follow(&mut following, &mut judgement)
             .and_then(|()| judge.keeps_up(&following, &mut judgement));
         if let Err(violation) = judged {
-            judgement.violated(violation.seen_by(sitting.watcher));
+            judgement.violated(violation.seen_by(subscription.watcher));
         }
         beyond += usize::from(following.covered > log.end());
     }
@@ -89,13 +88,13 @@ struct Judge<'a> {
     history: &'a History,
     log: &'a Log,
     compactions: Compactions,
-    faults: Vec<Life>,
+    faults: Vec<FaultSpan>,
     end: Nanos,
 }
 
 /// A watch while its messages are read.
-struct Following<'a> {
-    sitting: &'a Sitting<'a>,
+struct WatchState<'a> {
+    subscription: &'a Subscription<'a>,
     /// The first revision it is about, once the server has answered it.
     from: Option<i64>,
     /// Up to where it has everything, by events or by a progress notification.
@@ -108,10 +107,10 @@ struct Following<'a> {
     ended: bool,
 }
 
-impl<'a> Following<'a> {
-    fn new(sitting: &'a Sitting<'a>) -> Self {
+impl<'a> WatchState<'a> {
+    fn new(subscription: &'a Subscription<'a>) -> Self {
         Self {
-            sitting,
+            subscription,
             from: None,
             covered: 0,
             last: 0,
@@ -122,7 +121,7 @@ impl<'a> Following<'a> {
 
     /// A violation of this watch.
     fn wrong(&self, at: Nanos, what: &str) -> Violation {
-        let request = self.sitting.request;
+        let request = self.subscription.request;
         let range = match &request.range_end[..] {
             [] => String::new(),
             [0] => " and all after it".to_owned(),
@@ -130,10 +129,10 @@ impl<'a> Following<'a> {
         };
         Violation::new(format!(
             "watch {} of {}{range} from revision {} at member {}: {what}",
-            self.sitting.watcher,
+            self.subscription.watcher,
             request.key.escape_ascii(),
             request.start_revision,
-            self.sitting.member,
+            self.subscription.member,
         ))
         .at(at)
     }
@@ -141,11 +140,11 @@ impl<'a> Following<'a> {
 
 impl Judge<'_> {
     /// Whether what a watch was told is right.
-    fn follow(&self, watch: &mut Following<'_>, judged: &mut Judgement) -> Result<(), Violation> {
-        let sitting = watch.sitting;
+    fn follow(&self, watch: &mut WatchState<'_>, judged: &mut Judgement) -> Result<(), Violation> {
+        let subscription = watch.subscription;
         judged.count("watches", 1);
-        judged.count("watches taken up again", usize::from(sitting.resumed));
-        for message in &sitting.messages {
+        judged.count("watches taken up again", usize::from(subscription.resumed));
+        for message in &subscription.messages {
             let wrong = |what: &str| watch.wrong(message.at, what);
             if watch.ended {
                 return Err(wrong("was told of more after its end"));
@@ -157,9 +156,11 @@ impl Judge<'_> {
             let Some(from) = watch.from else {
                 return Err(wrong("was served before it was answered"));
             };
-            let floor = self.compactions.floor(sitting.member, sitting.asked);
-            let below =
-                0 < sitting.request.start_revision && sitting.request.start_revision < floor;
+            let floor = self
+                .compactions
+                .floor(subscription.member, subscription.asked);
+            let below = 0 < subscription.request.start_revision
+                && subscription.request.start_revision < floor;
             if below && !message.head.canceled && !message.after_cancel {
                 let what = format!(
                     "goes on, though the member had said that it compacted revision {floor}"
@@ -184,11 +185,11 @@ impl Judge<'_> {
 
     fn created(
         &self,
-        watch: &mut Following<'_>,
+        watch: &mut WatchState<'_>,
         message: &Message<'_>,
         judged: &mut Judgement,
     ) -> Result<(), Violation> {
-        let request = watch.sitting.request;
+        let request = watch.subscription.request;
         let wrong = |what: &str| watch.wrong(message.at, what);
         if watch.from.is_some() {
             return Err(wrong("was answered twice"));
@@ -224,7 +225,7 @@ impl Judge<'_> {
 
     fn events(
         &self,
-        watch: &mut Following<'_>,
+        watch: &mut WatchState<'_>,
         message: &Message<'_>,
         from: i64,
         judged: &mut Judgement,
@@ -265,9 +266,9 @@ impl Judge<'_> {
     }
 
     /// What to say of events of the revision that the message before had ended with.
-    fn again(&self, watch: &Following<'_>, revision: i64, events: &[&Event]) -> String {
+    fn again(&self, watch: &WatchState<'_>, revision: i64, events: &[&Event]) -> String {
         let key = |event: &Event| event.kv.clone().unwrap_or_default().key;
-        let messages = watch.sitting.messages.iter();
+        let messages = watch.subscription.messages.iter();
         let told = messages.flat_map(|message| &message.events);
         let told: Vec<_> = told
             .filter(|event| self::revision(event) == revision)
@@ -285,13 +286,13 @@ impl Judge<'_> {
     /// Whether nothing happened after what the watch has and up to `to` that it should know.
     fn gap(
         &self,
-        watch: &Following<'_>,
+        watch: &WatchState<'_>,
         at: Nanos,
         to: i64,
         how: &str,
         judged: &mut Judgement,
     ) -> Result<(), Violation> {
-        let request = watch.sitting.request;
+        let request = watch.subscription.request;
         for entry in self.log.between(watch.covered + 1, to) {
             if !concerns(request, &entry.event) {
                 continue;
@@ -309,13 +310,13 @@ impl Judge<'_> {
     /// Whether the events of one revision are those that happened.
     fn revision(
         &self,
-        watch: &Following<'_>,
+        watch: &WatchState<'_>,
         message: &Message<'_>,
         revision: i64,
         events: &[&Event],
         judged: &mut Judgement,
     ) -> Result<(), Violation> {
-        let request = watch.sitting.request;
+        let request = watch.subscription.request;
         let wrong = |what: &str| watch.wrong(message.at, what).at_revision(revision);
         for event in events {
             if !concerns(request, event) {
@@ -372,7 +373,7 @@ impl Judge<'_> {
             }
         }
         judged.count("events compared", events.len());
-        if watch.sitting.resumed {
+        if watch.subscription.resumed {
             judged.count("events after a resume", events.len());
         }
         Ok(())
@@ -381,7 +382,7 @@ impl Judge<'_> {
     /// Whether a key was before what an event says it was. That it says nothing is right only if it may be forgotten.
     fn previous(
         &self,
-        watch: &Following<'_>,
+        watch: &WatchState<'_>,
         message: &Message<'_>,
         event: &Event,
         entry: &Entry,
@@ -416,7 +417,7 @@ impl Judge<'_> {
 
     fn canceled(
         &self,
-        watch: &mut Following<'_>,
+        watch: &mut WatchState<'_>,
         message: &Message<'_>,
         from: i64,
         judged: &mut Judgement,
@@ -449,7 +450,7 @@ impl Judge<'_> {
 
     fn progress(
         &self,
-        watch: &mut Following<'_>,
+        watch: &mut WatchState<'_>,
         message: &Message<'_>,
         from: i64,
         judged: &mut Judgement,
@@ -469,29 +470,32 @@ impl Judge<'_> {
     }
 
     /// Whether a watch that nothing stood in the way of had everything in time.
-    fn keeps_up(&self, watch: &Following<'_>, judged: &mut Judgement) -> Result<(), Violation> {
-        let sitting = watch.sitting;
+    fn keeps_up(&self, watch: &WatchState<'_>, judged: &mut Judgement) -> Result<(), Violation> {
+        let subscription = watch.subscription;
         if watch.ended {
             return Ok(());
         }
-        if let Some(broken) = sitting.broken {
-            return match sitting.fell_silent {
+        if let Some(broken) = subscription.broken {
+            return match subscription.fell_silent {
                 true => self.had_nothing_to_say(watch, broken, judged),
                 false => Ok(()),
             };
         }
-        let end = sitting.cancelled.unwrap_or(self.end);
-        let Some(due) = end.checked_sub(LATE).filter(|due| sitting.asked < *due) else {
+        let end = subscription.cancelled.unwrap_or(self.end);
+        let Some(due) = end
+            .checked_sub(LATE)
+            .filter(|due| subscription.asked < *due)
+        else {
             return Ok(());
         };
-        if self.is_disturbed(sitting, due, end) {
+        if self.is_disturbed(subscription, due, end) {
             return Ok(());
         }
         judged.count("watches that had to keep up", 1);
         if watch.from.is_none() {
             return Err(watch.wrong(end, "was not answered"));
         }
-        let request = sitting.request;
+        let request = subscription.request;
         let entries = self.log.between(watch.covered + 1, self.log.end()).iter();
         let missing = entries
             .take_while(|entry| entry.at < due)
@@ -516,24 +520,25 @@ impl Judge<'_> {
     /// long before, and that it was still there in the end.
     fn had_nothing_to_say(
         &self,
-        watch: &Following<'_>,
+        watch: &WatchState<'_>,
         end: Nanos,
         judged: &mut Judgement,
     ) -> Result<(), Violation> {
-        let sitting = watch.sitting;
+        let subscription = watch.subscription;
         // What came last shows that the way to the client was open.
-        let heard = sitting
+        let heard = subscription
             .messages
             .last()
-            .map_or(sitting.asked, |last| last.at);
+            .map_or(subscription.asked, |last| last.at);
         let due = end.saturating_sub(SILENT);
-        if watch.from.is_none() || due < heard || self.is_kept_silent(sitting, heard, end) {
+        if watch.from.is_none() || due < heard || self.is_kept_silent(subscription, heard, end) {
             return Ok(());
         }
         let said = |from: Nanos, to: Nanos| {
             let steps = self.history.members.iter();
-            let own = steps
-                .filter(|step| step.member == sitting.member && (from..=to).contains(&step.at));
+            let own = steps.filter(|step| {
+                step.member == subscription.member && (from..=to).contains(&step.at)
+            });
             own.filter_map(|step| match step.event {
                 MemberEvent::Status { revision, .. } => Some(revision),
                 _ => None,
@@ -554,29 +559,31 @@ impl Judge<'_> {
     }
 
     /// Whether a fault may have kept a member from telling a client anything from `from` to `to`.
-    fn is_kept_silent(&self, sitting: &Sitting<'_>, from: Nanos, to: Nanos) -> bool {
-        let hits = |life: &&Life| life.members.is_empty() || life.members.contains(&sitting.member);
+    fn is_kept_silent(&self, subscription: &Subscription<'_>, from: Nanos, to: Nanos) -> bool {
+        let hits = |life: &&FaultSpan| {
+            life.members.is_empty() || life.members.contains(&subscription.member)
+        };
         let mut faults = self.faults.iter().filter(hits);
         faults.any(|life| !BETWEEN_MEMBERS.contains(&life.kind.as_str()) && life.overlaps(from, to))
-            || self.is_restarted(sitting, from, to)
+            || self.is_restarted(subscription, from, to)
             || fault_spans::stalled(self.history, from, to)
     }
 
     /// Whether a fault, a restart of the member or a stall of the harness excuses a watch from `from` to `to`.
-    fn is_disturbed(&self, sitting: &Sitting<'_>, from: Nanos, to: Nanos) -> bool {
+    fn is_disturbed(&self, subscription: &Subscription<'_>, from: Nanos, to: Nanos) -> bool {
         let faulty = self.faults.iter().any(|life| life.overlaps(from, to));
         faulty
-            || self.is_restarted(sitting, from, to)
+            || self.is_restarted(subscription, from, to)
             || fault_spans::stalled(self.history, from, to)
     }
 
-    fn is_restarted(&self, sitting: &Sitting<'_>, from: Nanos, to: Nanos) -> bool {
+    fn is_restarted(&self, subscription: &Subscription<'_>, from: Nanos, to: Nanos) -> bool {
         self.history.members.iter().any(|step| {
             let comes_or_goes = matches!(
                 step.event,
                 MemberEvent::Started { .. } | MemberEvent::Ended { .. }
             );
-            step.member == sitting.member && comes_or_goes && (from..=to).contains(&step.at)
+            step.member == subscription.member && comes_or_goes && (from..=to).contains(&step.at)
         })
     }
 }

@@ -1,4 +1,4 @@
-//! What one watcher was told on one stream: a watch that goes on elsewhere sits down anew.
+//! Groups watch steps by subscription: one watcher on one stream. A resumed watch is a new subscription.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::workload::witness::SILENCE;
 
 /// A watcher on a stream, from its request to its end.
 #[derive(Debug)]
-pub struct Sitting<'a> {
+pub struct Subscription<'a> {
     /// The watcher.
     pub watcher: u32,
     /// The member.
@@ -75,23 +75,23 @@ pub struct Stray {
 
 /// Everything that watchers were told.
 #[derive(Debug, Default)]
-pub struct Sittings<'a> {
+pub struct Subscriptions<'a> {
     /// In the order in which they were asked for.
-    pub sittings: Vec<Sitting<'a>>,
+    pub subscriptions: Vec<Subscription<'a>>,
     /// What belongs to none.
     pub strays: Vec<Stray>,
 }
 
 /// Sorts the steps of all watchers.
-pub fn sort(history: &History) -> Sittings<'_> {
-    let mut sorted = Sittings::default();
+pub fn sort(history: &History) -> Subscriptions<'_> {
+    let mut sorted = Subscriptions::default();
     let mut current: BTreeMap<u32, usize> = BTreeMap::new();
     let mut parts: BTreeMap<u32, (usize, Vec<&Event>)> = BTreeMap::new();
     for step in &history.watches {
         if let WatchEvent::Asked(request) = &step.step {
             parts.remove(&step.watcher);
-            let before = current.insert(step.watcher, sorted.sittings.len());
-            sorted.sittings.push(Sitting {
+            let before = current.insert(step.watcher, sorted.subscriptions.len());
+            sorted.subscriptions.push(Subscription {
                 watcher: step.watcher,
                 member: step.member,
                 asked: step.at,
@@ -104,17 +104,17 @@ pub fn sort(history: &History) -> Sittings<'_> {
             });
             continue;
         }
-        let sitting = current
+        let subscription = current
             .get(&step.watcher)
-            .and_then(|at| sorted.sittings.get_mut(*at));
-        match (&step.step, sitting) {
+            .and_then(|at| sorted.subscriptions.get_mut(*at));
+        match (&step.step, subscription) {
             (WatchEvent::Received(response), None) => sorted.strays.push(Stray {
                 watcher: step.watcher,
                 member: step.member,
                 at: step.at,
                 watch_id: response.watch_id,
             }),
-            (WatchEvent::Received(response), Some(sitting)) => {
+            (WatchEvent::Received(response), Some(subscription)) => {
                 let (before, mut events) = if response.events.is_empty() {
                     (0, Vec::new())
                 } else {
@@ -125,20 +125,20 @@ pub fn sort(history: &History) -> Sittings<'_> {
                     parts.insert(step.watcher, (before + 1, events));
                     continue;
                 }
-                sitting.messages.push(Message {
+                subscription.messages.push(Message {
                     at: step.at,
                     head: response,
                     events,
                     parts: before + 1,
-                    after_cancel: sitting.cancelled.is_some(),
+                    after_cancel: subscription.cancelled.is_some(),
                 });
             }
-            (WatchEvent::Cancelled, Some(sitting)) => {
-                sitting.cancelled.get_or_insert(step.at);
+            (WatchEvent::Cancelled, Some(subscription)) => {
+                subscription.cancelled.get_or_insert(step.at);
             }
-            (WatchEvent::Broken(error), Some(sitting)) => {
-                sitting.broken.get_or_insert(step.at);
-                sitting.fell_silent = error.message.starts_with(SILENCE);
+            (WatchEvent::Broken(error), Some(subscription)) => {
+                subscription.broken.get_or_insert(step.at);
+                subscription.fell_silent = error.message.starts_with(SILENCE);
             }
             _ => {}
         }

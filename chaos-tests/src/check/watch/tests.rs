@@ -1,3 +1,5 @@
+//! Unit tests of the watch checker: fragments, idle watches and silent members.
+
 use std::collections::BTreeMap;
 
 use baton_proto::etcdserverpb as pb;

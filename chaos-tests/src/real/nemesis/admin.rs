@@ -1,4 +1,5 @@
-//! What administrators do to a cluster under load. Nothing of it is a fault, and all of it has to be borne.
+//! Administrative operations under load: compaction, defragmentation, backup and leader transfer. The cluster must tolerate all
+//! of them.
 
 use std::time::Duration;
 
@@ -6,7 +7,7 @@ use baton_proto::etcdserverpb as pb;
 use rand::seq::SliceRandom;
 
 use super::process::{kill_all, start_again};
-use super::{Act, Trouble, idle, names};
+use super::{Abort, Injection, idle, names};
 use crate::client::Client;
 use crate::history::{Answer, Member, Outcome};
 use crate::plan::Target;
@@ -22,9 +23,9 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// When giving space back is given up.
 const DEFRAGMENTS: Duration = Duration::from_secs(30);
 
-pub(super) async fn compact(act: &mut Act, behind: i64) -> Result<(), Trouble> {
+pub(super) async fn compact(act: &mut Injection, behind: i64) -> Result<(), Abort> {
     let mut order = act.everybody();
-    order.shuffle(&mut act.chance);
+    order.shuffle(&mut act.rng);
     act.installing();
     for member in order {
         act.members = vec![member];
@@ -42,7 +43,7 @@ pub(super) async fn compact(act: &mut Act, behind: i64) -> Result<(), Trouble> {
         if revision < 2 {
             return idle("there is no history to forget yet");
         }
-        if !act.scene.witnessed.has(revision, PATIENCE).await {
+        if !act.nemesis.witnessed.has(revision, PATIENCE).await {
             return idle("no witness has seen what would be forgotten");
         }
         let request = pb::CompactionRequest {
@@ -62,7 +63,7 @@ pub(super) async fn compact(act: &mut Act, behind: i64) -> Result<(), Trouble> {
     idle("no member answers")
 }
 
-pub(super) async fn defragment(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn defragment(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let targets = act.aim(target).await?;
     act.installing();
     let mut done = Vec::new();
@@ -82,7 +83,7 @@ pub(super) async fn defragment(act: &mut Act, target: Target) -> Result<(), Trou
     Ok(())
 }
 
-pub(super) async fn backup(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn backup(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let targets = act.aim(target).await?;
     act.installing();
     let mut done = Vec::new();
@@ -90,7 +91,7 @@ pub(super) async fn backup(act: &mut Act, target: Target) -> Result<(), Trouble>
         .iter()
         .filter_map(|member| act.cluster().node(*member))
     {
-        if let Ok(bytes) = backup::take(node, &act.scene.dial, &act.scene.recorder).await {
+        if let Ok(bytes) = backup::take(node, &act.nemesis.dial, &act.nemesis.recorder).await {
             done.push(format!("{bytes} bytes from m{}", node.member));
         }
     }
@@ -103,7 +104,7 @@ pub(super) async fn backup(act: &mut Act, target: Target) -> Result<(), Trouble>
     Ok(())
 }
 
-pub(super) async fn move_leader(act: &mut Act) -> Result<(), Trouble> {
+pub(super) async fn move_leader(act: &mut Injection) -> Result<(), Abort> {
     let (leader, heir) = leader_and_heir(act).await?;
     act.members = vec![leader, heir];
     act.installing();
@@ -125,7 +126,7 @@ pub(super) async fn move_leader(act: &mut Act) -> Result<(), Trouble> {
     Ok(())
 }
 
-pub(super) async fn move_leader_to_dead(act: &mut Act) -> Result<(), Trouble> {
+pub(super) async fn move_leader_to_dead(act: &mut Injection) -> Result<(), Abort> {
     let (leader, heir) = leader_and_heir(act).await?;
     act.members = vec![heir];
     let nodes = act.claim(&[heir])?;
@@ -147,11 +148,11 @@ pub(super) async fn move_leader_to_dead(act: &mut Act) -> Result<(), Trouble> {
 }
 
 /// Who leads, and somebody else.
-async fn leader_and_heir(act: &mut Act) -> Result<(Member, Member), Trouble> {
+async fn leader_and_heir(act: &mut Injection) -> Result<(Member, Member), Abort> {
     let leader = act.aim(Target::Leader).await?[0];
     let mut others = act.everybody();
     others.retain(|member| *member != leader);
-    others.shuffle(&mut act.chance);
+    others.shuffle(&mut act.rng);
     match others.first() {
         Some(heir) => Ok((leader, *heir)),
         None => idle("there is nobody to lead instead"),
@@ -159,7 +160,7 @@ async fn leader_and_heir(act: &mut Act) -> Result<(Member, Member), Trouble> {
 }
 
 /// What the leader is asked for so that `heir` leads.
-async fn request_to_lead(act: &Act, heir: Member) -> Result<pb::MoveLeaderRequest, Trouble> {
+async fn request_to_lead(act: &Injection, heir: Member) -> Result<pb::MoveLeaderRequest, Abort> {
     let asked = client(act, heir).call(pb::StatusRequest::default()).await;
     let Outcome::Ok(Answer::Status(status)) = asked else {
         return idle(format!("m{heir} does not answer"));
@@ -169,10 +170,10 @@ async fn request_to_lead(act: &Act, heir: Member) -> Result<pb::MoveLeaderReques
     })
 }
 
-fn client(act: &Act, member: Member) -> Client {
+fn client(act: &Injection, member: Member) -> Client {
     Client::new(
-        &act.scene.dial,
-        &act.scene.recorder,
+        &act.nemesis.dial,
+        &act.nemesis.recorder,
         NEMESIS,
         member,
         PATIENCE,

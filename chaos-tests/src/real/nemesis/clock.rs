@@ -1,4 +1,4 @@
-//! Clocks of the day that jump, go to and fro, or go at the wrong rate. Proved by the time in lines that the server logs.
+//! Clock faults: jumps, strobes and drift of the wall clock. The timestamps in the server log prove them.
 
 use std::fs;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::Context;
 use tokio::time::Instant;
 
-use super::{Act, Trouble, skip};
+use super::{Abort, Injection, skip};
 use crate::plan::Target;
 use crate::real::clock::{self, Clock, RIGHT};
 use crate::real::http;
@@ -27,7 +27,7 @@ const LOGS: Duration = Duration::from_secs(2);
 /// How long a clock with a wrong rate is watched.
 const WATCHED: Duration = Duration::from_millis(1500);
 
-pub(super) async fn jump(act: &mut Act, target: Target, seconds: i64) -> Result<(), Trouble> {
+pub(super) async fn jump(act: &mut Injection, target: Target, seconds: i64) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     let clocks = clocks(&nodes)?;
     act.installing();
@@ -46,11 +46,11 @@ pub(super) async fn jump(act: &mut Act, target: Target, seconds: i64) -> Result<
 }
 
 pub(super) async fn strobe(
-    act: &mut Act,
+    act: &mut Injection,
     target: Target,
     ms: i64,
     period_ms: u64,
-) -> Result<(), Trouble> {
+) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     let clocks = clocks(&nodes)?;
     act.installing();
@@ -75,7 +75,7 @@ pub(super) async fn strobe(
     set_right(act, &nodes, &clocks).await
 }
 
-pub(super) async fn rate(act: &mut Act, target: Target, percent: u32) -> Result<(), Trouble> {
+pub(super) async fn rate(act: &mut Injection, target: Target, percent: u32) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     let clocks = clocks(&nodes)?;
     act.installing();
@@ -104,7 +104,11 @@ pub(super) async fn rate(act: &mut Act, target: Target, percent: u32) -> Result<
     set_right(act, &nodes, &clocks).await
 }
 
-async fn set_right(act: &mut Act, nodes: &[Arc<Node>], clocks: &[&Clock]) -> Result<(), Trouble> {
+async fn set_right(
+    act: &mut Injection,
+    nodes: &[Arc<Node>],
+    clocks: &[&Clock],
+) -> Result<(), Abort> {
     act.healing();
     for clock in clocks {
         clock.set(RIGHT)?;
@@ -119,7 +123,7 @@ async fn set_right(act: &mut Act, nodes: &[Arc<Node>], clocks: &[&Clock]) -> Res
 }
 
 /// The clocks of members.
-fn clocks(nodes: &[Arc<Node>]) -> Result<Vec<&Clock>, Trouble> {
+fn clocks(nodes: &[Arc<Node>]) -> Result<Vec<&Clock>, Abort> {
     let mut clocks = Vec::new();
     for node in nodes {
         match &node.clock {

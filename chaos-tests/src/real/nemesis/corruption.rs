@@ -1,9 +1,9 @@
-//! Damage to what a member has on disk, done while it is down.
+//! File corruption, applied while a member is down.
 //!
-//! A member may refuse to start on damaged files: that is a right answer, and what it knew last is put back then. One that
-//! has lost what it acknowledged must not take part under its old identity. So every damaged member first starts cut off from
-//! everybody. With damage to its log, its vote or its identity it stays cut off, and gets its files back before it meets the
-//! others; with damage to its applied state, which it can make anew, it may join them if it has not refused.
+//! A member may refuse to start on corrupted files; the nemesis then restores them. A member that has lost acknowledged data
+//! must not rejoin under its old identity, so every corrupted member first starts in isolation. If its Raft log, vote or
+//! identity was corrupted, it gets its files back before it rejoins. If only its applied state was corrupted, which it can
+//! rebuild, it may rejoin unless it refused to start.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
 use super::process::{kill_all, start_again};
-use super::{Act, OnTheNetwork, Trouble, idle, need, parties, skip};
+use super::{Abort, Injection, NetworkFaultGuard, idle, need, parties, skip};
 use crate::check::faults::REFUSED;
 use crate::plan::{FileKind, Target};
 use crate::real::address::Party;
@@ -32,7 +32,7 @@ const REBUILDS: Duration = Duration::from_secs(15);
 
 /// What is done to files.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Harm {
+pub(super) enum Corruption {
     /// So many bits of one file flip.
     Flip(u32),
     /// One file loses its end.
@@ -44,13 +44,17 @@ pub(super) enum Harm {
 }
 
 pub(super) async fn files(
-    act: &mut Act,
+    act: &mut Injection,
     target: Target,
     kind: FileKind,
-    harm: Harm,
-) -> Result<(), Trouble> {
+    harm: Corruption,
+) -> Result<(), Abort> {
     let nodes = take_few(act, target).await?;
-    let needed = if matches!(harm, Harm::Swap) { 2 } else { 1 };
+    let needed = if matches!(harm, Corruption::Swap) {
+        2
+    } else {
+        1
+    };
     for node in &nodes {
         if files_of(node.data(), kind)?.len() < needed {
             return idle(format!("m{} has too few files of this kind", node.member));
@@ -62,7 +66,7 @@ pub(super) async fn files(
     let mut said = Vec::new();
     for node in &nodes {
         copy(node.data(), &saved(act, node)).await?;
-        let done = harm.apply(node.data(), kind, &mut act.chance)?;
+        let done = harm.apply(node.data(), kind, &mut act.rng)?;
         said.push(format!("m{}: {done}", node.member));
     }
     let cut_off = cut_off(act, &nodes).await?;
@@ -110,7 +114,7 @@ pub(super) async fn files(
     Ok(())
 }
 
-pub(super) async fn roll_back(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn roll_back(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let nodes = take_few(act, target).await?;
     act.installing();
     kill_all(&nodes).await;
@@ -147,11 +151,11 @@ pub(super) async fn roll_back(act: &mut Act, target: Target) -> Result<(), Troub
     Ok(())
 }
 
-impl Harm {
+impl Corruption {
     /// Does it and says what was done.
-    fn apply(self, data: &Path, kind: FileKind, chance: &mut SmallRng) -> Result<String> {
+    fn apply(self, data: &Path, kind: FileKind, rng: &mut SmallRng) -> Result<String> {
         let mut files = files_of(data, kind)?;
-        files.shuffle(chance);
+        files.shuffle(rng);
         let name = |path: &Path| {
             path.strip_prefix(data)
                 .unwrap_or(path)
@@ -164,8 +168,8 @@ impl Harm {
                 let mut bytes = fs::read(&first)?;
                 let used = used(&bytes);
                 for _ in 0..bits {
-                    let byte = chance.random_range(0..used);
-                    bytes[byte] ^= 1 << chance.random_range(0..8);
+                    let byte = rng.random_range(0..used);
+                    bytes[byte] ^= 1 << rng.random_range(0..8);
                 }
                 fs::write(&first, bytes)?;
                 Ok(format!("{bits} bits of {} flipped", name(&first)))
@@ -173,7 +177,7 @@ impl Harm {
             Self::Truncate => {
                 let bytes = fs::read(&first)?;
                 let used = used(&bytes);
-                let left = chance.random_range(used / 2..used);
+                let left = rng.random_range(used / 2..used);
                 let file = fs::File::options().write(true).open(&first)?;
                 file.set_len(u64::try_from(left)?)?;
                 Ok(format!(
@@ -209,7 +213,7 @@ fn used(bytes: &[u8]) -> usize {
 }
 
 /// Targets of damage: no more than a minority.
-async fn take_few(act: &mut Act, target: Target) -> Result<Vec<Arc<Node>>, Trouble> {
+async fn take_few(act: &mut Injection, target: Target) -> Result<Vec<Arc<Node>>, Abort> {
     need("cp")?;
     need("nft")?;
     let nodes = act.take(target).await?;
@@ -257,7 +261,7 @@ fn kind_of(path: &Path) -> Option<FileKind> {
 }
 
 /// Where what a member knew last is kept.
-fn saved(act: &Act, node: &Node) -> PathBuf {
+fn saved(act: &Injection, node: &Node) -> PathBuf {
     node.home().join(format!("saved-{}", act.number))
 }
 
@@ -281,7 +285,7 @@ async fn put_back(saved: &Path, node: &Node) -> Result<()> {
 }
 
 /// Cuts members off from all others and from clients, which counts as a fault of the network for as long as the rule stands.
-async fn cut_off(act: &Act, nodes: &[Arc<Node>]) -> Result<(Rule, OnTheNetwork)> {
+async fn cut_off(act: &Injection, nodes: &[Arc<Node>]) -> Result<(Rule, NetworkFaultGuard)> {
     let network = act.on_the_network();
     let inside: Vec<_> = nodes.iter().map(|node| node.member).collect();
     let mut outside = act.everybody();

@@ -1,5 +1,4 @@
-//! Disks that lose their power, fill up, hang, slow down, fail or turn read-only. All but slow and failing syncs need a disk
-//! of the member's own.
+//! Disk faults: power cuts, and full, hung or read-only filesystems. They require a private disk for the member.
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
@@ -15,7 +14,7 @@ use rustix::process::Signal;
 use tokio::sync::oneshot;
 
 use super::process::{kill_all, settle, start_again};
-use super::{Act, Trouble, need, skip};
+use super::{Abort, Injection, need, skip};
 use crate::plan::{DiskKind, Target};
 use crate::real::disk::{self, Disk};
 use crate::real::node::Node;
@@ -26,7 +25,7 @@ const WRITES: Duration = Duration::from_secs(5);
 /// A write that takes longer than this hangs.
 const HANGS: Duration = Duration::from_millis(300);
 
-pub(super) async fn power_cut(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn power_cut(act: &mut Injection, target: Target) -> Result<(), Abort> {
     need("xfs_io")?;
     let nodes = act.take(target).await?;
     let disks = disks(act, &nodes)?;
@@ -61,7 +60,7 @@ pub(super) async fn power_cut(act: &mut Act, target: Target) -> Result<(), Troub
     Ok(())
 }
 
-pub(super) async fn full(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn full(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     let disks = disks(act, &nodes)?;
     act.installing();
@@ -86,7 +85,7 @@ pub(super) async fn full(act: &mut Act, target: Target) -> Result<(), Trouble> {
     Ok(())
 }
 
-pub(super) async fn hang(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn hang(act: &mut Injection, target: Target) -> Result<(), Abort> {
     need("fsfreeze")?;
     let nodes = act.take(target).await?;
     let disks = disks(act, &nodes)?;
@@ -108,7 +107,7 @@ pub(super) async fn hang(act: &mut Act, target: Target) -> Result<(), Trouble> {
     Ok(())
 }
 
-pub(super) async fn read_only(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn read_only(act: &mut Injection, target: Target) -> Result<(), Abort> {
     need("e2fsck")?;
     let nodes = act.take(target).await?;
     let disks = disks(act, &nodes)?;
@@ -142,11 +141,11 @@ pub(super) async fn read_only(act: &mut Act, target: Target) -> Result<(), Troub
 }
 
 /// The disks of members.
-fn disks<'a>(act: &Act, nodes: &'a [Arc<Node>]) -> Result<Vec<&'a Disk>, Trouble> {
+fn disks<'a>(act: &Injection, nodes: &'a [Arc<Node>]) -> Result<Vec<&'a Disk>, Abort> {
     let disks: Vec<&Disk> = nodes.iter().filter_map(|node| node.disk.as_ref()).collect();
     if disks.len() < nodes.len() {
-        let boxed = act.cluster().boxed();
-        let missing = [DiskKind::Ext4, DiskKind::Xfs].map(|kind| disk::missing(boxed, kind));
+        let sandbox = act.cluster().sandbox();
+        let missing = [DiskKind::Ext4, DiskKind::Xfs].map(|kind| disk::missing(sandbox, kind));
         let reason = missing.into_iter().flatten().next();
         return skip(format!(
             "members have no disks of their own: {}",

@@ -1,4 +1,4 @@
-//! Points of the server's code, in a build that has them: there it ends, or waits.
+//! Crashes and stalls at the server's failpoints. Requires a build with the `chaos` feature.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::process::start_again;
-use super::{Act, Trouble, idle, skip};
+use super::{Abort, Injection, idle, skip};
 use crate::plan::{PointAction, Target};
 use crate::real::http;
 use crate::real::node::Node;
@@ -35,11 +35,11 @@ struct Point {
 }
 
 pub(super) async fn point(
-    act: &mut Act,
+    act: &mut Injection,
     target: Target,
     point: &str,
     action: PointAction,
-) -> Result<(), Trouble> {
+) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     let mut before = Vec::new();
     for node in &nodes {

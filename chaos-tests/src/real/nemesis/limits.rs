@@ -1,4 +1,4 @@
-//! Members that get little of the host: processor, memory, descriptors.
+//! Resource exhaustion: CPU, memory and file descriptors.
 
 use std::fs;
 use std::path::Path;
@@ -10,10 +10,10 @@ use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tokio::net::TcpStream;
 
 use super::process::{settle, start_again};
-use super::{Act, Trouble, skip};
+use super::{Abort, Injection, skip};
 use crate::plan::Target;
 use crate::real::address::Party;
-use crate::real::cgroup::{ENTER, Group};
+use crate::real::cgroup::{Cgroup, ENTER};
 use crate::real::net::CLIENT_PORT;
 use crate::real::node::Node;
 use crate::real::tool::run;
@@ -22,7 +22,7 @@ use crate::real::wait::{LOOK_AGAIN, until};
 /// How long a limit is given to show.
 const SHOWS: Duration = Duration::from_secs(5);
 
-pub(super) async fn cpu(act: &mut Act, target: Target, percent: u32) -> Result<(), Trouble> {
+pub(super) async fn cpu(act: &mut Injection, target: Target, percent: u32) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     let groups = groups(&nodes)?;
     act.installing();
@@ -48,7 +48,11 @@ pub(super) async fn cpu(act: &mut Act, target: Target, percent: u32) -> Result<(
     Ok(())
 }
 
-pub(super) async fn memory(act: &mut Act, target: Target, spare_mib: u64) -> Result<(), Trouble> {
+pub(super) async fn memory(
+    act: &mut Injection,
+    target: Target,
+    spare_mib: u64,
+) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     let groups = groups(&nodes)?;
     act.installing();
@@ -82,7 +86,11 @@ pub(super) async fn memory(act: &mut Act, target: Target, spare_mib: u64) -> Res
     Ok(())
 }
 
-pub(super) async fn descriptors(act: &mut Act, target: Target, spare: u64) -> Result<(), Trouble> {
+pub(super) async fn descriptors(
+    act: &mut Injection,
+    target: Target,
+    spare: u64,
+) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     act.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
@@ -131,10 +139,10 @@ pub(super) async fn descriptors(act: &mut Act, target: Target, spare: u64) -> Re
 }
 
 pub(super) async fn leak_connections(
-    act: &mut Act,
+    act: &mut Injection,
     target: Target,
     count: u64,
-) -> Result<(), Trouble> {
+) -> Result<(), Abort> {
     let members = act.aim(target).await?;
     act.installing();
     let mut connections = Vec::new();
@@ -159,7 +167,7 @@ pub(super) async fn leak_connections(
 }
 
 /// Takes all that a group gets of a processor, for a moment: a member with little to do may never meet its limit.
-async fn spin(group: &Group) {
+async fn spin(group: &Cgroup) {
     // It always ends as something that was stopped.
     let spin = "exec timeout 0.2 sh -c 'while true; do true; done'";
     let _ = run_inside(group, spin, &[]).await;
@@ -167,7 +175,7 @@ async fn spin(group: &Group) {
 
 /// Takes what memory is left in a group, once, by writing a file from within it: what it leaves in the page cache counts. The
 /// member may have given back most of what it had when the limit was set.
-async fn press(node: &Node, group: &Group, limit: u64) -> anyhow::Result<()> {
+async fn press(node: &Node, group: &Cgroup, limit: u64) -> anyhow::Result<()> {
     let file = node.home().join("pressure");
     let count = ((limit >> 20) + 16).to_string();
     let write = "exec dd if=/dev/zero of=\"$1\" bs=1M count=\"$2\"";
@@ -178,7 +186,7 @@ async fn press(node: &Node, group: &Group, limit: u64) -> anyhow::Result<()> {
 }
 
 /// Runs a script as a part of a group.
-async fn run_inside(group: &Group, script: &str, arguments: &[&str]) -> anyhow::Result<String> {
+async fn run_inside(group: &Cgroup, script: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let script = format!("{ENTER}{script}");
     let directories: Vec<_> = group.directories().map(Path::to_string_lossy).collect();
     let mut all = vec!["-c", &script, "sh"];
@@ -189,7 +197,7 @@ async fn run_inside(group: &Group, script: &str, arguments: &[&str]) -> anyhow::
 }
 
 /// The control groups of members.
-fn groups(nodes: &[Arc<Node>]) -> Result<Vec<&Group>, Trouble> {
+fn groups(nodes: &[Arc<Node>]) -> Result<Vec<&Cgroup>, Abort> {
     match nodes.iter().map(|node| node.group()).collect() {
         Some(groups) => Ok(groups),
         None => skip("members have no control groups here"),

@@ -1,46 +1,46 @@
-//! Links that are bad without being cut: slow, lossy, repeating, out of order, reset.
+//! Degraded links: delay, throttling, loss, duplication, reordering and connection resets.
 //!
-//! Each is proved by what becomes of datagrams, and by the counter of whatever makes it.
+//! UDP probes and the injecting mechanism's counter prove each fault.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{Act, OnTheNetwork, Trouble, idle, need, parties, skip};
+use super::{Abort, Injection, NetworkFaultGuard, idle, need, parties, skip};
 use crate::history::Member;
 use crate::plan::Target;
 use crate::real::address::Party;
 use crate::real::net::{Rule, between, duplicate, some};
 use crate::real::shaper::Shaper;
 use crate::real::tool::run;
-use crate::real::udp_probe::{self, Crossing, KNOCK, Volley};
+use crate::real::udp_probe::{self, Burst, KNOCK, ProbeResult};
 use crate::real::wait::until;
 use crate::seed;
 
 /// How long after healing a link may take to be as before.
 const RECOVERS: Duration = Duration::from_secs(5);
 
-pub(super) async fn delay(act: &mut Act, ms: u64, jitter_ms: u64) -> Result<(), Trouble> {
+pub(super) async fn delay(act: &mut Injection, ms: u64, jitter_ms: u64) -> Result<(), Abort> {
     need("iptables")?;
     let (delay, jitter) = (Duration::from_millis(ms), Duration::from_millis(jitter_ms));
     let (from, to) = ends(act)?;
     let network = act.on_the_network();
     act.installing();
-    let chance = seed::stream(act.scene.seed, &format!("fault/{}/packets", act.number));
-    let shaper = match Shaper::install(delay, jitter, chance).await {
+    let rng = seed::stream(act.nemesis.seed, &format!("fault/{}/packets", act.number));
+    let shaper = match Shaper::install(delay, jitter, rng).await {
         Ok(shaper) => shaper,
         Err(error) => return skip(format!("{error:#}")),
     };
-    let volley = Volley {
+    let burst = Burst {
         count: 30,
         gap: Duration::from_millis(5),
         patience: delay + jitter + Duration::from_millis(500),
         ..KNOCK
     };
-    let (seen, disturbed) = observe(&network, from, to, volley).await?;
+    let (seen, disturbed) = observe(&network, from, to, burst).await?;
     let least = delay.saturating_sub(jitter);
     // Times that differ by several gaps between datagrams put some out of order.
-    let reordered = seen.overtaken > 0 || jitter < 4 * volley.gap || disturbed;
+    let reordered = seen.overtaken > 0 || jitter < 4 * burst.gap || disturbed;
     let late = seen.median() >= least || (seen.arrived == 0 && disturbed);
     let text = format!(
         "half of {} datagrams took {:?} or longer, {} were overtaken; {} packets delayed",
@@ -54,7 +54,7 @@ pub(super) async fn delay(act: &mut Act, ms: u64, jitter_ms: u64) -> Result<(), 
     act.healing();
     let delayed = shaper.delayed();
     shaper.remove().await?;
-    let quick = |seen: &Crossing| {
+    let quick = |seen: &ProbeResult| {
         seen.delays
             .iter()
             .min()
@@ -68,7 +68,7 @@ pub(super) async fn delay(act: &mut Act, ms: u64, jitter_ms: u64) -> Result<(), 
     Ok(())
 }
 
-pub(super) async fn loss(act: &mut Act, percent: u32) -> Result<(), Trouble> {
+pub(super) async fn loss(act: &mut Injection, percent: u32) -> Result<(), Abort> {
     need("nft")?;
     let (from, to) = ends(act)?;
     let everybody = parties(&act.everybody());
@@ -97,7 +97,7 @@ pub(super) async fn loss(act: &mut Act, percent: u32) -> Result<(), Trouble> {
     Ok(())
 }
 
-pub(super) async fn repeat(act: &mut Act, percent: u32) -> Result<(), Trouble> {
+pub(super) async fn repeat(act: &mut Injection, percent: u32) -> Result<(), Abort> {
     need("nft")?;
     let (from, to) = ends(act)?;
     let network = act.on_the_network();
@@ -106,14 +106,14 @@ pub(super) async fn repeat(act: &mut Act, percent: u32) -> Result<(), Trouble> {
         Ok(rule) => rule,
         Err(error) => return skip(format!("{error:#}")),
     };
-    let volley = Volley {
+    let burst = Burst {
         linger: true,
         ..many(percent)
     };
     let began = Instant::now();
     // What another fault takes from the volley may have been all that was repeated of it.
     let (seen, disturbed) = loop {
-        let (seen, disturbed) = observe(&network, from, to, volley).await?;
+        let (seen, disturbed) = observe(&network, from, to, burst).await?;
         if seen.again > 0 || !disturbed || began.elapsed() >= RECOVERS {
             break (seen, disturbed);
         }
@@ -131,7 +131,7 @@ pub(super) async fn repeat(act: &mut Act, percent: u32) -> Result<(), Trouble> {
     act.healing();
     let hits = rule.hits().await?;
     rule.remove().await?;
-    let whole = Volley {
+    let whole = Burst {
         linger: true,
         ..KNOCK
     };
@@ -142,11 +142,11 @@ pub(super) async fn repeat(act: &mut Act, percent: u32) -> Result<(), Trouble> {
     Ok(())
 }
 
-pub(super) async fn slow(act: &mut Act, target: Target, kbit: u64) -> Result<(), Trouble> {
+pub(super) async fn slow(act: &mut Injection, target: Target, kbit: u64) -> Result<(), Abort> {
     need("tc")?;
     let targets = act.aim(target).await?;
     {
-        let mut slow = act.scene.slow.lock();
+        let mut slow = act.nemesis.slow.lock();
         if targets.iter().any(|member| slow.contains(member)) {
             return idle("its link is slow already");
         }
@@ -169,15 +169,15 @@ pub(super) async fn slow(act: &mut Act, target: Target, kbit: u64) -> Result<(),
     }
     let from = Party::Member(targets[0]);
     // About half a second's worth, and more than the burst that passes at once.
-    let volley = Volley {
+    let burst = Burst {
         count: u32::try_from(kbit / 16).unwrap_or(u32::MAX).clamp(10, 500),
         gap: Duration::from_micros(200),
         bytes: 1000,
         patience: Duration::from_secs(4),
         linger: false,
     };
-    let seen = udp_probe::send(from, Party::Observer, volley).await?;
-    let measured = rate_of(&seen, volley.bytes);
+    let seen = udp_probe::send(from, Party::Observer, burst).await?;
+    let measured = rate_of(&seen, burst.bytes);
     let slow = seen.arrived < seen.sent || measured < kbit.saturating_mul(2);
     act.proved_if(
         slow,
@@ -197,16 +197,16 @@ pub(super) async fn slow(act: &mut Act, target: Target, kbit: u64) -> Result<(),
         .await?;
         run("tc", &["qdisc", "del", "dev", &inward, "root"]).await?;
     }
-    let fast = |seen: &Crossing| rate_of(seen, volley.bytes) > kbit;
-    recovered(&network, from, Party::Observer, volley, fast).await?;
-    let mut slow = act.scene.slow.lock();
+    let fast = |seen: &ProbeResult| rate_of(seen, burst.bytes) > kbit;
+    recovered(&network, from, Party::Observer, burst, fast).await?;
+    let mut slow = act.nemesis.slow.lock();
     slow.retain(|member| !targets.contains(member));
     drop(slow);
     act.healed("as fast as before");
     Ok(())
 }
 
-pub(super) async fn reset(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn reset(act: &mut Injection, target: Target) -> Result<(), Abort> {
     need("ss")?;
     let targets = act.aim(target).await?;
     act.installing();
@@ -248,7 +248,7 @@ async fn connections(member: u64, reset: bool) -> anyhow::Result<usize> {
 }
 
 /// Two members whose link stands for all.
-fn ends(act: &mut Act) -> Result<(Party, Party), Trouble> {
+fn ends(act: &mut Injection) -> Result<(Party, Party), Abort> {
     act.members = act.everybody();
     match act.members[..] {
         [first, second, ..] => Ok((Party::Member(first), Party::Member(second))),
@@ -257,8 +257,8 @@ fn ends(act: &mut Act) -> Result<(Party, Party), Trouble> {
 }
 
 /// So many that some of them are met by what meets `percent` of a hundred.
-fn many(percent: u32) -> Volley {
-    Volley {
+fn many(percent: u32) -> Burst {
+    Burst {
         count: (800 / percent.max(1)).clamp(50, 800),
         gap: Duration::from_micros(500),
         ..KNOCK
@@ -266,7 +266,7 @@ fn many(percent: u32) -> Volley {
 }
 
 /// Kilobits per second.
-fn rate_of(seen: &Crossing, bytes: usize) -> u64 {
+fn rate_of(seen: &ProbeResult, bytes: usize) -> u64 {
     let bits = u64::from(seen.arrived) * u64::try_from(bytes).unwrap_or(u64::MAX) * 8;
     let millis = u64::try_from(seen.took.as_millis()).unwrap_or(u64::MAX);
     bits / millis.max(1)
@@ -274,33 +274,33 @@ fn rate_of(seen: &Crossing, bytes: usize) -> u64 {
 
 /// Sends datagrams, and says whether another fault was at work on the network before or after.
 async fn observe(
-    network: &OnTheNetwork,
+    network: &NetworkFaultGuard,
     from: Party,
     to: Party,
-    volley: Volley,
-) -> anyhow::Result<(Crossing, bool)> {
+    burst: Burst,
+) -> anyhow::Result<(ProbeResult, bool)> {
     let before = network.has_company();
-    let seen = udp_probe::send(from, to, volley).await?;
+    let seen = udp_probe::send(from, to, burst).await?;
     Ok((seen, before || network.has_company()))
 }
 
 /// Sends datagrams until they arrive as they should.
 async fn recovered(
-    network: &OnTheNetwork,
+    network: &NetworkFaultGuard,
     from: Party,
     to: Party,
-    volley: Volley,
-    well: impl Fn(&Crossing) -> bool,
-) -> Result<(), Trouble> {
+    burst: Burst,
+    well: impl Fn(&ProbeResult) -> bool,
+) -> Result<(), Abort> {
     let began = Instant::now();
     loop {
-        let (seen, disturbed) = observe(network, from, to, volley).await?;
+        let (seen, disturbed) = observe(network, from, to, burst).await?;
         if well(&seen) || disturbed {
             return Ok(());
         }
         if began.elapsed() > RECOVERS {
             let what = anyhow::anyhow!("the link is not as it was: {seen:?}");
-            return Err(Trouble::Failed(what));
+            return Err(Abort::Failed(what));
         }
     }
 }

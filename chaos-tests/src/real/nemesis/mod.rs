@@ -1,4 +1,5 @@
-//! Faults, one file per family. Each is made, proves that it took hold, holds, is healed, and proves that it is gone.
+//! The nemesis for real processes, one file per fault family. It injects a fault, proves that it took effect, holds it, heals
+//! it and proves that it is gone.
 
 mod admin;
 mod clock;
@@ -30,7 +31,7 @@ use crate::history::{FaultStep, Member, Phase, Record, Recorder};
 use crate::plan::{Fault, FileKind, PlannedFault, Target};
 use crate::seed;
 use crate::workload::witness::Witnessed;
-use corruption::Harm;
+use corruption::Corruption;
 use syscalls::{SYNCS, WRITES};
 
 /// How long a leader is waited for when a fault is about the leader.
@@ -41,7 +42,7 @@ const HEALING: Duration = Duration::from_secs(3);
 
 /// What all faults of a run share.
 #[derive(Debug)]
-pub struct Scene {
+pub struct Nemesis {
     /// Whom they are about.
     pub cluster: Arc<Cluster>,
     /// Where they are taken down.
@@ -61,7 +62,7 @@ pub struct Scene {
     flushers: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Scene {
+impl Nemesis {
     /// A scene without faults.
     pub fn new(
         cluster: Arc<Cluster>,
@@ -87,22 +88,22 @@ impl Scene {
     /// Makes the fault number `number` of the plan, holds it and heals it. It comes back when that is done, and the
     /// history says how it went.
     pub async fn play(self: Arc<Self>, number: usize, planned: PlannedFault) {
-        let mut act = Act {
+        let mut act = Injection {
             number,
             kind: planned.fault.kind(),
             members: Vec::new(),
             until: Instant::now() + Duration::from_millis(planned.hold_ms),
             hold: Duration::from_millis(planned.hold_ms),
-            chance: seed::stream(self.seed, &format!("fault/{number}")),
+            rng: seed::stream(self.seed, &format!("fault/{number}")),
             over: self.over.clone(),
-            scene: self,
+            nemesis: self,
             claims: Vec::new(),
         };
         match act.play(planned.fault).await {
             Ok(()) => {}
-            Err(Trouble::Skipped(reason)) => act.step(Phase::Skipped(reason)),
-            Err(Trouble::Idle(reason)) => act.step(Phase::Idle(reason)),
-            Err(Trouble::Failed(error)) => {
+            Err(Abort::Skipped(reason)) => act.step(Phase::Skipped(reason)),
+            Err(Abort::Idle(reason)) => act.step(Phase::Idle(reason)),
+            Err(Abort::Failed(error)) => {
                 act.step(Phase::Failed(format!("{error:#}")));
                 if let Err(error) = act.start_anew().await {
                     act.step(Phase::Failed(format!("{error:#}")));
@@ -114,7 +115,7 @@ impl Scene {
 
 /// Why a fault was not played to its end.
 #[derive(Debug)]
-enum Trouble {
+enum Abort {
     /// It cannot be made here.
     Skipped(String),
     /// There is no occasion for it at the moment.
@@ -123,48 +124,48 @@ enum Trouble {
     Failed(anyhow::Error),
 }
 
-impl From<anyhow::Error> for Trouble {
+impl From<anyhow::Error> for Abort {
     fn from(error: anyhow::Error) -> Self {
         Self::Failed(error)
     }
 }
 
-impl From<std::io::Error> for Trouble {
+impl From<std::io::Error> for Abort {
     fn from(error: std::io::Error) -> Self {
         Self::Failed(error.into())
     }
 }
 
-fn skip<T>(reason: impl Into<String>) -> Result<T, Trouble> {
-    Err(Trouble::Skipped(reason.into()))
+fn skip<T>(reason: impl Into<String>) -> Result<T, Abort> {
+    Err(Abort::Skipped(reason.into()))
 }
 
-fn idle<T>(reason: impl Into<String>) -> Result<T, Trouble> {
-    Err(Trouble::Idle(reason.into()))
+fn idle<T>(reason: impl Into<String>) -> Result<T, Abort> {
+    Err(Abort::Idle(reason.into()))
 }
 
 /// Skips the fault where the host lacks a program.
-fn need(program: &str) -> Result<(), Trouble> {
+fn need(program: &str) -> Result<(), Abort> {
     super::host::program(program)
         .map(|_| ())
-        .map_err(Trouble::Skipped)
+        .map_err(Abort::Skipped)
 }
 
 /// A fault while it is played.
-struct Act {
+struct Injection {
     number: usize,
     kind: String,
     members: Vec<Member>,
     hold: Duration,
     until: Instant,
-    chance: SmallRng,
+    rng: SmallRng,
     over: watch::Receiver<bool>,
-    scene: Arc<Scene>,
+    nemesis: Arc<Nemesis>,
     claims: Vec<OwnedMutexGuard<()>>,
 }
 
-impl Act {
-    async fn play(&mut self, fault: Fault) -> Result<(), Trouble> {
+impl Injection {
+    async fn play(&mut self, fault: Fault) -> Result<(), Abort> {
         match fault {
             Fault::Isolate { target } => partition::isolate(self, target).await,
             Fault::OneWay { target, inbound } => partition::one_way(self, target, inbound).await,
@@ -214,16 +215,16 @@ impl Act {
             Fault::ReadError { target } => syscalls::fail_reads(self, target).await,
             Fault::DiskReadOnly { target } => disk::read_only(self, target).await,
             Fault::FlipBits { target, file, bits } => {
-                corruption::files(self, target, file, Harm::Flip(bits)).await
+                corruption::files(self, target, file, Corruption::Flip(bits)).await
             }
             Fault::Truncate { target, file } => {
-                corruption::files(self, target, file, Harm::Truncate).await
+                corruption::files(self, target, file, Corruption::Truncate).await
             }
             Fault::SwapFiles { target, file } => {
-                corruption::files(self, target, file, Harm::Swap).await
+                corruption::files(self, target, file, Corruption::Swap).await
             }
             Fault::LoseState { target } => {
-                corruption::files(self, target, FileKind::State, Harm::Lose).await
+                corruption::files(self, target, FileKind::State, Corruption::Lose).await
             }
             Fault::RollBack { target } => corruption::roll_back(self, target).await,
             Fault::Compact { behind } => admin::compact(self, behind).await,
@@ -244,7 +245,7 @@ impl Act {
     }
 
     fn cluster(&self) -> &Cluster {
-        &self.scene.cluster
+        &self.nemesis.cluster
     }
 
     fn everybody(&self) -> Vec<Member> {
@@ -256,11 +257,11 @@ impl Act {
     }
 
     fn step(&self, phase: Phase) {
-        self.scene.recorder.add(Record::Fault(FaultStep {
+        self.nemesis.recorder.add(Record::Fault(FaultStep {
             fault: self.number,
             kind: self.kind.clone(),
             members: self.members.clone(),
-            at: self.scene.recorder.now(),
+            at: self.nemesis.recorder.now(),
             phase,
         }));
     }
@@ -318,10 +319,10 @@ impl Act {
     }
 
     /// Who is meant, at this moment.
-    async fn aim(&mut self, target: Target) -> Result<Vec<Member>, Trouble> {
+    async fn aim(&mut self, target: Target) -> Result<Vec<Member>, Abort> {
         let mut all = self.everybody();
         let minority = (all.len() - 1) / 2;
-        all.shuffle(&mut self.chance);
+        all.shuffle(&mut self.rng);
         // Of those who are as good as others, first those whom no other fault works on.
         all.sort_by_key(|member| self.cluster().node(*member).is_some_and(|it| it.is_taken()));
         let leader = match target {
@@ -350,10 +351,10 @@ impl Act {
     }
 
     /// Who is meant, at this moment, with nobody else working on their processes and files until this fault is over.
-    async fn take(&mut self, target: Target) -> Result<Vec<Arc<Node>>, Trouble> {
+    async fn take(&mut self, target: Target) -> Result<Vec<Arc<Node>>, Abort> {
         let chosen = self.aim(target).await?;
         let taken = self.claim(&chosen);
-        if !matches!(taken, Err(Trouble::Idle(_))) {
+        if !matches!(taken, Err(Abort::Idle(_))) {
             return taken;
         }
         // A fault that is being healed leaves them soon. Somebody else may be meant by then, such as a new leader.
@@ -363,7 +364,7 @@ impl Act {
         self.claim(&chosen)
     }
 
-    fn claim(&mut self, members: &[Member]) -> Result<Vec<Arc<Node>>, Trouble> {
+    fn claim(&mut self, members: &[Member]) -> Result<Vec<Arc<Node>>, Abort> {
         let mut taken = Vec::new();
         let mut claims = Vec::new();
         for &member in members {
@@ -410,23 +411,23 @@ impl Act {
     }
 
     /// Counts this fault among those of the network, as long as what it returns lives.
-    fn on_the_network(&self) -> OnTheNetwork {
-        self.scene.on_the_network.fetch_add(1, Ordering::SeqCst);
-        OnTheNetwork(self.scene.clone())
+    fn on_the_network(&self) -> NetworkFaultGuard {
+        self.nemesis.on_the_network.fetch_add(1, Ordering::SeqCst);
+        NetworkFaultGuard(self.nemesis.clone())
     }
 }
 
 /// A fault of the network that holds.
-struct OnTheNetwork(Arc<Scene>);
+struct NetworkFaultGuard(Arc<Nemesis>);
 
-impl OnTheNetwork {
+impl NetworkFaultGuard {
     /// Whether another one holds, which may keep a path closed that this one has opened.
     fn has_company(&self) -> bool {
         self.0.on_the_network.load(Ordering::SeqCst) > 1
     }
 }
 
-impl Drop for OnTheNetwork {
+impl Drop for NetworkFaultGuard {
     fn drop(&mut self) {
         self.0.on_the_network.fetch_sub(1, Ordering::SeqCst);
     }

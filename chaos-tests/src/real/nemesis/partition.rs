@@ -1,6 +1,6 @@
-//! Cuts: packets between some parties are dropped, all others pass.
+//! Network partitions: firewall rules drop the packets between some parties.
 //!
-//! A cut is proved by datagrams that do not cross and by the rule's counter; that it is gone, by datagrams that do.
+//! Lost UDP probes and the rule's counter prove a partition. Probes that arrive prove that it is healed.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use futures_util::future::try_join_all;
 use rand::seq::SliceRandom;
 use tokio::time::Instant;
 
-use super::{Act, OnTheNetwork, Trouble, names, need, parties, skip};
+use super::{Abort, Injection, NetworkFaultGuard, names, need, parties, skip};
 use crate::history::Member;
 use crate::plan::Target;
 use crate::real::address::Party;
@@ -22,7 +22,7 @@ const OPENS: Duration = Duration::from_secs(2);
 /// How long a rule may take to meet a packet of members that talk all the time.
 const MEETS: Duration = Duration::from_secs(2);
 
-pub(super) async fn isolate(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn isolate(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let inside = act.aim(target).await?;
     let outside = others(act, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
@@ -34,7 +34,11 @@ pub(super) async fn isolate(act: &mut Act, target: Target) -> Result<(), Trouble
     hold(act, pairs, text).await
 }
 
-pub(super) async fn one_way(act: &mut Act, target: Target, inbound: bool) -> Result<(), Trouble> {
+pub(super) async fn one_way(
+    act: &mut Injection,
+    target: Target,
+    inbound: bool,
+) -> Result<(), Abort> {
     let inside = act.aim(target).await?;
     let outside = others(act, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
@@ -52,7 +56,7 @@ pub(super) async fn one_way(act: &mut Act, target: Target, inbound: bool) -> Res
 }
 
 /// Its own connections to the peer addresses of others are not met, for what comes back on them goes to other ports.
-pub(super) async fn answers_nobody(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn answers_nobody(act: &mut Injection, target: Target) -> Result<(), Abort> {
     need("nft")?;
     let inside = act.aim(target).await?;
     let outside = others(act, &inside)?;
@@ -82,13 +86,13 @@ pub(super) async fn answers_nobody(act: &mut Act, target: Target) -> Result<(), 
     Ok(())
 }
 
-pub(super) async fn link(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn link(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let one = act.aim(target).await?[0];
     let mut others = others(act, &[one])?;
     if others.len() < 2 {
         return skip("there is nobody else to see both");
     }
-    others.shuffle(&mut act.chance);
+    others.shuffle(&mut act.rng);
     let other = others[0];
     act.members = vec![one, other];
     let pairs = between(&parties(&[one]), &parties(&[other]));
@@ -96,12 +100,12 @@ pub(super) async fn link(act: &mut Act, target: Target) -> Result<(), Trouble> {
     hold(act, pairs, text).await
 }
 
-pub(super) async fn bridge(act: &mut Act) -> Result<(), Trouble> {
+pub(super) async fn bridge(act: &mut Injection) -> Result<(), Abort> {
     let mut all = act.everybody();
     if all.len() < 3 {
         return skip("a bridge needs two sides");
     }
-    all.shuffle(&mut act.chance);
+    all.shuffle(&mut act.rng);
     let (middle, sides) = (all[0], &all[1..]);
     let (left, right) = sides.split_at(sides.len() / 2);
     let pairs = between(&parties(left), &parties(right));
@@ -114,13 +118,13 @@ pub(super) async fn bridge(act: &mut Act) -> Result<(), Trouble> {
     hold(act, pairs, text).await
 }
 
-pub(super) async fn ring(act: &mut Act) -> Result<(), Trouble> {
+pub(super) async fn ring(act: &mut Injection) -> Result<(), Abort> {
     let mut all = act.everybody();
     let count = all.len();
     if count < 5 {
         return skip("a ring of overlapping majorities needs five members");
     }
-    all.shuffle(&mut act.chance);
+    all.shuffle(&mut act.rng);
     let mut pairs = Vec::new();
     for (index, a) in all.iter().enumerate() {
         for (other, b) in all.iter().enumerate().skip(index + 1) {
@@ -135,14 +139,14 @@ pub(super) async fn ring(act: &mut Act) -> Result<(), Trouble> {
     hold(act, pairs, text).await
 }
 
-pub(super) async fn clients(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn clients(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let inside = act.aim(target).await?;
     let pairs = between(&parties(&inside), &[Party::Clients]);
     let text = format!("no client gets through to {}", names(&inside));
     hold(act, pairs, text).await
 }
 
-pub(super) async fn flap(act: &mut Act, target: Target, period_ms: u64) -> Result<(), Trouble> {
+pub(super) async fn flap(act: &mut Injection, target: Target, period_ms: u64) -> Result<(), Abort> {
     let inside = act.aim(target).await?;
     let outside = others(act, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
@@ -170,7 +174,7 @@ pub(super) async fn flap(act: &mut Act, target: Target, period_ms: u64) -> Resul
     healed(act, &pairs, &network, &format!(" after {cuts} cuts")).await
 }
 
-pub(super) async fn swizzle(act: &mut Act) -> Result<(), Trouble> {
+pub(super) async fn swizzle(act: &mut Injection) -> Result<(), Abort> {
     let mut all = act.everybody();
     if all.len() < 2 {
         return skip("there is nobody to be cut off from");
@@ -179,7 +183,7 @@ pub(super) async fn swizzle(act: &mut Act) -> Result<(), Trouble> {
     act.members = all.clone();
     let network = act.on_the_network();
     act.installing();
-    all.shuffle(&mut act.chance);
+    all.shuffle(&mut act.rng);
     let step = act.hold / u32::try_from(all.len() * 2).unwrap_or(2);
     let mut rules = Vec::new();
     let mut pairs = Vec::new();
@@ -199,7 +203,7 @@ pub(super) async fn swizzle(act: &mut Act) -> Result<(), Trouble> {
         pairs.extend(alone);
         act.wait(step).await;
     }
-    rules.shuffle(&mut act.chance);
+    rules.shuffle(&mut act.rng);
     act.healing();
     let mut cut_off = rules.len();
     for rule in rules {
@@ -215,7 +219,7 @@ pub(super) async fn swizzle(act: &mut Act) -> Result<(), Trouble> {
 }
 
 /// Everybody who is not among `inside`.
-fn others(act: &Act, inside: &[Member]) -> Result<Vec<Member>, Trouble> {
+fn others(act: &Injection, inside: &[Member]) -> Result<Vec<Member>, Abort> {
     let mut outside = act.everybody();
     outside.retain(|member| !inside.contains(member));
     if outside.is_empty() {
@@ -224,7 +228,7 @@ fn others(act: &Act, inside: &[Member]) -> Result<Vec<Member>, Trouble> {
     Ok(outside)
 }
 
-async fn hold(act: &mut Act, pairs: Vec<(Party, Party)>, text: String) -> Result<(), Trouble> {
+async fn hold(act: &mut Injection, pairs: Vec<(Party, Party)>, text: String) -> Result<(), Abort> {
     need("nft")?;
     let network = act.on_the_network();
     act.installing();
@@ -244,11 +248,11 @@ async fn hold(act: &mut Act, pairs: Vec<(Party, Party)>, text: String) -> Result
 }
 
 async fn prove(
-    act: &mut Act,
+    act: &mut Injection,
     pairs: &[(Party, Party)],
     rule: Option<&Rule>,
     text: &str,
-) -> Result<(), Trouble> {
+) -> Result<(), Abort> {
     let knocks = pairs.iter().map(|(from, to)| async {
         let open = udp_probe::send(*from, *to, KNOCK).await?.arrived > 0;
         let path = format!("{} to {}", from.address(), to.address());
@@ -270,11 +274,11 @@ async fn prove(
 }
 
 async fn healed(
-    act: &Act,
+    act: &Injection,
     pairs: &[(Party, Party)],
-    network: &OnTheNetwork,
+    network: &NetworkFaultGuard,
     text: &str,
-) -> Result<(), Trouble> {
+) -> Result<(), Abort> {
     let began = Instant::now();
     for (from, to) in pairs {
         while udp_probe::send(*from, *to, KNOCK).await?.arrived == 0 {
@@ -285,7 +289,7 @@ async fn healed(
                 return Ok(());
             }
             if began.elapsed() > OPENS {
-                return Err(Trouble::Failed(anyhow::anyhow!(
+                return Err(Abort::Failed(anyhow::anyhow!(
                     "nothing gets from {} to {} though the cut is gone",
                     from.address(),
                     to.address()

@@ -1,4 +1,4 @@
-//! Ends and pauses of processes.
+//! Process faults: kill, terminate, pause and restart.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use rand::Rng;
 use rustix::process::Signal;
 use tokio::time::Instant;
 
-use super::{Act, Trouble, names};
+use super::{Abort, Injection, names};
 use crate::history::Member;
 use crate::plan::Target;
 use crate::real::node::Node;
@@ -21,7 +21,7 @@ const ANSWERS: Duration = Duration::from_secs(10);
 /// How long a server may take to leave after SIGTERM.
 const LEAVES: Duration = Duration::from_secs(15);
 
-pub(super) async fn kill(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn kill(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     act.installing();
     let before = pids(&nodes);
@@ -35,14 +35,14 @@ pub(super) async fn kill(act: &mut Act, target: Target) -> Result<(), Trouble> {
     Ok(())
 }
 
-pub(super) async fn kill_in_start_up(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn kill_in_start_up(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     act.installing();
     kill_all(&nodes).await;
     let mut killed = 0;
     let began = Instant::now();
     while act.hold > began.elapsed() && !*act.over.borrow() {
-        let lives = Duration::from_millis(act.chance.random_range(1..150));
+        let lives = Duration::from_millis(act.rng.random_range(1..150));
         start(&nodes)?;
         tokio::time::sleep(lives).await;
         killed += nodes.iter().filter(|node| node.runs()).count();
@@ -56,10 +56,10 @@ pub(super) async fn kill_in_start_up(act: &mut Act, target: Target) -> Result<()
 }
 
 pub(super) async fn kill_loop(
-    act: &mut Act,
+    act: &mut Injection,
     target: Target,
     period_ms: u64,
-) -> Result<(), Trouble> {
+) -> Result<(), Abort> {
     let period = Duration::from_millis(period_ms);
     act.installing();
     let mut everybody_hit: Vec<Member> = Vec::new();
@@ -97,7 +97,7 @@ pub(super) async fn kill_loop(
     Ok(())
 }
 
-pub(super) async fn terminate(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn terminate(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     act.installing();
     let before = pids(&nodes);
@@ -114,7 +114,7 @@ pub(super) async fn terminate(act: &mut Act, target: Target) -> Result<(), Troub
     Ok(())
 }
 
-pub(super) async fn pause(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn pause(act: &mut Injection, target: Target) -> Result<(), Abort> {
     let nodes = act.take(target).await?;
     act.installing();
     for node in &nodes {
@@ -134,7 +134,7 @@ pub(super) async fn pause(act: &mut Act, target: Target) -> Result<(), Trouble> 
     Ok(())
 }
 
-pub(super) async fn rolling_restart(act: &mut Act) -> Result<(), Trouble> {
+pub(super) async fn rolling_restart(act: &mut Injection) -> Result<(), Abort> {
     let nodes = act.take(Target::All).await?;
     act.installing();
     let before = pids(&nodes);

@@ -1,5 +1,5 @@
-//! Syncs that take long, and syncs, writes and reads that fail, made by tracing the process: this needs no disk of its own,
-//! but a tracer per process.
+//! System call faults injected with strace: slow fsyncs, and failing fsyncs, writes and reads. They need one tracer per
+//! process, but no private disk.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
 use super::process::{kill_all, pids, settle, start_again};
-use super::{Act, Trouble, idle, need};
+use super::{Abort, Injection, idle, need};
 use crate::plan::Target;
 use crate::real::host::program;
 use crate::real::node::Node;
@@ -31,7 +31,7 @@ const GRIP: Duration = Duration::from_secs(5);
 /// How long a call is waited for that shows the fault.
 const SHOWS: Duration = Duration::from_secs(5);
 
-pub(super) async fn slow(act: &mut Act, target: Target, ms: u64) -> Result<(), Trouble> {
+pub(super) async fn slow(act: &mut Injection, target: Target, ms: u64) -> Result<(), Abort> {
     need("strace")?;
     let nodes = act.take(target).await?;
     act.installing();
@@ -50,9 +50,13 @@ pub(super) async fn slow(act: &mut Act, target: Target, ms: u64) -> Result<(), T
 }
 
 /// Delays the writes of the flusher thread alone. Claims no member, so other faults may kill and replace the targets meanwhile.
-pub(super) async fn stall_flusher(act: &mut Act, target: Target, ms: u64) -> Result<(), Trouble> {
+pub(super) async fn stall_flusher(
+    act: &mut Injection,
+    target: Target,
+    ms: u64,
+) -> Result<(), Abort> {
     need("strace")?;
-    let _one = Arc::clone(&act.scene.flushers).lock_owned().await;
+    let _one = Arc::clone(&act.nemesis.flushers).lock_owned().await;
     let targets = act.aim(target).await?;
     act.installing();
     let mut tracers = Vec::new();
@@ -96,10 +100,10 @@ fn flusher(node: &Node) -> Option<u32> {
 
 /// All syncs take long, and the targets die of something else.
 pub(super) async fn kill_amid_slow_syncs(
-    act: &mut Act,
+    act: &mut Injection,
     target: Target,
     ms: u64,
-) -> Result<(), Trouble> {
+) -> Result<(), Abort> {
     need("strace")?;
     let dying = act.aim(target).await?;
     let nodes = act.claim(&act.everybody())?;
@@ -131,11 +135,11 @@ fn longer(ms: u64) -> String {
 
 /// One of these calls fails.
 pub(super) async fn fail(
-    act: &mut Act,
+    act: &mut Injection,
     target: Target,
     calls: &str,
     when: u64,
-) -> Result<(), Trouble> {
+) -> Result<(), Abort> {
     need("strace")?;
     let nodes = act.take(target).await?;
     act.installing();
@@ -156,7 +160,7 @@ pub(super) async fn fail(
 }
 
 /// All reads fail, if there are any: most of what clients ask for is in memory.
-pub(super) async fn fail_reads(act: &mut Act, target: Target) -> Result<(), Trouble> {
+pub(super) async fn fail_reads(act: &mut Injection, target: Target) -> Result<(), Abort> {
     need("strace")?;
     let nodes = act.take(target).await?;
     act.installing();
@@ -181,7 +185,7 @@ pub(super) async fn fail_reads(act: &mut Act, target: Target) -> Result<(), Trou
 
 /// Takes hold of processes and has something happen to their calls.
 async fn trace(
-    act: &Act,
+    act: &Injection,
     nodes: &[Arc<Node>],
     calls: &str,
     what: &str,

@@ -1,4 +1,4 @@
-//! What is to happen once: additions, ids, work with a result.
+//! Recipe operations that take effect exactly once: counters, IDs and run-once work.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use baton_recipes::{CountdownLatch, Error, Grant};
 use rand::Rng;
 
 use super::rpc::NoAnswer;
-use super::{Belief, Done, Life, Part};
+use super::{Actor, Done, HoldRecord, Incarnation};
 use crate::history::{Nanos, Share, What};
 
 /// So many open a latch.
@@ -19,11 +19,11 @@ const PATIENCE: Duration = Duration::from_millis(300);
 /// How long the same work is there to be done, in nanoseconds.
 const SAME_WORK: Nanos = 700_000_000;
 
-impl Part {
-    pub(super) async fn count(&mut self, life: &Life) -> Done {
+impl Actor {
+    pub(super) async fn count(&mut self, life: &Incarnation) -> Done {
         let asked = self.now();
         let at = |error| ("counter", asked, error);
-        if self.chance.random_range(0..4) == 0 {
+        if self.rng.random_range(0..4) == 0 {
             let ids = life.session.sequence("ids", 3).map_err(at)?;
             for _ in 0..4 {
                 let id = ids.next().await.map_err(at)?;
@@ -49,8 +49,8 @@ impl Part {
     }
 
     /// Adds to the same counter by a call of the server, or reads it.
-    pub(super) async fn count_by_call(&mut self, life: &Life) {
-        let (asked, add) = (self.now(), i64::from(self.chance.random_range(0..4) > 0));
+    pub(super) async fn count_by_call(&mut self, life: &Incarnation) {
+        let (asked, add) = (self.now(), i64::from(self.rng.random_range(0..4) > 0));
         let request = CountRequest {
             counter: "hits".to_owned(),
             add,
@@ -67,7 +67,7 @@ impl Part {
         }
     }
 
-    pub(super) async fn run_once(&mut self, life: &Life) -> Done {
+    pub(super) async fn run_once(&mut self, life: &Incarnation) -> Done {
         let asked = self.now();
         let at = |error| ("work", asked, error);
         let number = if self.carelessly {
@@ -79,11 +79,11 @@ impl Part {
         let name = format!("work/{title}");
         let work = life.session.run_once(&title).map_err(at)?;
         let (result, recorder) = (self.unique(), &self.context.recorder);
-        let time = Duration::from_millis(self.chance.random_range(1..=60));
+        let time = Duration::from_millis(self.rng.random_range(1..=60));
         let done = work.run(async |grant: Grant| {
             let (share, token) = (Share::Alone, grant.token().revision());
             let held = self.deed(&name, asked, What::Held { share, token });
-            let mut belief = Belief::new(recorder, [held]);
+            let mut belief = HoldRecord::new(recorder, [held]);
             belief.lasts(time, || grant.is_held()).await;
             Ok::<_, Error>(result)
         });
@@ -96,7 +96,7 @@ impl Part {
         Ok(())
     }
 
-    pub(super) async fn arrive(&mut self, life: &Life) -> Done {
+    pub(super) async fn arrive(&mut self, life: &Incarnation) -> Done {
         let asked = self.now();
         let at = |error| ("latch", asked, error);
         let title = format!("l{}", asked / SAME_WORK);
@@ -106,7 +106,7 @@ impl Part {
         let mut arrived = self.deed(&name, asked, What::Arrived(who.clone()));
         // Until it is certain, it may come at any time.
         arrived.told = Nanos::MAX;
-        let mut arrived = Belief::new(&self.context.recorder, [arrived]);
+        let mut arrived = HoldRecord::new(&self.context.recorder, [arrived]);
         latch.arrive(&who).await.map_err(at)?;
         let told = self.now();
         arrived.deeds.iter_mut().for_each(|it| it.told = told);
@@ -134,8 +134,8 @@ impl Part {
     }
 
     /// Arrives at the same latch by a call of the server, or at one of its own that begins anew.
-    pub(super) async fn arrive_by_call(&mut self, life: &Life) {
-        if self.chance.random() {
+    pub(super) async fn arrive_by_call(&mut self, life: &Incarnation) {
+        if self.rng.random() {
             let (title, who) = (self.now() / SAME_WORK, format!("p{}", self.number));
             let title = format!("l{title}");
             self.pass_latch(life, &title, &title, &who).await;
@@ -159,7 +159,13 @@ impl Part {
 
     /// Arrives and looks who is missing. `title` is what the latch is called while it isn't reset. Gives nothing if it is not
     /// known whether it has arrived.
-    async fn pass_latch(&mut self, life: &Life, latch: &str, title: &str, who: &str) -> Option<()> {
+    async fn pass_latch(
+        &mut self,
+        life: &Incarnation,
+        latch: &str,
+        title: &str,
+        who: &str,
+    ) -> Option<()> {
         let (asked, name) = (self.now(), format!("latch/{title}"));
         let request = ArriveAtLatchRequest {
             latch: latch.to_owned(),
@@ -168,7 +174,7 @@ impl Part {
         };
         let mut arrived = self.deed(&name, asked, What::Arrived(who.to_owned()));
         arrived.told = Nanos::MAX;
-        let mut arrived = Belief::new(&self.context.recorder, [arrived]);
+        let mut arrived = HoldRecord::new(&self.context.recorder, [arrived]);
         let missing = self.ask(life, "latch", request, |mut baton, request| async move {
             baton.arrive_at_latch(request).await
         });
@@ -197,7 +203,7 @@ impl Part {
     }
 
     /// What the counter has in the end.
-    pub(super) async fn total(&mut self, life: &Life) -> Result<(), Error> {
+    pub(super) async fn total(&mut self, life: &Incarnation) -> Result<(), Error> {
         let asked = self.now();
         let total = life.session.counter("hits")?.get().await?;
         self.tell("hits", asked, What::Counted(total));

@@ -1,4 +1,4 @@
-//! What others are told of: who is there, and how programs are configured.
+//! Recipe operations for group membership, service discovery and configuration.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use rand::Rng;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Belief, Done, LOOK, Life, Part, UNDONE};
+use super::{Actor, Done, HoldRecord, Incarnation, LOOK, UNDONE};
 use crate::history::{Nanos, What};
 
 pub(super) const GROUP: &str = "recipes/groups/g";
@@ -22,14 +22,14 @@ const LONG: Duration = Duration::from_secs(120);
 const SHORT: Duration = Duration::from_secs(2);
 
 /// Being there, in one way or the other.
-enum Stay {
+enum Presence {
     Member(Membership),
     Instance(Registration),
 }
 
-impl Stay {
+impl Presence {
     async fn begin(
-        life: &Life,
+        life: &Incarnation,
         directory: &str,
         id: &str,
         value: &str,
@@ -54,7 +54,7 @@ impl Stay {
 }
 
 /// Who is there, with their values.
-async fn found(life: &Life, directory: &str) -> Result<BTreeMap<String, String>, Error> {
+async fn found(life: &Incarnation, directory: &str) -> Result<BTreeMap<String, String>, Error> {
     let client = &life.process.client;
     if directory == GROUP {
         let members = Group::new(client, directory)?.members().await?.all();
@@ -76,9 +76,9 @@ struct Numbers {
     other: i64,
 }
 
-impl Part {
-    pub(super) async fn attend(&mut self, life: &Life) -> Done {
-        let directory = if self.chance.random() { GROUP } else { SERVICE };
+impl Actor {
+    pub(super) async fn attend(&mut self, life: &Incarnation) -> Done {
+        let directory = if self.rng.random() { GROUP } else { SERVICE };
         if self.by_call {
             self.attend_by_call(life, directory).await;
             return Ok(());
@@ -87,9 +87,12 @@ impl Part {
         let name = format!("{directory}/{id}");
         let asked = self.now();
         let at = |error| (directory, asked, error);
-        let lapses = !self.context.stopped() && self.chance.random_range(0..8) == 0;
+        let lapses = !self.context.stopped() && self.rng.random_range(0..8) == 0;
         let ttl = if lapses { SHORT } else { LONG };
-        let joined = self.wait(directory, Stay::begin(life, directory, &id, &value, ttl));
+        let joined = self.wait(
+            directory,
+            Presence::begin(life, directory, &id, &value, ttl),
+        );
         let Some(stay) = joined.await.map_err(at)? else {
             return Ok(());
         };
@@ -97,7 +100,7 @@ impl Part {
             return self.lapse(life, directory, &id, &value).await.map_err(at);
         }
         let there = self.deed(&name, asked, What::There(value.clone()));
-        let mut belief = Belief::new(&self.context.recorder, [there]);
+        let mut belief = HoldRecord::new(&self.context.recorder, [there]);
         self.look_around(life, directory).await.map_err(at)?;
         self.use_it(life, &mut belief, || true).await;
         drop(belief);
@@ -119,7 +122,7 @@ impl Part {
         Ok(())
     }
 
-    async fn look_around(&mut self, life: &Life, directory: &str) -> Result<(), Error> {
+    async fn look_around(&mut self, life: &Incarnation, directory: &str) -> Result<(), Error> {
         let asked = self.now();
         if let Some(found) = self.wait(directory, found(life, directory)).await? {
             self.tell(directory, asked, What::Found(found));
@@ -130,7 +133,7 @@ impl Part {
     /// Is cut off until nobody finds it any more, and has to be found again by itself.
     async fn lapse(
         &mut self,
-        life: &Life,
+        life: &Incarnation,
         directory: &str,
         id: &str,
         value: &str,
@@ -156,7 +159,7 @@ impl Part {
         Ok(())
     }
 
-    pub(super) async fn configure(&mut self, life: &Life) -> Done {
+    pub(super) async fn configure(&mut self, life: &Incarnation) -> Done {
         let asked = self.now();
         let at = |error| (CONFIG, asked, error);
         let checks = !self.carelessly;
@@ -174,7 +177,7 @@ impl Part {
         let Some(config) = config else { return Ok(()) };
         let mut last = 0;
         let asked = self.now();
-        let mut end = Instant::now() + Duration::from_millis(self.chance.random_range(10..=300));
+        let mut end = Instant::now() + Duration::from_millis(self.rng.random_range(10..=300));
         loop {
             let revision = config.revision();
             if revision != last {
@@ -202,21 +205,21 @@ impl Part {
     }
 
     /// Gives the revision.
-    async fn set_numbers(&mut self, life: &Life) -> Result<i64, Error> {
+    async fn set_numbers(&mut self, life: &Incarnation) -> Result<i64, Error> {
         let client = &life.process.client;
         self.serial += 1;
         let number = i64::try_from(self.serial).unwrap_or(0) * 1000 + i64::from(self.number);
         let bad = if self.carelessly { 2 } else { 1 };
-        let number = match self.chance.random_range(0..4) < bad {
+        let number = match self.rng.random_range(0..4) < bad {
             true => -number,
             false => number,
         };
         let put = |field: &str| Put::new(format!("{CONFIG}/{field}"), number.to_string());
         let mut set = self.deed(CONFIG, self.now(), What::Set(number));
         set.told = Nanos::MAX;
-        let mut set = Belief::new(&self.context.recorder, [set]);
+        let mut set = HoldRecord::new(&self.context.recorder, [set]);
         let mut fields = Txn::new().then(put("one"));
-        if !self.carelessly || self.chance.random() {
+        if !self.carelessly || self.rng.random() {
             fields = fields.then(put("other"));
         }
         let answer = client.txn(fields).await?;

@@ -1,5 +1,5 @@
-//! Keys that the server lets only the holder of a lock change. Some try it when they hold it no more, and some have a write under way
-//! as they release it.
+//! Writes to keys that a lock guards. Some clients write after they have lost the lock, and some release it with a write in
+//! flight.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Status};
 
 use super::rpc::Baton;
-use super::{AGAIN, Belief, Done, Life, Part};
-use crate::client::Line;
+use super::{AGAIN, Actor, Done, HoldRecord, Incarnation};
+use crate::client::Connection;
 use crate::history::{Nanos, Share, What};
 use crate::workload::{Context, auth};
 
@@ -46,9 +46,9 @@ pub async fn guard(context: &Context) -> bool {
     false
 }
 
-impl Part {
+impl Actor {
     /// Changes what is guarded, sometimes too late.
-    pub(super) async fn write_guarded(&mut self, life: &Life) -> Done {
+    pub(super) async fn write_guarded(&mut self, life: &Incarnation) -> Done {
         if self.guarded.get().is_none() {
             return Ok(());
         }
@@ -77,7 +77,7 @@ impl Part {
 
     async fn write_with<H>(
         &mut self,
-        life: &Life,
+        life: &Incarnation,
         asked: Nanos,
         token: i64,
         hold: H,
@@ -85,9 +85,9 @@ impl Part {
     ) {
         let share = Share::Alone;
         let held = self.deed(GUARD, asked, What::Held { share, token });
-        let mut belief = Belief::new(&self.context.recorder, [held]);
+        let mut belief = HoldRecord::new(&self.context.recorder, [held]);
         self.use_it(life, &mut belief, || is_held(&hold)).await;
-        let member = self.context.any_member(&mut self.chance);
+        let member = self.context.any_member(&mut self.rng);
         let (line, patience) = (life.process.line(member), self.context.patience);
         let asked = self.now();
         let written = write(line.clone(), token, false, patience).await;
@@ -95,7 +95,7 @@ impl Part {
             let why = "its write was refused, though it holds the lock".to_owned();
             self.tell(GUARD, asked, What::Refused(why));
         }
-        let (delay, deletes) = (self.chance.random_range(LATE_US), self.chance.random());
+        let (delay, deletes) = (self.rng.random_range(LATE_US), self.rng.random());
         let writing = tokio::spawn(async move {
             sleep(Duration::from_micros(delay)).await;
             write(line, token, deletes, patience).await
@@ -113,7 +113,12 @@ fn is_turned_away(written: &Result<(), Status>) -> bool {
 }
 
 /// Changes a guarded key, and writes down with which token.
-async fn write(line: Line, token: i64, deletes: bool, patience: Duration) -> Result<(), Status> {
+async fn write(
+    line: Connection,
+    token: i64,
+    deletes: bool,
+    patience: Duration,
+) -> Result<(), Status> {
     let key = format!("{GUARDED}key");
     let put = |key: &str| {
         Op::RequestPut(PutRequest {

@@ -1,4 +1,4 @@
-//! Jobs of a queue: in groups or not, tried again when they fail, and dead when they have failed too often.
+//! Job queue operations: grouped and ungrouped jobs, retries and dead-lettering.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use rand::Rng;
 use tokio::time::Instant;
 
 use super::rpc::NoAnswer;
-use super::{AGAIN, Belief, Done, Life, Part};
-use crate::history::{Deed, Nanos, Share, What};
+use super::{AGAIN, Actor, Done, HoldRecord, Incarnation};
+use crate::history::{Nanos, RecipeOp, Share, What};
 
 /// Where the results are: a key for each job.
 pub const RESULTS: &str = "recipes/done/";
@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_millis(500);
 /// So many jobs the queue may have.
 const CAPACITY: u64 = 30;
 
-fn queue(life: &Life) -> Result<Queue, Error> {
+fn queue(life: &Incarnation) -> Result<Queue, Error> {
     let queue = life
         .session
         .queue(QUEUE)?
@@ -60,12 +60,12 @@ fn payload(job: &Job) -> &str {
     }
 }
 
-impl Part {
-    pub(super) async fn push(&mut self, life: &Life) -> Done {
+impl Actor {
+    pub(super) async fn push(&mut self, life: &Incarnation) -> Done {
         let (asked, job) = (self.now(), self.unique());
         let at = |error| ("queue", asked, error);
         let queue = queue(life).map_err(at)?;
-        let group = self.chance.random_range(0..4);
+        let group = self.rng.random_range(0..4);
         let group = (group > 0).then(|| format!("g{group}"));
         let new = || {
             let new = NewJob::new(&job);
@@ -80,7 +80,7 @@ impl Part {
             if pushed.is_err() {
                 deed.told = Nanos::MAX;
             }
-            drop(Belief::new(&self.context.recorder, [deed]));
+            drop(HoldRecord::new(&self.context.recorder, [deed]));
         }
         if self.carelessly {
             let _ = queue.push(new()).await;
@@ -88,11 +88,11 @@ impl Part {
         pushed.map(drop).map_err(at)
     }
 
-    pub(super) async fn work(&mut self, life: &Life) -> Done {
+    pub(super) async fn work(&mut self, life: &Incarnation) -> Done {
         let asked = self.now();
         let at = |error| ("queue", asked, error);
         let queue = queue(life).map_err(at)?;
-        let job = match self.chance.random() {
+        let job = match self.rng.random() {
             true => queue.try_pop().await.map_err(at)?,
             false => match tokio::time::timeout(PATIENCE, queue.pop()).await {
                 Ok(job) => Some(job.map_err(at)?),
@@ -104,12 +104,12 @@ impl Part {
         let name = name(&payload);
         let (share, token) = (Share::Alone, job.token().revision());
         let held = self.deed(&name, asked, What::Held { share, token });
-        let mut belief = Belief::new(&self.context.recorder, [held]);
+        let mut belief = HoldRecord::new(&self.context.recorder, [held]);
         self.use_it(life, &mut belief, || job.is_held()).await;
         drop(belief);
         let asked = self.now();
         let at = |error| ("queue", asked, error);
-        match self.chance.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..75 => {
                 let result = Put::new(format!("{RESULTS}{payload}"), self.unique());
                 match job.ack_with([result]).await {
@@ -130,12 +130,12 @@ impl Part {
     }
 
     /// Pushes a job by a call of the server, or some together.
-    pub(super) async fn push_by_call(&mut self, life: &Life) {
+    pub(super) async fn push_by_call(&mut self, life: &Incarnation) {
         let (asked, job) = (self.now(), self.unique());
-        let group = self.chance.random_range(0..4);
+        let group = self.rng.random_range(0..4);
         let group = (group > 0).then(|| format!("g{group}"));
         let (queue, in_group) = (QUEUE.to_owned(), group.clone().unwrap_or_default());
-        let (jobs, pushed) = if self.chance.random() {
+        let (jobs, pushed) = if self.rng.random() {
             let request = PushJobRequest {
                 queue,
                 content: Some(push_job_request::Content::Text(job.clone())),
@@ -148,7 +148,7 @@ impl Part {
             });
             (vec![job], pushed.await.map(drop))
         } else {
-            let jobs = (0..self.chance.random_range(1..=3)).map(|number| format!("{job}.{number}"));
+            let jobs = (0..self.rng.random_range(1..=3)).map(|number| format!("{job}.{number}"));
             let jobs: Vec<String> = jobs.collect();
             let new = jobs.iter().map(|job| rpc::NewJob {
                 content: Some(new_job::Content::Text(job.clone())),
@@ -170,17 +170,17 @@ impl Part {
             Err(NoAnswer::Unknown) => Nanos::MAX,
             Err(NoAnswer::Refused) => return,
         };
-        let pushed = jobs.iter().map(|job| Deed {
+        let pushed = jobs.iter().map(|job| RecipeOp {
             told,
             ..self.deed(name(job), asked, What::Pushed(group.clone()))
         });
-        drop(Belief::new(&self.context.recorder, pushed));
+        drop(HoldRecord::new(&self.context.recorder, pushed));
     }
 
     /// Has jobs by calls of the server: one for as long as a call lasts, or some for a time.
-    pub(super) async fn work_by_call(&mut self, life: &Life) {
+    pub(super) async fn work_by_call(&mut self, life: &Incarnation) {
         let (asked, sent) = (self.now(), Instant::now());
-        if self.chance.random() {
+        if self.rng.random() {
             let request = HoldRequest {
                 what: Some(Wanted::Queue(QUEUE.to_owned())),
                 wait_ms: Some(millis(PATIENCE)),
@@ -198,8 +198,8 @@ impl Part {
         }
         let request = TakeJobsRequest {
             queue: QUEUE.to_owned(),
-            most: self.chance.random_range(1..=3),
-            wait_ms: self.chance.random_range(0..=1) * millis(PATIENCE),
+            most: self.rng.random_range(1..=3),
+            wait_ms: self.rng.random_range(0..=1) * millis(PATIENCE),
             time_limit_ms: millis(SHORT_LIMIT),
             attempts: ATTEMPTS,
             ..TakeJobsRequest::default()
@@ -213,8 +213,8 @@ impl Part {
         let mut belief = self.belief_in_jobs(asked, &taken.jobs);
         self.use_it(life, &mut belief, || Instant::now() < until)
             .await;
-        let is_long = !taken.jobs.is_empty() && self.chance.random();
-        if is_long && self.chance.random() {
+        let is_long = !taken.jobs.is_empty() && self.rng.random();
+        if is_long && self.rng.random() {
             self.take_longer(life, &mut belief, taken.session).await;
         } else if is_long {
             // Others have them by then.
@@ -227,7 +227,7 @@ impl Part {
     }
 
     /// Has jobs for longer than their time limit, and says so.
-    async fn take_longer(&mut self, life: &Life, belief: &mut Belief, session: i64) {
+    async fn take_longer(&mut self, life: &Incarnation, belief: &mut HoldRecord, session: i64) {
         for _ in 0..2 {
             let sent = Instant::now();
             let request = ExtendJobsRequest { session };
@@ -242,12 +242,12 @@ impl Part {
         }
     }
 
-    fn belief_in_jobs(&self, asked: Nanos, jobs: &[Job]) -> Belief {
+    fn belief_in_jobs(&self, asked: Nanos, jobs: &[Job]) -> HoldRecord {
         let held = jobs.iter().map(|job| {
             let (share, token) = (Share::Alone, job.fencing_token);
             self.deed(name(payload(job)), asked, What::Held { share, token })
         });
-        Belief::new(&self.context.recorder, held)
+        HoldRecord::new(&self.context.recorder, held)
     }
 
     fn result(&mut self, job: &Job) -> JobResult {
@@ -258,8 +258,8 @@ impl Part {
     }
 
     /// Acknowledges jobs together, or ends each in a way of its own.
-    async fn end_by_call(&mut self, life: &Life, jobs: Vec<Job>) {
-        if self.chance.random() {
+    async fn end_by_call(&mut self, life: &Incarnation, jobs: Vec<Job>) {
+        if self.rng.random() {
             return self.acknowledge_by_call(life, jobs).await;
         }
         for job in jobs {
@@ -267,7 +267,7 @@ impl Part {
         }
     }
 
-    async fn acknowledge_by_call(&mut self, life: &Life, jobs: Vec<Job>) {
+    async fn acknowledge_by_call(&mut self, life: &Incarnation, jobs: Vec<Job>) {
         let asked = self.now();
         let done = jobs.iter().map(|job| DoneJob {
             id: job.id.clone(),
@@ -287,10 +287,10 @@ impl Part {
         }
     }
 
-    async fn end_one_by_call(&mut self, life: &Life, job: Job) {
+    async fn end_one_by_call(&mut self, life: &Incarnation, job: Job) {
         let (asked, name) = (self.now(), name(payload(&job)));
         let (queue, fencing_token) = (QUEUE.to_owned(), job.fencing_token);
-        match self.chance.random_range(0..100) {
+        match self.rng.random_range(0..100) {
             0..75 => {
                 let request = AcknowledgeJobRequest {
                     queue,
@@ -312,7 +312,7 @@ impl Part {
                     fencing_token,
                     reason: "as planned".to_owned(),
                     attempts: if self.carelessly { 1 } else { ATTEMPTS },
-                    retry_ms: Some(self.chance.random_range(30..=200)),
+                    retry_ms: Some(self.rng.random_range(30..=200)),
                 };
                 let failed = self.ask(life, "queue", request, |mut baton, request| async move {
                     baton.fail_job(request).await
@@ -337,7 +337,7 @@ impl Part {
     }
 
     /// Works until there are no more jobs, and tells what is left of all: dead jobs, and a number.
-    pub(super) async fn settle(&mut self, life: &Life, limit: Instant) -> Result<(), Error> {
+    pub(super) async fn settle(&mut self, life: &Incarnation, limit: Instant) -> Result<(), Error> {
         let queue = queue(life)?;
         while !queue.is_empty().await? {
             if Instant::now() >= limit {

@@ -1,10 +1,10 @@
-//! The recipes of the crate `baton-recipes`, used as programs use them: a client with endpoints to choose from, which repeats
-//! what it may, and sessions that hold several things at once. What they send is not taken down; what they promise is.
+//! Recipes workload: uses `baton-recipes` as an application would, with failover, retries and sessions that hold several things
+//! at once. The history records the recipes' results, not their requests.
 //!
-//! The server has recipes of its own (`rpc.rs`), which share their names with these: what is taken by one is not to be had by the
+//! Some operations use the server-side recipes (`rpc.rs`) on the same names, so the two implementations must exclude each
 //! other.
 //!
-//! A process that holds something is cut off now and then, and goes on to believe for as long as it is told that it may.
+//! A holder is occasionally partitioned, and keeps acting as the holder for as long as the library allows.
 
 mod counting;
 mod following;
@@ -34,7 +34,7 @@ use tokio::time::Instant;
 
 use self::process::Process;
 use super::Context;
-use crate::history::{Deed, Nanos, Record, Recorder, What, nanos};
+use crate::history::{Nanos, RecipeOp, Record, Recorder, What, nanos};
 
 /// Its name in histories.
 pub const RECIPES: &str = "recipes";
@@ -55,9 +55,9 @@ const AGAIN: Duration = Duration::from_millis(50);
 /// Uses all recipes until the load is to end. `carelessly`: in wrong ways, which whoever judges has to notice.
 pub async fn run(context: Context, clients: u32, carelessly: bool) {
     let guarded = Arc::new(OnceLock::new());
-    let part = |number| Part {
+    let part = |number| Actor {
         guarded: guarded.clone(),
-        chance: context.chance(&format!("{RECIPES}/{number}")),
+        rng: context.rng(&format!("{RECIPES}/{number}")),
         context: context.clone(),
         carelessly,
         number,
@@ -75,9 +75,9 @@ pub async fn run(context: Context, clients: u32, carelessly: bool) {
     part(clients).finish().await;
 }
 
-struct Part {
+struct Actor {
     context: Context,
-    chance: SmallRng,
+    rng: SmallRng,
     carelessly: bool,
     number: u32,
     serial: u64,
@@ -91,37 +91,37 @@ struct Part {
 }
 
 /// A process and its session.
-struct Life {
+struct Incarnation {
     process: Process,
     session: Session,
     ttl: Duration,
 }
 
-impl Part {
+impl Actor {
     async fn run(mut self) {
         while !self.context.stopped() {
             let Some(life) = self.begin().await else {
                 continue;
             };
-            for _ in 0..self.chance.random_range(3..=25) {
+            for _ in 0..self.rng.random_range(3..=25) {
                 // What a call held may be over before the session is. Nobody answers one that is cut off.
                 let is_over = !life.session.is_alive() || life.process.is_cut_off();
                 if self.context.stopped() || is_over {
                     break;
                 }
                 self.step(&life).await;
-                self.context.rest(&mut self.chance).await;
+                self.context.rest(&mut self.rng).await;
             }
             self.end(life).await;
         }
     }
 
-    async fn begin(&mut self) -> Option<Life> {
+    async fn begin(&mut self) -> Option<Incarnation> {
         let process = Process::start(&self.context);
         self.client = self.context.recorder.next_client();
-        let ttl = Duration::from_secs(self.chance.random_range(2..=4));
+        let ttl = Duration::from_secs(self.rng.random_range(2..=4));
         match Session::open(&process.client, ttl).await {
-            Ok(session) => Some(Life {
+            Ok(session) => Some(Incarnation {
                 process,
                 session,
                 ttl,
@@ -134,18 +134,18 @@ impl Part {
         }
     }
 
-    async fn step(&mut self, life: &Life) {
+    async fn step(&mut self, life: &Incarnation) {
         self.steps += 1;
         let drawn = match self.carelessly {
             // Some of everything, so that there is something to notice of each: six have done all of it after 23 steps.
             true => (self.steps + self.number * 23) * 37 % 136,
-            false => self.chance.random_range(0..136),
+            false => self.rng.random_range(0..136),
         };
         // The server has no others.
         let has_call = matches!(drawn, 0..65 | 70..84 | 92..100 | 112..);
         // There are more ways to misuse the crate.
         let one_in = if self.carelessly { 9 } else { 3 };
-        self.by_call = has_call && self.chance.random_range(0..one_in) == 0;
+        self.by_call = has_call && self.rng.random_range(0..one_in) == 0;
         let done = match drawn {
             0..55 if self.by_call => by(self.hold_by_call(life)).await,
             0..15 => self.take_permits(life).await,
@@ -173,12 +173,12 @@ impl Part {
         }
     }
 
-    async fn end(&mut self, life: Life) {
+    async fn end(&mut self, life: Incarnation) {
         if life.session.is_alive() {
             self.look_for_strays(&life).await;
         }
         // Where it was cut off, some processes come back and some never do.
-        if self.chance.random() || self.context.stopped() {
+        if self.rng.random() || self.context.stopped() {
             life.process.reconnect();
         }
         // Whoever waits for its end learns nothing more.
@@ -198,7 +198,7 @@ impl Part {
     }
 
     /// Everything that it held was given back, and what it dropped is being undone.
-    async fn look_for_strays(&mut self, life: &Life) {
+    async fn look_for_strays(&mut self, life: &Incarnation) {
         let asked = self.now();
         let lease = life.session.id().lease();
         while life.session.is_alive() {
@@ -229,9 +229,9 @@ impl Part {
         format!("{}-{}", self.number, self.serial)
     }
 
-    fn deed(&self, name: impl Into<String>, asked: Nanos, what: What) -> Deed {
+    fn deed(&self, name: impl Into<String>, asked: Nanos, what: What) -> RecipeOp {
         let told = self.now();
-        Deed {
+        RecipeOp {
             client: self.client,
             by_call: self.by_call,
             name: name.into(),
@@ -269,9 +269,9 @@ impl Part {
         wanted: impl IntoFuture<Output = Result<T, E>>,
     ) -> Result<Option<T>, E> {
         let asked = self.now();
-        let walks_away = self.chance.random_range(0..10) == 0;
+        let walks_away = self.rng.random_range(0..10) == 0;
         let patience = match walks_away {
-            true => Duration::from_millis(self.chance.random_range(1..=100)),
+            true => Duration::from_millis(self.rng.random_range(1..=100)),
             false => Duration::MAX,
         };
         let mut stop = self.context.stop.clone();
@@ -293,11 +293,16 @@ impl Part {
 
     /// Works for a while on what it believes to have, as far as `is_held` says so. Sometimes it is cut off, and believes until
     /// it is told not to.
-    async fn use_it(&mut self, life: &Life, belief: &mut Belief, is_held: impl Fn() -> bool) {
+    async fn use_it(
+        &mut self,
+        life: &Incarnation,
+        belief: &mut HoldRecord,
+        is_held: impl Fn() -> bool,
+    ) {
         // Whoever is cut off misuses nothing for a while.
         let may_be_cut_off = !self.carelessly && !self.context.stopped();
-        let is_cut_off = may_be_cut_off && self.chance.random_range(0..100) < 4;
-        let mut time = Duration::from_millis(self.chance.random_range(1..=60));
+        let is_cut_off = may_be_cut_off && self.rng.random_range(0..100) < 4;
+        let mut time = Duration::from_millis(self.rng.random_range(1..=60));
         if is_cut_off {
             life.process.cut_off();
             time = life.ttl * 2;
@@ -307,13 +312,13 @@ impl Part {
 }
 
 /// What a client believes to have. It is taken down when this is dropped.
-struct Belief {
+struct HoldRecord {
     recorder: Recorder,
-    deeds: Vec<Deed>,
+    deeds: Vec<RecipeOp>,
 }
 
-impl Belief {
-    fn new(recorder: &Recorder, deeds: impl IntoIterator<Item = Deed>) -> Self {
+impl HoldRecord {
+    fn new(recorder: &Recorder, deeds: impl IntoIterator<Item = RecipeOp>) -> Self {
         Self {
             recorder: recorder.clone(),
             deeds: deeds.into_iter().collect(),
@@ -339,7 +344,7 @@ impl Belief {
     }
 }
 
-impl Drop for Belief {
+impl Drop for HoldRecord {
     fn drop(&mut self) {
         for deed in self.deeds.drain(..) {
             self.recorder.add(Record::Deed(deed));

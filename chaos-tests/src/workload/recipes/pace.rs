@@ -1,4 +1,4 @@
-//! What happens at its time: runs that are set to a time, and permits of a rate.
+//! Recipe operations for cron schedules and rate limits.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -6,7 +6,7 @@ use baton_recipes::{Missed, RateLimiter, Schedule};
 use rand::Rng;
 use rand::seq::IndexedRandom;
 
-use super::{Belief, Done, Life, Part};
+use super::{Actor, Done, HoldRecord, Incarnation};
 use crate::history::{Share, What};
 
 /// So many permits there are in a second.
@@ -19,13 +19,13 @@ const CRON: &str = "recipes/cron";
 const LIMITER: &str = "rate";
 const SECOND: Duration = Duration::from_secs(1);
 
-impl Part {
-    pub(super) async fn start_in_time(&mut self, life: &Life) -> Done {
+impl Actor {
+    pub(super) async fn start_in_time(&mut self, life: &Incarnation) -> Done {
         let asked = self.now();
         let at = |error| (CRON, asked, error);
         let schedule = Schedule::utc("* * * * * *").map_err(at)?;
         let missed = [Missed::Skip, Missed::RunLast, Missed::RunAll];
-        let missed = missed.choose(&mut self.chance).copied();
+        let missed = missed.choose(&mut self.rng).copied();
         let cron = life.session.cron(CRON, schedule);
         let cron = cron.missed(missed.unwrap_or_default());
         let Some(run) = self.wait(CRON, cron.next()).await.map_err(at)? else {
@@ -36,17 +36,17 @@ impl Part {
         self.tell(CRON, asked, What::Started(time));
         let (share, token) = (Share::Alone, run.token().revision());
         let held = self.deed(CRON, asked, What::Held { share, token });
-        let mut belief = Belief::new(&self.context.recorder, [held]);
+        let mut belief = HoldRecord::new(&self.context.recorder, [held]);
         self.use_it(life, &mut belief, || run.is_held()).await;
         drop(belief);
-        if self.chance.random() {
+        if self.rng.random() {
             // Where that fails it ends with the session.
             let _ = run.finish().await;
         }
         Ok(())
     }
 
-    pub(super) async fn keep_to_rate(&mut self, life: &Life) -> Done {
+    pub(super) async fn keep_to_rate(&mut self, life: &Incarnation) -> Done {
         let asked = self.now();
         let at = |error| (LIMITER, asked, error);
         let per = if self.carelessly { SECOND / 50 } else { SECOND };
@@ -55,11 +55,11 @@ impl Part {
         let times = if self.carelessly {
             10
         } else {
-            self.chance.random_range(1..=5)
+            self.rng.random_range(1..=5)
         };
         for _ in 0..times {
             let asked = self.now();
-            let permits = self.chance.random_range(1..=2);
+            let permits = self.rng.random_range(1..=2);
             let permitted = self.wait(LIMITER, limiter.acquire_many(permits)).await;
             let Some(()) = permitted.map_err(at)? else {
                 break;

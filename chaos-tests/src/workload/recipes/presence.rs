@@ -1,4 +1,4 @@
-//! What others are told of by the server's own calls: who is there, and whether a barrier is open.
+//! Group membership and barriers through the server-side recipes.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 use super::following::{GROUP, SERVICE};
 use super::rpc::NoAnswer;
-use super::{Belief, Life, Part, UNDONE};
+use super::{Actor, HoldRecord, Incarnation, UNDONE};
 use crate::history::What;
 
 const BARRIERS: &str = "recipes/barriers";
@@ -32,9 +32,9 @@ fn instances(found: FindServiceResponse) -> Found {
         .collect()
 }
 
-impl Part {
+impl Actor {
     /// Is there for as long as a call lasts.
-    pub(super) async fn attend_by_call(&mut self, life: &Life, directory: &'static str) {
+    pub(super) async fn attend_by_call(&mut self, life: &Incarnation, directory: &'static str) {
         let (asked, id) = (self.now(), self.unique());
         // Nobody else has this name, so the value says no more.
         let request = match directory {
@@ -60,7 +60,7 @@ impl Part {
         };
         let name = format!("{directory}/{id}");
         let there = self.deed(&name, asked, What::There(id.clone()));
-        let mut belief = Belief::new(&self.context.recorder, [there]);
+        let mut belief = HoldRecord::new(&self.context.recorder, [there]);
         self.look_by_call(life, directory).await;
         self.use_it(life, &mut belief, || call.is_safe()).await;
         drop(belief);
@@ -88,7 +88,7 @@ impl Part {
         }
     }
 
-    async fn look_by_call(&mut self, life: &Life, directory: &'static str) {
+    async fn look_by_call(&mut self, life: &Incarnation, directory: &'static str) {
         let (asked, name) = (self.now(), directory.to_owned());
         let found = match directory {
             GROUP => {
@@ -114,7 +114,7 @@ impl Part {
     /// Who is there, and again whenever that has changed.
     async fn watch_by_call(
         &mut self,
-        life: &Life,
+        life: &Incarnation,
         directory: &'static str,
     ) -> Result<BoxStream<'static, Found>, NoAnswer> {
         let name = directory.to_owned();
@@ -135,7 +135,7 @@ impl Part {
     }
 
     /// Closes a barrier of its own, waits there, and opens it.
-    pub(super) async fn pass_barrier(&mut self, life: &Life) {
+    pub(super) async fn pass_barrier(&mut self, life: &Incarnation) {
         let (asked, value) = (self.now(), self.unique());
         let barrier = format!("{BARRIERS}/{value}");
         let request = BarrierRequest {
@@ -153,7 +153,7 @@ impl Part {
         // As if somebody were there while it is closed.
         let name = format!("{barrier}/{value}");
         let closed = self.deed(&name, asked, What::There(value.clone()));
-        let mut closed = Belief::new(&self.context.recorder, [closed]);
+        let mut closed = HoldRecord::new(&self.context.recorder, [closed]);
         let asked = self.now();
         let waiting = self.ask(
             life,

@@ -1,4 +1,4 @@
-//! A process that uses the recipes: it has a client of its own, whose way to all members can be cut.
+//! A logical application process with its own client, which can be partitioned from all members.
 
 use std::io;
 
@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::RECIPES;
 use super::rpc::Baton;
-use crate::client::{Dial, Line, Stream, Users};
+use crate::client::{Connection, Dial, Stream, Users};
 use crate::history::Member;
 use crate::workload::{Context, auth};
 
@@ -66,7 +66,7 @@ impl Process {
     }
 
     /// A connection of its own to one member.
-    pub fn line(&self, member: Member) -> Line {
+    pub fn line(&self, member: Member) -> Connection {
         self.dial.channel(member, self.user)
     }
 

@@ -1,5 +1,5 @@
-//! The server's own recipes, `baton.v1`, which take no library: calls that hold something for as long as they last, and calls that
-//! are sent again until there is an answer.
+//! Client for the server-side recipes (`baton.v1`): streams that hold something while they are open, and idempotent calls that
+//! are retried until they get a response.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -13,12 +13,12 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::{AGAIN, Life, Part};
-use crate::client::{Line, NO_ANSWER, certainly_not_done};
+use super::{AGAIN, Actor, Incarnation};
+use crate::client::{Connection, NO_ANSWER, certainly_not_done};
 use crate::history::{Nanos, What};
 
 /// The calls, at one member.
-pub type Baton = BatonClient<Line>;
+pub type Baton = BatonClient<Connection>;
 
 /// Times to live of what is held by a call, in milliseconds.
 const TTL_MS: RangeInclusive<u32> = 1000..=2000;
@@ -126,17 +126,17 @@ impl Answers {
     }
 }
 
-impl Part {
+impl Actor {
     /// Waits for what is wanted, and holds it by a call to any member.
     pub(super) async fn hold(
         &mut self,
-        life: &Life,
+        life: &Incarnation,
         name: &str,
         mut request: HoldRequest,
     ) -> Option<Call> {
         let asked = self.now();
-        request.ttl_ms = self.chance.random_range(TTL_MS);
-        let member = self.context.any_member(&mut self.chance);
+        request.ttl_ms = self.rng.random_range(TTL_MS);
+        let member = self.context.any_member(&mut self.rng);
         let baton = life.process.baton(member);
         let answers = Answers::of(baton, request, self.context.patience);
         let held = async { answers.await?.held().await };
@@ -153,7 +153,7 @@ impl Part {
     /// Some answers are lost to whoever asked.
     pub(super) async fn ask<Q: Clone, A, F>(
         &mut self,
-        life: &Life,
+        life: &Incarnation,
         name: &str,
         request: Q,
         call: impl Fn(Baton, Request<Q>) -> F,
@@ -163,7 +163,7 @@ impl Part {
     {
         let asked = self.now();
         let mut id = self.unique();
-        let mut is_heard = self.chance.random_range(0..4) > 0;
+        let mut is_heard = self.rng.random_range(0..4) > 0;
         for _ in 0..TRIES {
             if life.process.is_cut_off() {
                 break;
@@ -172,7 +172,7 @@ impl Part {
             if let Ok(id) = MetadataValue::try_from(&id) {
                 request.metadata_mut().insert("baton-request-id", id);
             }
-            let member = self.context.any_member(&mut self.chance);
+            let member = self.context.any_member(&mut self.rng);
             let answer = call(life.process.baton(member), request);
             match timeout(NEXT_TRY, answer).await {
                 Ok(Ok(answer)) if is_heard => return Ok(answer.into_inner()),

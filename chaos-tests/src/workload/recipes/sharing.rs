@@ -1,4 +1,4 @@
-//! What is held: permits, locks that are read and written, several locks at once, leaderships.
+//! Recipe operations for semaphores, read-write locks, multi-locks and elections.
 
 use baton_proto::v1::HoldRequest;
 use baton_proto::v1::hold_request::What as Wanted;
@@ -7,7 +7,7 @@ use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::rpc::Call;
-use super::{Belief, Done, Life, Part};
+use super::{Actor, Done, HoldRecord, Incarnation};
 use crate::history::{Nanos, Share, What};
 
 /// The election; its key layout is etcd's.
@@ -17,7 +17,7 @@ pub const PERMITS: u32 = 3;
 
 const LOCKS: [&str; 3] = ["recipes/lock/a", "recipes/lock/b", "recipes/lock/c"];
 
-impl Part {
+impl Actor {
     /// That it holds something by this grant, which it asked for then.
     fn belief<'a>(
         &self,
@@ -25,31 +25,31 @@ impl Part {
         asked: Nanos,
         grant: &Grant,
         share: Share,
-    ) -> Belief {
+    ) -> HoldRecord {
         let token = grant.token().revision();
         let deeds = names
             .into_iter()
             .map(|name| self.deed(name, asked, What::Held { share, token }));
-        Belief::new(&self.context.recorder, deeds)
+        HoldRecord::new(&self.context.recorder, deeds)
     }
 
-    pub(super) async fn take_permits(&mut self, life: &Life) -> Done {
-        let title = format!("s{}", self.chance.random_range(0..2));
+    pub(super) async fn take_permits(&mut self, life: &Incarnation) -> Done {
+        let title = format!("s{}", self.rng.random_range(0..2));
         let name = format!("permits/{title}");
         let asked = self.now();
         let at = |error| ("permits", asked, error);
         let semaphore = life.session.semaphore(&title, PERMITS).map_err(at)?;
-        if self.chance.random_range(0..12) == 0 {
-            let limit = self.chance.random_range(1..=5);
+        if self.rng.random_range(0..12) == 0 {
+            let limit = self.rng.random_range(1..=5);
             // Until it is certain, it may come at any time.
             let mut set = self.deed(&name, asked, What::Limit(limit));
             let done = semaphore.set_limit(limit).await;
             set.told = done.as_ref().map_or(Nanos::MAX, |()| self.now());
-            drop(Belief::new(&self.context.recorder, [set]));
+            drop(HoldRecord::new(&self.context.recorder, [set]));
             return done.map_err(at);
         }
-        let wanted = self.chance.random_range(1..=3);
-        let permit = match self.chance.random_range(0..4) {
+        let wanted = self.rng.random_range(1..=3);
+        let permit = match self.rng.random_range(0..4) {
             0 => semaphore.try_acquire_many(wanted).await,
             _ => self.wait("permits", semaphore.acquire_many(wanted)).await,
         };
@@ -61,7 +61,7 @@ impl Part {
         let believed = if self.carelessly { wanted + 2 } else { wanted };
         let grant = permit.grant();
         let mut belief = self.belief([&*name], asked, grant, Share::Permits(believed));
-        if self.chance.random_range(0..3) == 0
+        if self.rng.random_range(0..3) == 0
             && let Ok(slots) = permit.slots().await
         {
             let slots: Vec<_> = slots.iter().map(|slot| format!("{name}/{slot}")).collect();
@@ -71,22 +71,22 @@ impl Part {
         }
         self.use_it(life, &mut belief, || grant.is_held()).await;
         drop(belief);
-        if self.chance.random() {
+        if self.rng.random() {
             // Where that fails it is given back with the session.
             let _ = permit.release().await;
         }
         Ok(())
     }
 
-    pub(super) async fn lock(&mut self, life: &Life) -> Done {
-        let name = *LOCKS.choose(&mut self.chance).unwrap_or(&LOCKS[0]);
+    pub(super) async fn lock(&mut self, life: &Incarnation) -> Done {
+        let name = *LOCKS.choose(&mut self.rng).unwrap_or(&LOCKS[0]);
         let (asked, session) = (self.now(), &life.session);
         let at = |error| ("locks", asked, error);
-        let is_tried = self.chance.random_range(0..4) == 0;
+        let is_tried = self.rng.random_range(0..4) == 0;
         // Only several at once can be taken carelessly.
         let kind = match self.carelessly {
             true => 3,
-            false => self.chance.random_range(0..4),
+            false => self.rng.random_range(0..4),
         };
         match kind {
             0 => self.read(life, name).await.map_err(at),
@@ -105,7 +105,7 @@ impl Part {
                 Ok(())
             }
             _ => {
-                let names = LOCKS.choose_multiple(&mut self.chance, 2).copied();
+                let names = LOCKS.choose_multiple(&mut self.rng, 2).copied();
                 let names: Vec<&str> = names.collect();
                 let wanted = if self.carelessly { 1 } else { names.len() };
                 let lock = session.multi_lock(&names[..wanted]);
@@ -123,7 +123,7 @@ impl Part {
         }
     }
 
-    async fn read(&mut self, life: &Life, name: &str) -> Result<(), Error> {
+    async fn read(&mut self, life: &Incarnation, name: &str) -> Result<(), Error> {
         let asked = self.now();
         let lock = life.session.rw_lock(name);
         let Some(guard) = self.wait("locks", lock.read()).await? else {
@@ -133,7 +133,7 @@ impl Part {
         let mut belief = self.belief([name], asked, &grant, Share::Read);
         self.use_it(life, &mut belief, || grant.is_held()).await;
         drop(belief);
-        if self.chance.random()
+        if self.rng.random()
             && let Ok(guard) = guard.try_upgrade().await?
         {
             let grant = guard.grant();
@@ -143,7 +143,7 @@ impl Part {
         Ok(())
     }
 
-    async fn write(&mut self, life: &Life, name: &str) -> Result<(), Error> {
+    async fn write(&mut self, life: &Incarnation, name: &str) -> Result<(), Error> {
         let asked = self.now();
         let lock = life.session.rw_lock(name);
         let Some(guard) = self.wait("locks", lock.write()).await? else {
@@ -153,7 +153,7 @@ impl Part {
         let mut belief = self.belief([name], asked, &grant, Share::Alone);
         self.use_it(life, &mut belief, || grant.is_held()).await;
         drop(belief);
-        if self.chance.random() {
+        if self.rng.random() {
             let guard = guard.downgrade().await?;
             let grant = guard.grant();
             let mut belief = self.belief([name], asked, grant, Share::Read);
@@ -163,20 +163,20 @@ impl Part {
     }
 
     /// The same by calls of the server.
-    pub(super) async fn hold_by_call(&mut self, life: &Life) {
-        let names = LOCKS.choose_multiple(&mut self.chance, 2).copied();
+    pub(super) async fn hold_by_call(&mut self, life: &Incarnation) {
+        let names = LOCKS.choose_multiple(&mut self.rng, 2).copied();
         let mut names: Vec<String> = names.map(str::to_owned).collect();
         let mut request = HoldRequest::default();
         let mut share = Share::Alone;
-        match self.chance.random_range(0..6) {
+        match self.rng.random_range(0..6) {
             // Both, or only one of them.
             0 => {
                 request.what = Some(Wanted::Lock(names[0].clone()));
                 request.also = vec![names[1].clone()];
             }
             1 => {
-                let permits = self.chance.random_range(1..=3);
-                let title = format!("s{}", self.chance.random_range(0..2));
+                let permits = self.rng.random_range(1..=3);
+                let title = format!("s{}", self.rng.random_range(0..2));
                 names = vec![format!("permits/{title}")];
                 request.what = Some(Wanted::Semaphore(title));
                 (request.permits, request.limit) = (permits, PERMITS);
@@ -185,7 +185,7 @@ impl Part {
             2 => {
                 names = vec![ELECTION.to_owned()];
                 request.what = Some(Wanted::Election(ELECTION.to_owned()));
-                request.priority = Some(self.chance.random_range(0..4)).filter(|it| *it > 0);
+                request.priority = Some(self.rng.random_range(0..4)).filter(|it| *it > 0);
             }
             kind => {
                 names.truncate(1);
@@ -215,7 +215,7 @@ impl Part {
     /// Works on what a call holds. Some hold it for so long that it has to be renewed.
     async fn count_on(
         &mut self,
-        life: &Life,
+        life: &Incarnation,
         asked: Nanos,
         names: &[String],
         share: Share,
@@ -225,18 +225,18 @@ impl Part {
         let held = names
             .iter()
             .map(|name| self.deed(name, asked, What::Held { share, token }));
-        let mut belief = Belief::new(&self.context.recorder, held);
-        match self.chance.random_range(0..20) {
+        let mut belief = HoldRecord::new(&self.context.recorder, held);
+        match self.rng.random_range(0..20) {
             0 => belief.lasts(life.ttl, || call.is_safe()).await,
             _ => self.use_it(life, &mut belief, || call.is_safe()).await,
         }
     }
 
-    pub(super) async fn lead(&mut self, life: &Life) -> Done {
+    pub(super) async fn lead(&mut self, life: &Incarnation) -> Done {
         let asked = self.now();
         let at = |error| ("leaderships", asked, error);
         let election = life.session.election(ELECTION);
-        let leadership = match self.chance.random_range(0..4) {
+        let leadership = match self.rng.random_range(0..4) {
             0 => self.wait("leaderships", election.campaign("")).await,
             priority => {
                 let campaign = election.campaign_with_priority("", priority);
@@ -252,7 +252,7 @@ impl Part {
         drop(belief);
         let successors = election.successors().await.unwrap_or_default();
         let successors = successors.iter().map(|candidate| candidate.session);
-        let successor: Option<SessionId> = successors.choose(&mut self.chance);
+        let successor: Option<SessionId> = successors.choose(&mut self.rng);
         let asked = self.now();
         let handed_over = match successor {
             // To nobody.

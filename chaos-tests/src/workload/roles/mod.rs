@@ -1,8 +1,7 @@
-//! An administrator who gives rights to keys and takes them again, while users read, write and watch there.
+//! Authorization workload: an administrator grants and revokes permissions while users read, write and watch the affected keys.
 //!
-//! What becomes of a change whose answer is lost nobody can tell: it may take effect at any time later. So a role about which
-//! that happened is given up and removed, until that is certain, and no later one has its name: whatever was still under way
-//! finds no role.
+//! An indeterminate change may take effect at any later time. The administrator therefore deletes the affected role, retrying
+//! until that is confirmed, and never reuses its name, so that a delayed change finds no role.
 
 mod tokens;
 
@@ -60,8 +59,8 @@ pub async fn run(context: Context, clients: u32) {
         tasks.spawn(work(context.clone(), number));
     }
     for number in 0..clients.div_ceil(2) {
-        let watching = Watching {
-            chance: context.chance(&format!("{ROLES}/watcher {number}")),
+        let watching = Watcher {
+            rng: context.rng(&format!("{ROLES}/watcher {number}")),
             context: context.clone(),
             closed: is_closed.clone(),
         };
@@ -72,7 +71,7 @@ pub async fn run(context: Context, clients: u32) {
     }
     let administrator = Administrator {
         client: context.client(ROLES, 1),
-        chance: context.chance(&format!("{ROLES}/administrator")),
+        rng: context.rng(&format!("{ROLES}/administrator")),
         context,
         roles: Vec::new(),
         made: 0,
@@ -83,29 +82,29 @@ pub async fn run(context: Context, clients: u32) {
     tasks.join_all().await;
 }
 
-fn any<T: Copy>(of: &[T], chance: &mut SmallRng) -> T {
-    of[chance.random_range(0..of.len())]
+fn any<T: Copy>(of: &[T], rng: &mut SmallRng) -> T {
+    of[rng.random_range(0..of.len())]
 }
 
 /// A user at work, now here and now there, whether it may or not.
 async fn work(mut context: Context, number: u32) {
     let name = format!("{ROLES}/{number}");
-    let mut chance = context.chance(&name);
+    let mut rng = context.rng(&name);
     let user = USERS[number as usize % USERS.len()];
-    let member = context.any_member(&mut chance);
+    let member = context.any_member(&mut rng);
     let mut client = context.client_of_user(ROLES, member, user);
     let mut draw = Draw::new(name.clone());
     let mut hidden = 0;
     while !context.stopped() {
-        draw.on(any(&SHELVES, &mut chance), KEYS);
-        for _ in 0..chance.random_range(1..10) {
-            context.rest(&mut chance).await;
-            let request = if chance.random_bool(0.1) {
+        draw.on(any(&SHELVES, &mut rng), KEYS);
+        for _ in 0..rng.random_range(1..10) {
+            context.rest(&mut rng).await;
+            let request = if rng.random_bool(0.1) {
                 hidden += 1;
                 let value = format!("{name}/hidden/{hidden}");
-                within_transactions(any(&SHELVES, &mut chance), value, &mut chance)
+                within_transactions(any(&SHELVES, &mut rng), value, &mut rng)
             } else {
-                draw.next(&mut chance)
+                draw.next(&mut rng)
             };
             let outcome = client.call(request.clone()).await;
             draw.learn(&request, &outcome);
@@ -114,17 +113,17 @@ async fn work(mut context: Context, number: u32) {
             } else {
                 0.02
             };
-            if chance.random_bool(moves) {
-                client.move_to(context.any_member(&mut chance));
+            if rng.random_bool(moves) {
+                client.move_to(context.any_member(&mut rng));
             }
         }
     }
 }
 
 /// A read or a write that is all there is in a transaction within a transaction.
-fn within_transactions(shelf: &str, value: String, chance: &mut SmallRng) -> Request {
+fn within_transactions(shelf: &str, value: String, rng: &mut SmallRng) -> Request {
     let key = format!("{shelf}a");
-    let op = if chance.random_bool(0.5) {
+    let op = if rng.random_bool(0.5) {
         Op::RequestPut(kv_ops::put(&key, value, 0))
     } else {
         Op::RequestRange(kv_ops::get(&key))
@@ -134,35 +133,35 @@ fn within_transactions(shelf: &str, value: String, chance: &mut SmallRng) -> Req
 }
 
 /// A user that watches.
-struct Watching {
+struct Watcher {
     context: Context,
-    chance: SmallRng,
+    rng: SmallRng,
     /// Turns true when nobody has a right any more.
     closed: watch::Receiver<bool>,
 }
 
-impl Watching {
+impl Watcher {
     async fn run(mut self) {
         while !self.context.stopped() {
-            self.context.rest(&mut self.chance).await;
+            self.context.rest(&mut self.rng).await;
             self.turn().await;
         }
     }
 
     /// One watch, until its right is gone or its time is over.
     async fn turn(&mut self) {
-        let chance = &mut self.chance;
-        let member = self.context.any_member(chance);
-        let user = any(&USERS, chance);
-        let keys = permission(chance);
+        let rng = &mut self.rng;
+        let member = self.context.any_member(rng);
+        let user = any(&USERS, rng);
+        let keys = permission(rng);
         let create = pb::WatchCreateRequest {
             key: keys.key,
             range_end: keys.range_end,
-            prev_kv: chance.random_bool(0.5),
-            progress_notify: chance.random_bool(0.3),
+            prev_kv: rng.random_bool(0.5),
+            progress_notify: rng.random_bool(0.3),
             ..Default::default()
         };
-        let until = Instant::now() + Duration::from_millis(chance.random_range(500..8000));
+        let until = Instant::now() + Duration::from_millis(rng.random_range(500..8000));
         let client = self.context.client_of_user(ROLES, member, user);
         let watcher = self.context.recorder.next_watcher();
         let opening = Stream::open_on(&self.context, ROLES, &client, watcher, create);
@@ -199,7 +198,7 @@ struct Role {
 
 struct Administrator {
     context: Context,
-    chance: SmallRng,
+    rng: SmallRng,
     client: Client,
     roles: Vec<Role>,
     /// How many there were.
@@ -211,12 +210,12 @@ struct Administrator {
 impl Administrator {
     async fn run(mut self) {
         while !self.context.stopped() {
-            let pause = PAUSE.mul_f64(self.chance.random_range(0.0..=1.0));
+            let pause = PAUSE.mul_f64(self.rng.random_range(0.0..=1.0));
             self.context.sleep(pause).await;
-            if self.roles.len() < self.chance.random_range(1..=MANY) {
+            if self.roles.len() < self.rng.random_range(1..=MANY) {
                 self.create().await;
             } else {
-                let at = self.chance.random_range(0..self.roles.len());
+                let at = self.rng.random_range(0..self.roles.len());
                 let role = self.roles.swap_remove(at);
                 self.change(role).await;
             }
@@ -231,14 +230,14 @@ impl Administrator {
         self.made += 1;
         let role = Role {
             name: format!("{ROLES}/{}", self.made),
-            user: any(&USERS, &mut self.chance),
-            permissions: vec![permission(&mut self.chance)],
+            user: any(&USERS, &mut self.rng),
+            permissions: vec![permission(&mut self.rng)],
         };
         let mut requests = vec![
             auth::grant_role(role.user, &role.name),
             auth::grant_permission(&role.name, role.permissions[0].clone()),
         ];
-        if self.chance.random() {
+        if self.rng.random() {
             requests.reverse();
         }
         requests.insert(0, auth::role(&role.name));
@@ -252,7 +251,7 @@ impl Administrator {
 
     /// Changes what a role, or its user, may do.
     async fn change(&mut self, mut role: Role) {
-        let request = match self.chance.random_range(0..4) {
+        let request = match self.rng.random_range(0..4) {
             0 => return self.remove(&role.name).await,
             1 => {
                 let request = pb::AuthUserRevokeRoleRequest {
@@ -262,11 +261,11 @@ impl Administrator {
                 if !self.ask(request.into()).await {
                     return self.remove(&role.name).await;
                 }
-                role.user = any(&USERS, &mut self.chance);
+                role.user = any(&USERS, &mut self.rng);
                 auth::grant_role(role.user, &role.name)
             }
             2 if !role.permissions.is_empty() => {
-                let at = self.chance.random_range(0..role.permissions.len());
+                let at = self.rng.random_range(0..role.permissions.len());
                 let taken = role.permissions.swap_remove(at);
                 let request = pb::AuthRoleRevokePermissionRequest {
                     role: role.name.clone(),
@@ -276,7 +275,7 @@ impl Administrator {
                 request.into()
             }
             _ => {
-                let given = permission(&mut self.chance);
+                let given = permission(&mut self.rng);
                 let place = |of: &Permission| (of.key.clone(), of.range_end.clone());
                 role.permissions.retain(|old| place(old) != place(&given));
                 role.permissions.push(given.clone());
@@ -294,7 +293,7 @@ impl Administrator {
     async fn ask(&mut self, request: Request) -> bool {
         let outcome = self.client.call(request).await;
         if !matches!(outcome, Outcome::Ok(_)) {
-            let member = self.context.any_member(&mut self.chance);
+            let member = self.context.any_member(&mut self.rng);
             self.client.move_to(member);
         }
         matches!(outcome, Outcome::Ok(_))
@@ -313,7 +312,7 @@ impl Administrator {
             if self.context.stopped() && now > *self.limit.get_or_insert(now + GIVES_UP) {
                 return;
             }
-            let member = self.context.any_member(&mut self.chance);
+            let member = self.context.any_member(&mut self.rng);
             self.client.move_to(member);
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
@@ -321,11 +320,11 @@ impl Administrator {
 }
 
 /// A right to something: a shelf mostly, all of them, or one key.
-fn permission(chance: &mut SmallRng) -> Permission {
+fn permission(rng: &mut SmallRng) -> Permission {
     let types = [Type::Readwrite, Type::Readwrite, Type::Read, Type::Write];
-    let perm_type = any(&types, chance);
-    let shelf = any(&SHELVES, chance);
-    match chance.random_range(0..8) {
+    let perm_type = any(&types, rng);
+    let shelf = any(&SHELVES, rng);
+    match rng.random_range(0..8) {
         0..2 => auth::keys("roles/", perm_type),
         2 => Permission {
             perm_type: perm_type.into(),

@@ -1,5 +1,5 @@
-//! Guests who log in, and whose password is then another one: their tokens have to end with it. Part of the workload of roles,
-//! where users have passwords.
+//! Token invalidation: a guest logs in, its password is changed, and it tries its old token. Runs only with password
+//! authentication.
 
 use std::time::Duration;
 
@@ -19,14 +19,14 @@ const TRIES: usize = 5;
 
 /// One guest after another, until the load is to end.
 pub async fn run(mut context: Context) {
-    let mut chance = context.chance("guests");
+    let mut rng = context.rng("guests");
     for number in 1_u64.. {
-        let pause = PAUSE.mul_f64(chance.random_range(0.0..=1.0));
+        let pause = PAUSE.mul_f64(rng.random_range(0.0..=1.0));
         context.sleep(pause).await;
         if context.stopped() {
             return;
         }
-        let member = context.any_member(&mut chance);
+        let member = context.any_member(&mut rng);
         let mut root = context.client(ROLES, member);
         let name = format!("guest {number}");
         if welcome(&context, &mut root, &name).await {

@@ -1,8 +1,8 @@
-//! Watches of every kind, cut and taken up again at other members, beside writers that give them something to see.
+//! Watch workload: watches of every kind that are interrupted and resumed at other members, and writers that produce events.
 //!
-//! A client that watches takes one turn after another: it follows one watch from member to member, has many watchers on one
-//! stream, or plays with ids. It always reads what it is sent in the end: a pause of a slow reader is far below the time that
-//! the checker of watches gives an event to arrive, and where the load ends it reads until it has come to the newest write.
+//! In each round a client follows one watch from member to member, multiplexes many watchers on one stream, or exercises watch
+//! IDs. A slow reader pauses for much less than the watch checker's delivery bound, and at the end every client reads up to the
+//! last write.
 
 pub(crate) mod spec;
 mod writers;
@@ -40,10 +40,10 @@ pub async fn run(context: Context, clients: u32) {
         tasks.spawn(writers::run(context.clone(), writer, newest.clone()));
     }
     for number in 0..clients {
-        let chance = context.chance(&format!("{WORKLOAD}/{number}"));
-        let watching = Watching {
+        let rng = context.rng(&format!("{WORKLOAD}/{number}"));
+        let watching = Watcher {
             context: context.clone(),
-            chance,
+            rng,
             newest: newest.clone(),
         };
         tasks.spawn(watching.run());
@@ -52,14 +52,14 @@ pub async fn run(context: Context, clients: u32) {
 }
 
 /// A client that watches.
-struct Watching {
+struct Watcher {
     context: Context,
-    chance: SmallRng,
+    rng: SmallRng,
     newest: Newest,
 }
 
 /// How a turn at a stream is taken.
-struct Manner {
+struct RoundOptions {
     /// When it ends.
     until: Instant,
     /// How many messages it takes at most.
@@ -78,29 +78,29 @@ enum Ended {
     Gone,
 }
 
-impl Watching {
+impl Watcher {
     async fn run(mut self) {
         while !self.context.stopped() {
-            match self.chance.random_range(0..10) {
+            match self.rng.random_range(0..10) {
                 0..=6 => self.wander().await,
                 7..=8 => self.crowd().await,
                 _ => self.ids().await,
             }
-            self.context.rest(&mut self.chance).await;
+            self.context.rest(&mut self.rng).await;
         }
     }
 
-    fn manner(&mut self) -> Manner {
-        let chance = &mut self.chance;
-        Manner {
-            until: Instant::now() + Duration::from_millis(chance.random_range(20..3000)),
-            messages: if chance.random_bool(0.5) {
-                chance.random_range(1..20)
+    fn manner(&mut self) -> RoundOptions {
+        let rng = &mut self.rng;
+        RoundOptions {
+            until: Instant::now() + Duration::from_millis(rng.random_range(20..3000)),
+            messages: if rng.random_bool(0.5) {
+                rng.random_range(1..20)
             } else {
                 u32::MAX
             },
-            asks: [0.0, 0.05, 0.3][chance.random_range(0..3)],
-            pause: match chance.random_range(0..6) {
+            asks: [0.0, 0.05, 0.3][rng.random_range(0..3)],
+            pause: match rng.random_range(0..6) {
                 0 => SLOW,
                 1..=2 => Duration::from_millis(20),
                 _ => Duration::ZERO,
@@ -111,21 +111,21 @@ impl Watching {
     /// One watch, followed from member to member.
     async fn wander(&mut self) {
         let watcher = self.context.recorder.next_watcher();
-        let wish = spec::draw(&mut self.chance, self.newest.get());
-        let mut cursor = Cursor::of(&wish, self.chance.random_bool(0.5));
-        let sittings = self.chance.random_range(1..8);
-        for _ in 0..sittings {
+        let wish = spec::draw(&mut self.rng, self.newest.get());
+        let mut cursor = Cursor::of(&wish, self.rng.random_bool(0.5));
+        let subscriptions = self.rng.random_range(1..8);
+        for _ in 0..subscriptions {
             if self.context.stopped() {
                 return;
             }
-            let member = self.context.any_member(&mut self.chance);
+            let member = self.context.any_member(&mut self.rng);
             let create = pb::WatchCreateRequest {
                 start_revision: cursor.next,
                 ..wish.clone()
             };
             let opened = Stream::open(&self.context, WORKLOAD, member, watcher, create).await;
             let Ok(stream) = opened else {
-                self.context.rest(&mut self.chance).await;
+                self.context.rest(&mut self.rng).await;
                 continue;
             };
             let manner = self.manner();
@@ -139,18 +139,18 @@ impl Watching {
     /// Many watchers on one stream.
     async fn crowd(&mut self) {
         let newest = self.newest.get();
-        let many = if self.chance.random_bool(0.1) {
-            self.chance.random_range(300..500)
+        let many = if self.rng.random_bool(0.1) {
+            self.rng.random_range(300..500)
         } else {
-            self.chance.random_range(5..50)
+            self.rng.random_range(5..50)
         };
-        let trusts_progress = self.chance.random_bool(0.5);
-        let member = self.context.any_member(&mut self.chance);
+        let trusts_progress = self.rng.random_bool(0.5);
+        let member = self.context.any_member(&mut self.rng);
         let mut cursors = BTreeMap::new();
         let mut stream: Option<Stream> = None;
         for _ in 0..many {
             let watcher = self.context.recorder.next_watcher();
-            let create = spec::narrow(&mut self.chance, newest);
+            let create = spec::narrow(&mut self.rng, newest);
             cursors.insert(watcher, Cursor::of(&create, trusts_progress));
             match &mut stream {
                 Some(stream) => stream.watch(watcher, create),
@@ -164,8 +164,8 @@ impl Watching {
             }
         }
         if let Some(stream) = stream {
-            let manner = Manner {
-                pause: Duration::from_millis(if self.chance.random_bool(0.3) { 10 } else { 0 }),
+            let manner = RoundOptions {
+                pause: Duration::from_millis(if self.rng.random_bool(0.3) { 10 } else { 0 }),
                 ..self.manner()
             };
             self.sit(stream, &mut cursors, &manner).await;
@@ -174,7 +174,7 @@ impl Watching {
 
     /// Watches whose ids the client chose: an id that is in use is asked for again, and one that was ended is used anew.
     async fn ids(&mut self) {
-        let member = self.context.any_member(&mut self.chance);
+        let member = self.context.any_member(&mut self.rng);
         let mut cursors = BTreeMap::new();
         let (first, create) = self.with_id(7, &mut cursors);
         let opening = Stream::open(&self.context, WORKLOAD, member, first, create);
@@ -210,7 +210,7 @@ impl Watching {
         cursors: &mut BTreeMap<u32, Cursor>,
     ) -> (u32, pb::WatchCreateRequest) {
         let watcher = self.context.recorder.next_watcher();
-        let mut create = spec::narrow(&mut self.chance, self.newest.get());
+        let mut create = spec::narrow(&mut self.rng, self.newest.get());
         // Compaction would end a watch of the past, and the id be free again without the client's doing.
         create.start_revision = 0;
         create.watch_id = watch_id;
@@ -224,7 +224,7 @@ impl Watching {
         &mut self,
         mut stream: Stream,
         cursors: &mut BTreeMap<u32, Cursor>,
-        manner: &Manner,
+        manner: &RoundOptions,
     ) {
         let mut open: BTreeSet<u32> = cursors.keys().copied().collect();
         match self.read(&mut stream, cursors, &mut open, manner).await {
@@ -235,7 +235,7 @@ impl Watching {
             self.read_on(stream, cursors, &mut open).await;
             return;
         }
-        match self.chance.random_range(0..3) {
+        match self.rng.random_range(0..3) {
             0 => stream.give_up(&Status::cancelled("cut off by the client")),
             1 => {
                 for watcher in &open {
@@ -264,14 +264,14 @@ impl Watching {
         stream: &mut Stream,
         cursors: &mut BTreeMap<u32, Cursor>,
         open: &mut BTreeSet<u32>,
-        manner: &Manner,
+        manner: &RoundOptions,
     ) -> Ended {
         let mut messages = 0;
         while messages < manner.messages && Instant::now() < manner.until {
             if self.context.stopped() {
                 break;
             }
-            if self.chance.random_bool(manner.asks) {
+            if self.rng.random_bool(manner.asks) {
                 stream.ask_progress();
             }
             let left = manner.until - Instant::now();
@@ -288,7 +288,7 @@ impl Watching {
                 Err(_) => return Ended::Gone,
             }
             if manner.pause > Duration::ZERO {
-                let pause = manner.pause.mul_f64(self.chance.random_range(0.0..=1.0));
+                let pause = manner.pause.mul_f64(self.rng.random_range(0.0..=1.0));
                 self.context.sleep(pause).await;
             }
         }

@@ -1,4 +1,4 @@
-//! What a watcher asks for, and where it is.
+//! Generator of watch requests, and the cursor from which a watch resumes.
 
 use std::ops::RangeInclusive;
 
@@ -24,8 +24,8 @@ const OTHERS: [&str; 5] = ["register/", "append/", "lease/", "lock/", "election/
 const AHEAD: RangeInclusive<i64> = 1..=60;
 
 /// One of the keys.
-pub fn key(chance: &mut SmallRng) -> Bytes {
-    Bytes::from(format!("{PREFIX}{:02}", chance.random_range(0..KEYS)))
+pub fn key(rng: &mut SmallRng) -> Bytes {
+    Bytes::from(format!("{PREFIX}{:02}", rng.random_range(0..KEYS)))
 }
 
 /// Everything that begins with `prefix`.
@@ -34,12 +34,12 @@ pub fn prefix(prefix: &str) -> (Bytes, Bytes) {
 }
 
 /// Keys to watch: one, a range, a prefix, or all from one on.
-fn keys(chance: &mut SmallRng) -> (Bytes, Bytes) {
-    let one = key(chance);
-    match chance.random_range(0..10) {
+fn keys(rng: &mut SmallRng) -> (Bytes, Bytes) {
+    let one = key(rng);
+    match rng.random_range(0..10) {
         0..=2 => (one, Bytes::new()),
         3..=4 => {
-            let other = key(chance);
+            let other = key(rng);
             let (from, to) = if one < other {
                 (one, other)
             } else {
@@ -52,36 +52,36 @@ fn keys(chance: &mut SmallRng) -> (Bytes, Bytes) {
         5..=6 => prefix(PREFIX),
         7 => (one, Bytes::from_static(b"\0")),
         8 => (Bytes::from_static(b"\0"), Bytes::from_static(b"\0")),
-        _ => prefix(OTHERS.choose(chance).unwrap_or(&PREFIX)),
+        _ => prefix(OTHERS.choose(rng).unwrap_or(&PREFIX)),
     }
 }
 
 /// One key, from the present or the near past on: what many watchers of a stream ask for.
-pub fn narrow(chance: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
+pub fn narrow(rng: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest {
-        key: key(chance),
-        start_revision: if chance.random_bool(0.5) {
+        key: key(rng),
+        start_revision: if rng.random_bool(0.5) {
             0
         } else {
-            chance.random_range((newest - 200).max(1)..=newest.max(1))
+            rng.random_range((newest - 200).max(1)..=newest.max(1))
         },
-        prev_kv: chance.random_bool(0.3),
+        prev_kv: rng.random_bool(0.3),
         ..Default::default()
     }
 }
 
 /// A watch of any kind, in a store whose newest revision is about `newest`.
-pub fn draw(chance: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
-    let (key, range_end) = keys(chance);
+pub fn draw(rng: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
+    let (key, range_end) = keys(rng);
     let newest = newest.max(1);
-    let start_revision = match chance.random_range(0..20) {
+    let start_revision = match rng.random_range(0..20) {
         0..=6 => 0,
-        7..=11 => chance.random_range((newest - 100).max(1)..=newest),
-        12..=14 => chance.random_range(1..=newest),
+        7..=11 => rng.random_range((newest - 100).max(1)..=newest),
+        12..=14 => rng.random_range(1..=newest),
         15..=16 => 1,
-        _ => newest + chance.random_range(AHEAD),
+        _ => newest + rng.random_range(AHEAD),
     };
-    let filters = match chance.random_range(0..10) {
+    let filters = match rng.random_range(0..10) {
         0 => vec![FilterType::Noput as i32],
         1 => vec![FilterType::Nodelete as i32],
         _ => Vec::new(),
@@ -90,11 +90,11 @@ pub fn draw(chance: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
         key,
         range_end,
         start_revision,
-        progress_notify: chance.random_bool(0.5),
+        progress_notify: rng.random_bool(0.5),
         filters,
-        prev_kv: chance.random_bool(0.5),
+        prev_kv: rng.random_bool(0.5),
         watch_id: 0,
-        fragment: chance.random_bool(0.4),
+        fragment: rng.random_bool(0.4),
     }
 }
 

@@ -1,5 +1,5 @@
-//! Clients that give watchers something to see: single writes, deletions, transactions of many events, and now and then a
-//! revision that is too large for one message.
+//! Writers for the watch workload: puts, deletes, multi-event transactions, and occasionally a revision that exceeds the
+//! message size.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -59,8 +59,8 @@ impl Values {
 
 /// Writes until the load ends.
 pub async fn run(mut context: Context, writer: u32, newest: Newest) {
-    let mut chance = context.chance(&format!("{WORKLOAD}/writer/{writer}"));
-    let member = context.any_member(&mut chance);
+    let mut rng = context.rng(&format!("{WORKLOAD}/writer/{writer}"));
+    let member = context.any_member(&mut rng);
     let mut client = context.client(WORKLOAD, member);
     let mut values = Values { writer, serial: 0 };
     let mut writes = 0;
@@ -69,15 +69,15 @@ pub async fn run(mut context: Context, writer: u32, newest: Newest) {
         let request = if writer == 0 && LARGE_AT.contains(&writes) {
             large(&mut values)
         } else {
-            draw(&mut chance, &mut values)
+            draw(&mut rng, &mut values)
         };
         match client.call(request).await {
             Outcome::Ok(answer) => newest.raise(answer.header().revision),
             Outcome::Failed(_) | Outcome::Unknown(_) => {
-                client.move_to(context.any_member(&mut chance));
+                client.move_to(context.any_member(&mut rng));
             }
         }
-        context.rest(&mut chance).await;
+        context.rest(&mut rng).await;
     }
 }
 
@@ -95,19 +95,19 @@ fn op(request: Op) -> pb::RequestOp {
     }
 }
 
-fn draw(chance: &mut SmallRng, values: &mut Values) -> Request {
-    match chance.random_range(0..10) {
+fn draw(rng: &mut SmallRng, values: &mut Values) -> Request {
+    match rng.random_range(0..10) {
         0..=4 => {
-            let bytes = if chance.random_bool(0.02) { 8192 } else { 0 };
-            put(key(chance), values.next(bytes)).into()
+            let bytes = if rng.random_bool(0.02) { 8192 } else { 0 };
+            put(key(rng), values.next(bytes)).into()
         }
         5..=6 => pb::DeleteRangeRequest {
-            key: key(chance),
+            key: key(rng),
             ..Default::default()
         }
         .into(),
         7 => {
-            let (key, range_end) = spec::prefix(&format!("{PREFIX}{}", chance.random_range(0..2)));
+            let (key, range_end) = spec::prefix(&format!("{PREFIX}{}", rng.random_range(0..2)));
             pb::DeleteRangeRequest {
                 key,
                 range_end,
@@ -115,19 +115,19 @@ fn draw(chance: &mut SmallRng, values: &mut Values) -> Request {
             }
             .into()
         }
-        _ => transaction(chance, values),
+        _ => transaction(rng, values),
     }
 }
 
 /// Puts and deletions of different keys in one revision.
-fn transaction(chance: &mut SmallRng, values: &mut Values) -> Request {
+fn transaction(rng: &mut SmallRng, values: &mut Values) -> Request {
     let mut ops = Vec::new();
     for number in 0..KEYS {
-        if !chance.random_bool(0.4) {
+        if !rng.random_bool(0.4) {
             continue;
         }
         let key = Bytes::from(format!("{PREFIX}{number:02}"));
-        ops.push(op(if chance.random_bool(0.7) {
+        ops.push(op(if rng.random_bool(0.7) {
             Op::RequestPut(put(key, values.next(0)))
         } else {
             Op::RequestDeleteRange(pb::DeleteRangeRequest {
