@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use baton_client::prefix_end;
 use baton_recipes_core::name::{escape, is_reserved};
 use baton_recipes_core::wait_queue::keys::{CANDIDATES, RELEASE_REQUESTS, SEMAPHORES, SESSIONS};
-use baton_recipes_core::{RESERVED, counter, cron, double_barrier, latch, rate_limiter, run_once};
+use baton_recipes_core::{
+    RESERVED, counter, cron, double_barrier, job_queue, latch, rate_limiter, run_once,
+};
 use bytes::Bytes;
 use clap::ValueEnum;
 
@@ -130,7 +132,7 @@ impl Scope {
             Kind::Lock => held(""),
             Kind::Election => [held(""), directory(CANDIDATES, &escape(name))].concat(),
             Kind::Semaphore => held(SEMAPHORES),
-            Kind::Queue => directory("baton.recipes/queue/", name),
+            Kind::Queue => directory(job_queue::PREFIX, name),
             Kind::Barrier => single(""),
             Kind::DoubleBarrier => directory(double_barrier::PREFIX, name),
             Kind::Latch => directory(latch::PREFIX, name),
