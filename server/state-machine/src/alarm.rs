@@ -1,4 +1,4 @@
-//! Alarms: what members have to complain about, and what is refused meanwhile.
+//! Alarms (NOSPACE and CORRUPT), and the requests that are rejected while one is raised.
 
 use std::collections::{BTreeMap, BTreeSet};
 

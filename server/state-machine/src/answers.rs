@@ -1,10 +1,10 @@
-//! What requests were answered that may be sent again: so they take effect once, whichever member is asked the second time.
+//! Request deduplication: stores the responses to retryable requests, so that a retry on any member takes effect only once.
 //!
-//! A request is known by the name that its client gave it. Every member remembers the same answers, in the order in which they
-//! were given, and forgets the first when there are too many.
+//! A request is identified by an ID that its client chose. All members store the same responses in apply order, and evict the oldest
+//! when the table is full.
 //!
-//! Some calls write what depends on what they have read. Sent again, such a call would write something else. So its entry says
-//! what was asked, and has a note. From this and the answer of the entry, any member makes the first answer of the call again.
+//! Some calls compute their write from a read, so a retry would propose a different entry. The entry of such a call therefore
+//! carries the original request and a note, from which, with the entry's response, any member can rebuild the call's first response.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,7 +26,7 @@ const BYTES_MAX: usize = ANSWERS_MAX * ANSWER_BYTES_MAX;
 
 /// Answers that are remembered.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Answers {
+pub(crate) struct DedupTable {
     /// As they are stored. They are numbered, without a gap.
     kept: VecDeque<Bytes>,
     /// How long these are together.
@@ -38,14 +38,14 @@ pub(crate) struct Answers {
 }
 
 /// A request that may be sent again.
-pub(crate) struct Named {
+pub(crate) struct RetryableRequest {
     retry_id: Bytes,
     asked: u32,
     /// That of a call.
     note: Option<Bytes>,
 }
 
-impl Named {
+impl RetryableRequest {
     pub fn of(command: &Command) -> Option<Self> {
         let caller = command.caller.as_ref()?;
         Self::by(caller, || {
@@ -72,7 +72,7 @@ impl Named {
     }
 }
 
-impl Answers {
+impl DedupTable {
     fn stored(&self, retry_id: &Bytes) -> Option<StoredAnswer> {
         let number = self.numbers.get(retry_id)?;
         let place = usize::try_from(number - self.first).ok()?;
@@ -81,7 +81,7 @@ impl Answers {
 
     /// What came of a call, if it took effect.
     pub fn recall(&self, caller: &Caller) -> Result<Option<Remembered>, ApplyError> {
-        let Some(call) = Named::by(caller, || 0) else {
+        let Some(call) = RetryableRequest::by(caller, || 0) else {
             return Ok(None);
         };
         let Some(stored) = self.stored(&call.retry_id) else {
@@ -99,7 +99,7 @@ impl Answers {
 
     /// What the request was answered when it took effect, if it did. One that is sent again as part of a call is another
     /// request: whoever proposed it [recalls](Self::recall) what came of the first.
-    pub fn find(&self, request: &Named) -> Option<Applied> {
+    pub fn find(&self, request: &RetryableRequest) -> Option<Applied> {
         let stored = self.stored(&request.retry_id)?;
         let outcome = match stored.answer {
             _ if stored.asked != request.asked || request.note.is_some() => {
@@ -118,7 +118,12 @@ impl Answers {
     }
 
     /// Remembers an answer that was given at `revision`. Returns the rows that change.
-    pub fn keep(&mut self, request: Named, revision: i64, response: &Response) -> Vec<RowChange> {
+    pub fn keep(
+        &mut self,
+        request: RetryableRequest,
+        revision: i64,
+        response: &Response,
+    ) -> Vec<RowChange> {
         let is_call = request.note.is_some();
         let answer = match response {
             // The call reads again what it compared, and tries once more.
@@ -208,12 +213,12 @@ mod tests {
 
     #[test]
     fn the_first_answers_are_forgotten_first() {
-        let named = |name: &'static str| Named {
+        let named = |name: &'static str| RetryableRequest {
             retry_id: name.into(),
             asked: 0,
             note: None,
         };
-        let mut answers = Answers::default();
+        let mut answers = DedupTable::default();
         let mut rows = BTreeMap::new();
         for (revision, name) in (1..).zip(["a", "b", "c"]) {
             let answer = Response::Put(Default::default());
@@ -228,7 +233,7 @@ mod tests {
         }
         let known = |name| answers.find(&named(name)).map(|first| first.revision);
         assert_eq!(["a", "b", "c"].map(known), [None, Some(2), Some(3)]);
-        let mut restored = Answers::default();
+        let mut restored = DedupTable::default();
         for (key, value) in rows {
             let number = key.strip_prefix(rows::ANSWER).and_then(rows::number_of);
             assert!(restored.take_in(number.unwrap(), value));

@@ -1,4 +1,4 @@
-//! What applying one entry gives back.
+//! The result of applying an entry: response or error, events, effects and changed rows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use baton_proto::log::V2Event;
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
-use crate::entry::Change;
+use crate::changes::Change;
 use crate::{NotHeld, Rev, RowChange, v2};
 
 /// The outcome of one entry.

@@ -1,4 +1,4 @@
-//! Where values are read from that are not in memory.
+//! [`Archive`], the interface for reading values that are not cached in memory.
 
 use baton_proto::mvccpb::KeyValue;
 

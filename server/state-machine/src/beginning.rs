@@ -1,4 +1,4 @@
-//! What a cluster begins with that is made from a backup, beside its keys.
+//! The initial state of a cluster that is restored from a backup, apart from its keys.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,13 @@ use baton_proto::authpb::{Role, User};
 use baton_proto::log::{Membership, StoredAuth};
 use bytes::Bytes;
 
-use crate::auth::name_of;
 use crate::members::Members;
+use crate::rows::name_of;
 use crate::{RowChange, rows};
 
 /// The state without keys.
 #[derive(Clone, Debug, Default)]
-pub struct Beginning {
+pub struct InitialState {
     /// The lowest revision that can be read; 0 without any compaction.
     pub compact_revision: i64,
     /// Times to live in seconds, by the ids of leases.
@@ -29,7 +29,7 @@ pub struct Beginning {
     pub members: Membership,
 }
 
-impl Beginning {
+impl InitialState {
     /// The rows that say so, in the order of their keys.
     pub fn rows(self) -> Vec<RowChange> {
         self.rows_with(&BTreeMap::new(), 0, Vec::new())
@@ -79,3 +79,5 @@ impl Beginning {
         all
     }
 }
+
+pub use InitialState as Beginning; // TEMP-ALIAS

@@ -1,8 +1,86 @@
-//! Changes of a key that newer ones have replaced.
+//! One change of a key, and the delta-encoded list of a key's superseded changes.
 
 use std::collections::VecDeque;
 
-use crate::entry::{Change, Encoded, number};
+use baton_proto::mvccpb::KeyValue;
+use bytes::Bytes;
+use prost::encoding::decode_varint;
+
+use crate::Rev;
+
+/// One change of one key, without its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Change {
+    pub main: i64,
+    pub sub: u32,
+    /// Bytes of its row, key included.
+    pub row_bytes: u32,
+    pub create_revision: i64,
+    /// 0 for a tombstone.
+    pub version: i64,
+    pub lease: i64,
+}
+
+impl Change {
+    pub fn rev(&self) -> Rev {
+        Rev {
+            main: self.main,
+            sub: i64::from(self.sub),
+        }
+    }
+
+    pub fn is_tombstone(&self) -> bool {
+        self.version == 0
+    }
+
+    /// The pair of this change.
+    pub fn pair(&self, key: Bytes, value: Bytes) -> KeyValue {
+        KeyValue {
+            key,
+            create_revision: self.create_revision,
+            mod_revision: self.main,
+            version: self.version,
+            value,
+            lease: self.lease,
+        }
+    }
+}
+
+/// Number of varints that encode a [`Change`].
+pub(crate) const NUMBERS: usize = 6;
+
+/// A stack buffer of varints. prost's encoder would cost a seventh of the time to load the keys.
+pub(crate) struct Encoded {
+    bytes: [u8; 10 * NUMBERS],
+    len: usize,
+}
+
+impl Default for Encoded {
+    fn default() -> Self {
+        let bytes = [0; 10 * NUMBERS];
+        Self { bytes, len: 0 }
+    }
+}
+
+impl Encoded {
+    pub fn add(&mut self, mut number: u64) {
+        while number >= 0x80 {
+            self.bytes[self.len] = number as u8 | 0x80;
+            self.len += 1;
+            number >>= 7;
+        }
+        self.bytes[self.len] = number as u8;
+        self.len += 1;
+    }
+
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes[..self.len]
+    }
+}
+
+pub(crate) fn number(bytes: &mut &[u8]) -> u64 {
+    decode_varint(bytes).expect("encoded above")
+}
 
 /// Changes that are decoded one after the other to find one of them.
 const RUN: u32 = 64;

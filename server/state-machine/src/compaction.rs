@@ -1,4 +1,4 @@
-//! Removing what compaction made unreadable, in pieces.
+//! Incremental removal of compacted revisions from the index.
 
 use bytes::Bytes;
 

@@ -1,4 +1,4 @@
-//! Copies of many keys and values.
+//! An arena for copying many small keys and values with few allocations.
 
 use bytes::{Bytes, BytesMut};
 
@@ -9,13 +9,13 @@ const PIECE_MAX: usize = 32 << 10;
 /// Makes copies that share pieces of memory, because asking for memory for each takes longer than copying. A piece goes with the
 /// last copy in it, so they are for what goes together.
 #[derive(Debug, Default)]
-pub struct Copies {
+pub struct Arena {
     piece: BytesMut,
     /// Bytes of the last piece.
     len: usize,
 }
 
-impl Copies {
+impl Arena {
     /// A copy.
     pub fn of(&mut self, bytes: &[u8]) -> Bytes {
         if bytes.len() > PIECE_MAX / 8 {
@@ -29,3 +29,5 @@ impl Copies {
         self.piece.split().freeze()
     }
 }
+
+pub use Arena as Copies; // TEMP-ALIAS

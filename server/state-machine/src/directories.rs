@@ -1,12 +1,10 @@
-//! Live keys by the order in which they were created, one directory at a time.
+//! A secondary index of live keys by directory and create revision.
 //!
-//! The directory of a key is what it begins with, up to and including its last `/`; keys without one
-//! are in none and not listed here. Whoever waits in line for a lock or an election has a key under its
-//! name, and asks which of the keys there was created first, or last before its own. Sorting a range
-//! answers that by visiting all of them; here the order is kept.
+//! A key's directory is its prefix up to and including the last `/`; keys without one are not indexed. Every waiter of a lock or an
+//! election has a key in the directory of that name, and looks up the oldest key there or its own predecessor. This index serves
+//! both lookups without scanning and sorting the range.
 //!
-//! A range that covers whole directories is one of a prefix that ends in `/`: `[a/b/, a/b0)` is the
-//! directory `a/b/` and those below it.
+//! The range of a prefix that ends in `/` covers whole directories: `[a/b/, a/b0)` is `a/b/` and its subdirectories.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How many keys a command concerns, so that whoever applies it knows beforehand whether it takes long.
+//! Estimates how many keys a command visits, so that the apply loop can recognize heavy entries in advance.
 
 use baton_proto::etcdserverpb::compare::CompareTarget;
 use baton_proto::etcdserverpb::request_op::Request;

@@ -1,51 +1,11 @@
-//! A key with all its changes that are still readable.
+//! The index entry of a key: its newest change, its cached value and its uncompacted history.
 
-use baton_proto::mvccpb::KeyValue;
 use bytes::{Buf, Bytes};
-use prost::encoding::decode_varint;
 
-use crate::changes::Changes;
+use crate::Archive;
+use crate::changes::{Change, Changes, Encoded, NUMBERS, number};
 use crate::planted::{Mutant, planted};
 use crate::sorted::Item;
-use crate::{Archive, Rev};
-
-/// One change of one key, without its value.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Change {
-    pub main: i64,
-    pub sub: u32,
-    /// Bytes of its row, key included.
-    pub row_bytes: u32,
-    pub create_revision: i64,
-    /// 0 for a tombstone.
-    pub version: i64,
-    pub lease: i64,
-}
-
-impl Change {
-    pub fn rev(&self) -> Rev {
-        Rev {
-            main: self.main,
-            sub: i64::from(self.sub),
-        }
-    }
-
-    pub fn is_tombstone(&self) -> bool {
-        self.version == 0
-    }
-
-    /// The pair of this change.
-    pub fn pair(&self, key: Bytes, value: Bytes) -> KeyValue {
-        KeyValue {
-            key,
-            create_revision: self.create_revision,
-            mod_revision: self.main,
-            version: self.version,
-            value,
-            lease: self.lease,
-        }
-    }
-}
 
 /// A key, its newest change and, unless only the archive has it, its value, in one piece of memory:
 ///
@@ -65,8 +25,6 @@ impl PartialEq for Newest {
         self.key() == other.key() && change == other_change && may_be_equal
     }
 }
-
-const NUMBERS: usize = 6;
 
 impl Newest {
     fn new(key: &[u8], change: &Change, value: Option<&[u8]>) -> Self {
@@ -139,39 +97,6 @@ impl Newest {
         };
         (change, value)
     }
-}
-
-/// Numbers, each in as few bytes as it needs. (prost's own encoder took a seventh of the time in which keys are loaded.)
-pub(crate) struct Encoded {
-    bytes: [u8; 10 * NUMBERS],
-    len: usize,
-}
-
-impl Default for Encoded {
-    fn default() -> Self {
-        let bytes = [0; 10 * NUMBERS];
-        Self { bytes, len: 0 }
-    }
-}
-
-impl Encoded {
-    pub fn add(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.bytes[self.len] = number as u8 | 0x80;
-            self.len += 1;
-            number >>= 7;
-        }
-        self.bytes[self.len] = number as u8;
-        self.len += 1;
-    }
-
-    pub fn bytes(&self) -> &[u8] {
-        &self.bytes[..self.len]
-    }
-}
-
-pub(crate) fn number(bytes: &mut &[u8]) -> u64 {
-    decode_varint(bytes).expect("encoded above")
 }
 
 /// A key's changes. There may be many millions of them, so each is as small as it can be.

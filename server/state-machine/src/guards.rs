@@ -1,11 +1,11 @@
-//! Guards: whoever changes a key under a prefix has to hold a lock.
+//! Write guards: only the holder of a lock may change keys under a guarded prefix.
 //!
-//! A request shows that by the fencing token of its hold, which comes with it, or by a condition of its transaction: that the
-//! key of the hold was created at its create revision. Both count only if that is who holds the lock *when the entry is
-//! applied*. So a holder that was suspended, and lost the lock meanwhile, changes nothing any more, by whatever client.
+//! A request proves that it holds the lock either with a fencing token or with a transaction condition on the create revision of the
+//! holder's key. The proof is checked *when the entry is applied*, so a holder that was paused and lost the lock cannot write,
+//! whichever client it uses.
 //!
-//! The end of a lease removes its keys in any case: whoever bound them to it wanted that, and had to hold the lock then. What a
-//! member does by itself is not asked for either.
+//! Lease expiry and revocation always delete the attached keys, because attaching them required the lock. A member's internal writes
+//! are exempt as well.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

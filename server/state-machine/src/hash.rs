@@ -1,11 +1,11 @@
-//! The hash that tells whether two members hold the same.
+//! etcd's `HashKV`: a hash of the MVCC store for comparing members.
 
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::copies::Copies;
-use crate::entry::Change;
+use crate::changes::Change;
+use crate::copies::Arena;
 use crate::index::visit;
 use crate::key_range::KeyRange;
 use crate::{Archive, State, rows};
@@ -28,7 +28,7 @@ pub struct HashScan {
     compact_revision: i64,
     after: Option<Bytes>,
     found: Vec<Hashed>,
-    copies: Copies,
+    copies: Arena,
     /// How many of them are hashed, in revision order.
     hashed: usize,
     hash: u32,
@@ -49,7 +49,7 @@ impl HashScan {
             compact_revision,
             after: None,
             found: Vec::new(),
-            copies: Copies::default(),
+            copies: Arena::default(),
             hashed: 0,
             hash: crc32c::crc32c(b"key"),
         }

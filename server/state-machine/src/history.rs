@@ -1,8 +1,8 @@
-//! What happened to a range of keys, for watches that begin in the past.
+//! Scans the past events of a key range, for watches that start at an old revision.
 
 use bytes::Bytes;
 
-use crate::copies::Copies;
+use crate::copies::Arena;
 use crate::index::visit;
 use crate::key_range::KeyRange;
 use crate::{EventKind, Rev, State};
@@ -30,7 +30,7 @@ pub struct HistoryScan {
     compact_revision: i64,
     after: Option<Bytes>,
     found: Vec<PastEvent>,
-    copies: Copies,
+    copies: Arena,
 }
 
 impl HistoryScan {
@@ -42,7 +42,7 @@ impl HistoryScan {
             compact_revision,
             after: None,
             found: Vec::new(),
-            copies: Copies::default(),
+            copies: Arena::default(),
         }
     }
 

@@ -1,7 +1,7 @@
-//! Every key, with all its changes that are still readable.
+//! The in-memory MVCC index: every key with its uncompacted changes.
 //!
-//! A key lives in generations: a put begins one, a delete ends it with a tombstone, and the next put
-//! begins another, counting versions from 1 again. All of them stand in one list, oldest first:
+//! A key has generations: a put starts one, a delete ends it with a tombstone, and the next put starts another at version 1. All
+//! generations share one list, oldest first:
 //!
 //! ```text
 //! put@2 put@5 del@7 put@9      versions 1 2 - 1, created 2 2 - 9
@@ -12,11 +12,11 @@
 //! compact 8 -> put@9
 //! ```
 //!
-//! The newest value stays in memory, if there is [room](crate::values); of older changes only what finds, filters and orders
-//! them.
+//! The newest value stays in memory if the [cache](crate::values) has room. Older changes keep only the metadata needed to find,
+//! filter and sort them.
 //!
-//! Deleted keys are kept apart until compaction removes them: a queue whose jobs are done has many of them, and who reads what
-//! there is now would have to pass them all.
+//! Deleted keys are stored separately until compaction removes them. A drained job queue has many, and reads at the current revision
+//! would otherwise have to skip them all.
 
 use std::iter;
 use std::ops::Bound;
@@ -25,10 +25,11 @@ use baton_proto::etcdserverpb::PutRequest;
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
+use crate::changes::Change;
 use crate::directories::{Covering, Directories, Listing};
-use crate::entry::{Change, KeyEntry, Visible, with_value};
+use crate::entry::{KeyEntry, Visible, with_value};
 use crate::key_range::KeyRange;
-use crate::sorted::{Place, Sorted};
+use crate::sorted::{Slot, Sorted};
 use crate::values::Values;
 use crate::{Archive, Event, EventKind, Previous, Rev, RowChange, rows};
 
@@ -107,11 +108,11 @@ fn insert(keys: &mut Keys, entry: KeyEntry) {
 }
 
 /// Where the first key is that is not below a lower bound.
-fn start(keys: &Keys, bound: Bound<&[u8]>) -> Place {
+fn start(keys: &Keys, bound: Bound<&[u8]>) -> Slot {
     match bound {
-        Bound::Unbounded => Place::START,
+        Bound::Unbounded => Slot::START,
         Bound::Included(key) => keys.search(key).unwrap_or_else(|place| place),
-        Bound::Excluded(key) => keys.search(key).map_or_else(|place| place, Place::behind),
+        Bound::Excluded(key) => keys.search(key).map_or_else(|place| place, Slot::behind),
     }
 }
 

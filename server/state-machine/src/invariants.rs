@@ -1,10 +1,11 @@
-//! What is true of the state between any two entries.
+//! A full check of the invariants that hold between any two entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::entry::{Change, KeyEntry};
+use crate::changes::Change;
+use crate::entry::KeyEntry;
 use crate::index::Size;
 use crate::{KeyRange, State};
 

@@ -1,4 +1,4 @@
-//! Which keys a request means.
+//! Key ranges, as etcd's `key` and `range_end` define them.
 
 use std::ops::Bound;
 
@@ -8,11 +8,11 @@ use bytes::Bytes;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
     start: Bytes,
-    end: End,
+    end: UpperBound,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum End {
+enum UpperBound {
     /// Only `start`.
     Single,
     /// Everything from `start` on.
@@ -26,9 +26,9 @@ impl KeyRange {
     /// byte everything from `key` on. An end that is not above `key` makes an empty range.
     pub fn new(key: Bytes, range_end: Bytes) -> Self {
         let end = match &range_end[..] {
-            [] => End::Single,
-            [0] => End::Unbounded,
-            _ => End::Before(range_end),
+            [] => UpperBound::Single,
+            [0] => UpperBound::Unbounded,
+            _ => UpperBound::Before(range_end),
         };
         KeyRange { start: key, end }
     }
@@ -37,7 +37,7 @@ impl KeyRange {
     pub fn all() -> Self {
         KeyRange {
             start: Bytes::new(),
-            end: End::Unbounded,
+            end: UpperBound::Unbounded,
         }
     }
 
@@ -45,16 +45,16 @@ impl KeyRange {
     pub fn directory(name: &[u8]) -> Self {
         KeyRange {
             start: [name, b"/"].concat().into(),
-            end: End::Before([name, &[b'/' + 1]].concat().into()),
+            end: UpperBound::Before([name, &[b'/' + 1]].concat().into()),
         }
     }
 
     /// The `key` and `range_end` that spell it.
     pub fn bounds_on_wire(&self) -> (Bytes, Bytes) {
         let end = match &self.end {
-            End::Single => Bytes::new(),
-            End::Unbounded => Bytes::from_static(&[0]),
-            End::Before(end) => end.clone(),
+            UpperBound::Single => Bytes::new(),
+            UpperBound::Unbounded => Bytes::from_static(&[0]),
+            UpperBound::Before(end) => end.clone(),
         };
         (self.start.clone(), end)
     }
@@ -67,39 +67,39 @@ impl KeyRange {
     /// The key before which it ends, if it is an interval.
     pub(crate) fn end(&self) -> Option<&[u8]> {
         match &self.end {
-            End::Before(end) => Some(end),
-            End::Single | End::Unbounded => None,
+            UpperBound::Before(end) => Some(end),
+            UpperBound::Single | UpperBound::Unbounded => None,
         }
     }
 
     /// Whether `key` is in it.
     pub fn contains(&self, key: &[u8]) -> bool {
         match &self.end {
-            End::Single => key == self.start,
-            End::Unbounded => key >= &self.start[..],
-            End::Before(end) => key >= &self.start[..] && key < &end[..],
+            UpperBound::Single => key == self.start,
+            UpperBound::Unbounded => key >= &self.start[..],
+            UpperBound::Before(end) => key >= &self.start[..] && key < &end[..],
         }
     }
 
     /// Whether it means one key by name.
     pub fn is_single(&self) -> bool {
-        self.end == End::Single
+        self.end == UpperBound::Single
     }
 
     /// Whether no key can be in it.
     pub fn is_empty(&self) -> bool {
-        matches!(&self.end, End::Before(end) if *end <= self.start)
+        matches!(&self.end, UpperBound::Before(end) if *end <= self.start)
     }
 
     /// Whether it has no upper end.
     pub fn is_unbounded(&self) -> bool {
-        self.end == End::Unbounded
+        self.end == UpperBound::Unbounded
     }
 
     /// Whether it holds exactly the keys that begin with `start`, and `start` ends in `/`.
     pub(crate) fn is_directory(&self) -> bool {
         match (&self.end, self.start.split_last()) {
-            (End::Before(end), Some((b'/', parents))) => {
+            (UpperBound::Before(end), Some((b'/', parents))) => {
                 end.split_last() == Some((&(b'/' + 1), parents))
             }
             _ => false,
@@ -116,11 +116,11 @@ impl KeyRange {
             None => Bound::Included(&self.start[..]),
         };
         let high = match &self.end {
-            End::Single => Bound::Included(&self.start[..]),
-            End::Unbounded => Bound::Unbounded,
+            UpperBound::Single => Bound::Included(&self.start[..]),
+            UpperBound::Unbounded => Bound::Unbounded,
             // An inverted interval would be a panic in the map; the empty one at `start` is not.
-            End::Before(end) if *end <= self.start => Bound::Excluded(&self.start[..]),
-            End::Before(end) => Bound::Excluded(&end[..]),
+            UpperBound::Before(end) if *end <= self.start => Bound::Excluded(&self.start[..]),
+            UpperBound::Before(end) => Bound::Excluded(&end[..]),
         };
         (low, high)
     }

@@ -1,4 +1,4 @@
-//! Leases and the keys attached to them. Deadlines are not here: time belongs to the leader.
+//! The replicated lease table and the keys attached to each lease. Deadlines are kept by the leader's lessor.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Building the state from its rows.
+//! Rebuilds the state from the rows of the state store or of a snapshot.
 
 use baton_proto::authpb::{Role, User};
 use baton_proto::log::{StoredAuth, StoredHold, StoredLease, StoredMember};
@@ -6,10 +6,10 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
 
-use crate::auth::name_of;
-use crate::entry::Change;
+use crate::changes::Change;
 use crate::planted::{Mutant, planted};
-use crate::restoring::Restoring;
+use crate::restoring::IndexBuilder;
+use crate::rows::name_of;
 use crate::{Rev, RowChange, State, Table, ValuesKept, rows, v2};
 
 /// The rows are not those of a state.
@@ -47,7 +47,7 @@ pub enum LoadError {
 #[derive(Debug, Default)]
 pub struct Loading {
     state: State,
-    keys: Restoring,
+    keys: IndexBuilder,
     last: Option<Rev>,
     has_meta: bool,
 }
@@ -56,7 +56,7 @@ impl Loading {
     /// Of a state that keeps no more values in memory. The default keeps all.
     pub fn keeping(values: ValuesKept) -> Self {
         Self {
-            keys: Restoring::keeping(values),
+            keys: IndexBuilder::keeping(values),
             ..Self::default()
         }
     }

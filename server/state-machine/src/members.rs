@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, and what each member says of itself.
+//! The replicated member list, with the attributes that each member publishes.
 
 use std::collections::BTreeMap;
 

@@ -1,7 +1,7 @@
-//! Bugs that are planted on purpose, to see that tests find them.
+//! Mutants: deliberate bugs that prove that the tests detect real ones.
 //!
-//! A build has them only with the feature `planted`; in every other [`planted`] is a constant `false` and nothing
-//! of what it guards is left. One at a time is in effect, chosen by [`plant`].
+//! They exist only with the feature `planted`. Otherwise [`planted`] is a constant `false` and the code behind it is compiled out.
+//! [`plant`] activates one mutant at a time.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Reading a range of keys at one revision, in pieces.
+//! Incremental range reads at a fixed revision.
 
 use std::cmp::Ordering;
 use std::vec;
@@ -7,8 +7,9 @@ use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use baton_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use bytes::Bytes;
 
-use crate::copies::Copies;
-use crate::entry::{Change, KeyEntry, Visible};
+use crate::changes::Change;
+use crate::copies::Arena;
+use crate::entry::{KeyEntry, Visible};
 use crate::index::Index;
 use crate::key_range::KeyRange;
 use crate::{Archive, State};
@@ -34,7 +35,7 @@ pub struct RangeScan {
     keep: Keep,
     order: Order,
     picks: Vec<Pick>,
-    copies: Copies,
+    copies: Arena,
     /// The last pick worth keeping, once there are enough of them.
     worst: Option<Pick>,
     /// Whether there is more than the limit allows; known once the picks are those of the answer, in its order.
@@ -123,7 +124,7 @@ impl RangeScan {
             keep: Keep::of(request, order),
             order,
             picks: Vec::new(),
-            copies: Copies::default(),
+            copies: Arena::default(),
             worst: None,
             more: None,
             missing: None,

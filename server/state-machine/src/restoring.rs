@@ -1,6 +1,6 @@
-//! The index as it is read back from the state store.
+//! Bulk-loads the MVCC index from the state store.
 //!
-//! A million keys that are put in order at once take a fraction of the time that each would take to find its place.
+//! Sorting a million keys once takes a fraction of the time of inserting them one by one.
 
 #[allow(
     clippy::disallowed_types,
@@ -11,8 +11,9 @@ use std::hash::{BuildHasherDefault, DefaultHasher, Hasher};
 
 use bytes::Bytes;
 
+use crate::changes::Change;
 use crate::directories::Listing;
-use crate::entry::{Change, KeyEntry};
+use crate::entry::KeyEntry;
 use crate::index::{Index, Size};
 use crate::sorted::Sorted;
 use crate::values::{Values, ValuesKept};
@@ -21,7 +22,7 @@ use crate::values::{Values, ValuesKept};
 const FETCHED: usize = 32;
 
 #[derive(Debug, Default)]
-pub(crate) struct Restoring {
+pub(crate) struct IndexBuilder {
     /// In the order in which their oldest changes were made.
     entries: Vec<KeyEntry>,
     /// Of as many of them as were needed: a key that is new needs no search.
@@ -33,7 +34,7 @@ pub(crate) struct Restoring {
     shared: usize,
 }
 
-impl Restoring {
+impl IndexBuilder {
     pub fn keeping(values: ValuesKept) -> Self {
         Self {
             values: Values::new(values),
@@ -130,13 +131,13 @@ impl Restoring {
     clippy::disallowed_types,
     reason = "nobody goes through it in its order"
 )]
-type Places = HashMap<u64, usize, BuildHasherDefault<AsItIs>>;
+type Places = HashMap<u64, usize, BuildHasherDefault<IdentityHasher>>;
 
 /// Hashes what is a hash already.
 #[derive(Debug, Default)]
-struct AsItIs(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for AsItIs {
+impl Hasher for IdentityHasher {
     fn write(&mut self, _: &[u8]) {
         unreachable!("only numbers are hashed")
     }

@@ -1,4 +1,4 @@
-//! One revision in the making.
+//! Builds the next revision from the puts and deletes of one entry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

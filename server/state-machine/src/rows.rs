@@ -1,4 +1,4 @@
-//! How the state is spelled in the rows of the state store.
+//! The row encoding of the state in the state store.
 //!
 //! | Table | Key | Value |
 //! |---|---|---|
@@ -28,7 +28,6 @@ use bytes::Bytes;
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use crate::auth::name_of;
 use crate::{Rev, RowChange, Table};
 
 /// Bytes of a revision key, without the mark of a tombstone.
@@ -270,6 +269,11 @@ pub(crate) fn compact_revision(revision: i64) -> RowChange {
         key: Bytes::from_static(COMPACT),
         value: Some(Bytes::copy_from_slice(&revision.to_be_bytes())),
     }
+}
+
+/// Decodes the name of a user or role.
+pub(crate) fn name_of(name: &Bytes) -> String {
+    String::from_utf8_lossy(name).into_owned()
 }
 
 #[cfg(test)]

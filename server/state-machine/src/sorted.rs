@@ -1,9 +1,9 @@
-//! Items in the order of their keys, of which there may be many millions.
+//! A compact sorted collection for many millions of items.
 //!
-//! They stand in blocks. In a `BTreeMap` whose keys come in their order, nodes stay half empty, and so take twice the memory.
+//! Items are stored in blocks. A `BTreeMap` that is filled in key order leaves its nodes half empty and takes twice the memory.
 //!
-//! Where an item has its key elsewhere in memory, looking at the key takes longer than all else. So each block has a [`Mark`],
-//! by which an item is found with a look at one key or two.
+//! If an item's key is behind a pointer, the cache miss dominates a lookup. Each block therefore has a [`Mark`], which narrows a
+//! search to one or two key comparisons.
 
 use smallvec::SmallVec;
 
@@ -122,17 +122,17 @@ impl Mark {
 
 /// Where an item is, or where one would go. It holds until the next change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(crate) struct Slot {
     block: usize,
     at: usize,
 }
 
-impl Place {
-    pub const START: Self = Place { block: 0, at: 0 };
+impl Slot {
+    pub const START: Self = Slot { block: 0, at: 0 };
 
     /// Behind the item that is here.
     pub fn behind(self) -> Self {
-        Place {
+        Slot {
             at: self.at + 1,
             ..self
         }
@@ -169,39 +169,39 @@ impl<T: Item> Sorted<T> {
     }
 
     /// Behind all items.
-    pub fn end(&self) -> Place {
+    pub fn end(&self) -> Slot {
         match self.blocks.last() {
-            Some(last) => Place {
+            Some(last) => Slot {
                 block: self.blocks.len() - 1,
                 at: last.len(),
             },
-            None => Place::START,
+            None => Slot::START,
         }
     }
 
     /// The place of the item with this key, or else the one where it would go.
-    pub fn search(&self, key: &[u8]) -> Result<Place, Place> {
+    pub fn search(&self, key: &[u8]) -> Result<Slot, Slot> {
         let behind = match T::IS_FAR {
             true => self.marks.partition_point(|mark| mark.from[..] <= *key),
             false => self.blocks.partition_point(|b| b[0].key() <= key),
         };
         let block = behind.saturating_sub(1);
         let Some(items) = self.blocks.get(block) else {
-            return Err(Place::START);
+            return Err(Slot::START);
         };
         let found = match self.marks.get(block) {
             Some(mark) => mark.search(items, key),
             None => items.binary_search_by(|item| item.key().cmp(key)),
         };
-        let place = |at| Place { block, at };
+        let place = |at| Slot { block, at };
         found.map(place).map_err(place)
     }
 
-    pub fn get(&self, place: Place) -> &T {
+    pub fn get(&self, place: Slot) -> &T {
         &self.blocks[place.block][place.at]
     }
 
-    pub fn get_mut(&mut self, place: Place) -> &mut T {
+    pub fn get_mut(&mut self, place: Slot) -> &mut T {
         &mut self.blocks[place.block][place.at]
     }
 
@@ -214,7 +214,7 @@ impl<T: Item> Sorted<T> {
     }
 
     /// Puts an item where [`search`](Self::search) found that it would go.
-    pub fn insert(&mut self, place: Place, item: T) {
+    pub fn insert(&mut self, place: Slot, item: T) {
         self.len += 1;
         let Some(block) = self.blocks.get_mut(place.block) else {
             // Room for more would be wasted on those that never have a second one.
@@ -240,7 +240,7 @@ impl<T: Item> Sorted<T> {
     }
 
     /// What is too much for a block goes to one beside it, or half of it to a new one.
-    fn insert_into_full(&mut self, Place { block, at }: Place, item: T) {
+    fn insert_into_full(&mut self, Slot { block, at }: Slot, item: T) {
         let room = |block: usize| self.blocks.get(block).map_or(0, |it| BLOCK - it.len());
         let (before, behind) = (block.checked_sub(1).map_or(0, room), room(block + 1));
         if behind < ROOM_MIN && before >= ROOM_MIN {
@@ -282,7 +282,7 @@ impl<T: Item> Sorted<T> {
         two.expect("whoever asks has seen both")
     }
 
-    pub fn remove(&mut self, place: Place) -> T {
+    pub fn remove(&mut self, place: Slot) -> T {
         let block = &mut self.blocks[place.block];
         let item = block.remove(place.at);
         if let Some(mark) = self.marks.get_mut(place.block) {
@@ -326,7 +326,7 @@ impl<T: Item> Sorted<T> {
     }
 
     /// The items from one place up to another.
-    pub fn between(&self, from: Place, to: Place) -> impl DoubleEndedIterator<Item = &T> {
+    pub fn between(&self, from: Slot, to: Slot) -> impl DoubleEndedIterator<Item = &T> {
         let to = to.max(from);
         let blocks = self.blocks.get(from.block..=to.block).unwrap_or_default();
         let last = to.block - from.block;
@@ -338,7 +338,7 @@ impl<T: Item> Sorted<T> {
     }
 
     /// All items from a place on.
-    pub fn iter_mut_from(&mut self, from: Place) -> impl Iterator<Item = &mut T> {
+    pub fn iter_mut_from(&mut self, from: Slot) -> impl Iterator<Item = &mut T> {
         let blocks = self.blocks.get_mut(from.block..).unwrap_or_default();
         blocks
             .iter_mut()

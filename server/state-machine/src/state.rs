@@ -1,4 +1,4 @@
-//! The state and its one entrance.
+//! [`State`], the replicated state machine, and the dispatch of the commands that change it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use baton_proto::log::{
 use bytes::Bytes;
 
 use crate::alarm::Alarms;
-use crate::answers::{Answers, Named};
+use crate::answers::{DedupTable, RetryableRequest};
 use crate::archive::{Answering, NoArchive};
 use crate::auth::Auth;
 use crate::guards::Guards;
@@ -47,7 +47,7 @@ pub struct State {
     pub(crate) auth: Auth,
     pub(crate) guards: Guards,
     pub(crate) holds: Holds,
-    pub(crate) answers: Answers,
+    pub(crate) answers: DedupTable,
     pub(crate) v2: v2::Tree,
 }
 
@@ -70,7 +70,7 @@ impl State {
             auth: Auth::default(),
             guards: Guards::default(),
             holds: Holds::default(),
-            answers: Answers::default(),
+            answers: DedupTable::default(),
             v2: v2::Tree::default(),
         }
     }
@@ -107,7 +107,7 @@ impl State {
         if let Err(refusal) = self.admit(command) {
             return self.applied(Err(refusal), changes);
         }
-        let named = Named::of(command);
+        let named = RetryableRequest::of(command);
         if let Some(first) = named.as_ref().and_then(|named| self.answers.find(named)) {
             return first;
         }

@@ -1,4 +1,4 @@
-//! Transactions: conditions on the state before, then one branch, all of it or nothing.
+//! Transactions: evaluates the conditions against the prior state, then applies one branch atomically.
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::request_op::Request;

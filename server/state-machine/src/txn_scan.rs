@@ -1,4 +1,4 @@
-//! A transaction of ranges only, read in pieces.
+//! Incremental evaluation of read-only transactions.
 
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::response_op::Response;

@@ -1,7 +1,7 @@
-//! Which values stay in memory.
+//! The in-memory value cache and its eviction.
 //!
-//! Where there are too many, a hand goes round all keys, and leaves the long values it meets to the archive. So nothing has to be
-//! kept of the order in which they were written, and a value that is written often is back soon.
+//! When the cache is over its limit, a clock hand sweeps the keys and evicts the large values it passes, which are then read from the
+//! archive. This needs no recency list, and a frequently written value returns with its next write.
 
 use bytes::Bytes;
 

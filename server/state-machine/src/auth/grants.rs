@@ -1,4 +1,4 @@
-//! Which keys somebody may read and write.
+//! Key range permissions of roles and callers.
 
 use std::collections::BTreeMap;
 

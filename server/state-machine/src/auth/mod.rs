@@ -1,4 +1,4 @@
-//! Users, roles, and what they may do.
+//! Replicated authentication state: users, roles and permissions.
 
 mod grants;
 mod needs;
@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use baton_proto::authpb::{Permission, User, UserAddOptions};
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{AssignToken, Caller, StoredAuth};
-use bytes::Bytes;
 
 pub use grants::{Access, Rights};
 pub(crate) use grants::{Role, is_range};
@@ -347,7 +346,7 @@ impl Auth {
 
     fn put_user(&mut self, user: User, changes: &mut Changes) {
         changes.rows.push(rows::user(&user));
-        self.users.insert(name_of(&user.name), user);
+        self.users.insert(rows::name_of(&user.name), user);
     }
 
     fn put_role(&mut self, name: &str, permissions: Vec<Permission>, changes: &mut Changes) {
@@ -365,9 +364,4 @@ impl Auth {
 /// Whether a user can only be known by a certificate.
 pub fn has_no_password(user: &User) -> bool {
     matches!(user.options, Some(UserAddOptions { no_password: true }))
-}
-
-/// A name as it was given: text.
-pub(crate) fn name_of(name: &Bytes) -> String {
-    String::from_utf8_lossy(name).into_owned()
 }

@@ -1,4 +1,4 @@
-//! What each change does.
+//! The write operations of the v2 store.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! The last events, for those who ask what happened since.
+//! The recent events of the v2 store, for watches that start at an old index.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

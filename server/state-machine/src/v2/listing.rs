@@ -1,4 +1,4 @@
-//! Reading the tree.
+//! Incremental reads of v2 nodes and directories.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;

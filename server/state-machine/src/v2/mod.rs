@@ -1,7 +1,7 @@
-//! The keys of etcd's v2 API: a tree of files and directories, apart from the keys of v3 and with an index of its own.
+//! The store of etcd's v2 API: a tree of files and directories, separate from the v3 keys and with its own index.
 //!
-//! Each change adds one to the index and one event to the [history]. What expires is removed by an entry of the leader
-//! ([`V2Expire`]), so nothing here asks for the time.
+//! Each change increments the index and appends an event to the [history]. The leader proposes expiries ([`V2Expire`]), so this
+//! module reads no clock.
 //!
 //! | Table | Key | Value |
 //! |---|---|---|

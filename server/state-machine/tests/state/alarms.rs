@@ -1,4 +1,4 @@
-//! Alarms and what they refuse.
+//! Tests of alarms and the requests that they reject.
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, TxnRequest};

@@ -1,4 +1,4 @@
-//! Requests that are sent again take effect once.
+//! Tests of request deduplication.
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::command::Op;

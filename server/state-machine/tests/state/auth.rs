@@ -1,4 +1,4 @@
-//! Users and roles, and that nobody reads or changes what their roles don't give.
+//! Tests of users, roles and permission checks.
 
 use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type::{self, Read, Readwrite, Write};

@@ -1,4 +1,4 @@
-//! Compaction: what can be read afterwards, and what is removed.
+//! Tests of compaction: which revisions stay readable and which rows are removed.
 
 use baton_state_machine::{ApplyError, CompactCursor, Effect, EventKind, KeyRange, Table};
 

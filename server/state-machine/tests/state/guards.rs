@@ -1,4 +1,4 @@
-//! Guards: under their prefixes, only the holder of a lock writes.
+//! Tests of write guards.
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};

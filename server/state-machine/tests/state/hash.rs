@@ -1,5 +1,4 @@
-//! The hash over everything readable. The expected numbers were read from an etcd 3.4 that was given the same
-//! requests.
+//! Tests of `HashKV`. The expected hashes come from an etcd 3.4 that received the same requests.
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_state_machine::{ApplyError, HashKv};

@@ -1,4 +1,4 @@
-//! Who held which lock, and when.
+//! Tests of the lock hold history.
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::stored_hold::End;

@@ -1,4 +1,4 @@
-//! Leases, as far as they are replicated.
+//! Tests of the replicated lease table.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Building the state from its rows.
+//! Tests of rebuilding the state from its rows.
 
 use std::iter::repeat;
 

@@ -1,4 +1,4 @@
-//! What the replicated state promises, rule by rule, and against a reference model.
+//! Tests of the state machine, rule by rule and against a reference model.
 
 mod alarms;
 mod answers;

@@ -1,4 +1,4 @@
-//! Members: what raft says of them and what they say of themselves.
+//! Tests of the member list: Raft membership and published attributes.
 
 use baton_proto::etcdserverpb::AlarmType;
 use baton_proto::log::{DataDiffers, Membership, Node, Publish, membership::Voters};

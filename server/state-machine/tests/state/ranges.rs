@@ -1,4 +1,4 @@
-//! Reading ranges: limits, counts, orders, filters, old revisions.
+//! Tests of range reads: limits, counts, sorting, filters and old revisions.
 
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};

@@ -1,5 +1,5 @@
-//! The state against a model too simple to be wrong: a list of every change ever made. Whatever is
-//! read is found by replaying the list, and a transaction that fails is a copy thrown away.
+//! Compares the state machine with a naive reference model: a list of every change. The model serves a read by replaying the list, and
+//! rolls a transaction back by discarding a copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Transactions.
+//! Tests of transactions.
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::request_op::Request;

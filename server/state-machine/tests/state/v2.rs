@@ -1,4 +1,4 @@
-//! The keys of etcd's v2 API. What each request answers is in the server's tests.
+//! Tests of the v2 store. The server's tests cover the responses of the v2 API.
 
 use baton_proto::log::command::Op;
 use baton_proto::log::{Command, V2Action, V2Change, V2Expire};

@@ -1,4 +1,4 @@
-//! What it costs to stand in a line, by the number of those who stand in it.
+//! Tests of how the cost of wait queue operations scales with the number of waiters.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};

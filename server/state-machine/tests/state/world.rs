@@ -1,4 +1,4 @@
-//! A state with the rows it wrote, as the server keeps them, and short words for requests.
+//! Test fixture: a state with its stored rows, and request builders.
 
 use std::collections::BTreeMap;
 

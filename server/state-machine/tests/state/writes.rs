@@ -1,4 +1,4 @@
-//! Revisions, puts and deletes.
+//! Tests of puts, deletes and revision numbering.
 
 use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest};
 use baton_state_machine::{ApplyError, EventKind, Response};
