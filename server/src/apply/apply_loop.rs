@@ -1,14 +1,13 @@
-//! Applies committed entries, in this order for each batch:
+//! The apply loop: applies committed Raft entries to the state machine. For each batch it
 //!
-//! 1. apply every entry to the state, record its events in the ring, so that later entries can read what
-//!    it wrote, and queue the changed rows for the state store;
-//! 2. hand effects to the lessor, the compactor and those who know users: who may not read any more is told no event that
-//!    follows;
-//! 3. publish the events to watchers and wake those who wait in line for a deletion;
-//! 4. answer those who proposed here.
+//! 1. applies every entry, records its events in the ring, where later entries can read them, and queues the changed rows for the
+//!    state store;
+//! 2. passes the effects to the lessor, the compactor and authentication, so that a watcher that lost a permission gets no later
+//!    event;
+//! 3. publishes the events to watchers and wakes the waiters of deleted keys;
+//! 4. responds to local proposals.
 //!
-//! Publishing before answering means that a client which saw its write acknowledged finds the event
-//! under way on every watch of this member.
+//! Publishing precedes responding, so once a write is acknowledged, its event is on its way to every watcher on this member.
 
 use std::io;
 use std::ops::ControlFlow;
@@ -19,7 +18,7 @@ use std::time::Duration;
 use baton_proto::log::command::Op;
 use baton_proto::log::{self, Command};
 use baton_state_machine::{
-    Applied, Effect, Loading, RevisionEvents, RowChange, State, Table, ValuesKept,
+    Applied, Effect, Loading, RevisionEvents, RowChange, Size, State, Table, ValuesKept,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
@@ -30,9 +29,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::apply_thread::ApplyThread;
-use super::delete_notify::Wakes;
+use super::delete_notify::DeleteNotifier;
 use super::lessor::LeaseView;
-use super::pending_proposals::{Outcome, Waiters};
+use super::pending_proposals::{Outcome, PendingProposals};
 use crate::base::chaos::{Mutant, Point, planted, planted_once, point, reach};
 use crate::base::core_thread;
 use crate::storage::flusher::{AllRows, Flusher};
@@ -40,7 +39,7 @@ use crate::storage::salvage;
 use crate::storage::state_digest::StateDigests;
 use crate::storage::state_hash::{self, StateHashes};
 use crate::storage::{
-    APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, StateStore, meta_value,
+    APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, Snapshot, StateStore, meta_value,
 };
 use crate::watch::{History, WatchHub};
 
@@ -79,11 +78,11 @@ pub struct ApplyLoop {
     /// Where watchers are told.
     pub hub: Arc<WatchHub>,
     /// Who waits in line.
-    pub wakes: Arc<Wakes>,
+    pub wakes: Arc<DeleteNotifier>,
     /// Where effects go.
     pub effects: OnEffects,
     /// Who waits for outcomes.
-    pub waiters: Arc<Waiters>,
+    pub waiters: Arc<PendingProposals>,
     /// Where rows go.
     pub flusher: Flusher,
     /// Where they end up.
@@ -114,6 +113,8 @@ const SLOW: Duration = Duration::from_millis(100);
 const KEYS_MANY: usize = 4096;
 /// So many entries are worth another thread's wake-up.
 const ENTRIES_MANY: usize = 64;
+/// Retry interval of readers while a Raft snapshot replaces the state.
+pub(crate) const REPLACING_PAUSE: Duration = Duration::from_millis(20);
 
 /// How long entries took to apply, by operation and outcome. What a member does on its own account (the
 /// end of leases, its name) is not among etcd's operations and not measured, nor are the rare changes of users and roles.
@@ -199,7 +200,7 @@ impl ApplyLoop {
         let brief = match self.thread.as_ref().filter(|t| are_many && t.helps()) {
             Some(thread) => {
                 let this = Arc::clone(self);
-                let locked = core_thread::lock_for_long();
+                let locked = core_thread::pause_this_thread();
                 let brief = thread.run(move || this.apply_if_brief(entries)).await;
                 drop(locked);
                 // Whoever waited for the state has it before the next batch does.
@@ -281,6 +282,7 @@ impl ApplyLoop {
                 revision = next_revision(revision, id, changes)?;
                 self.history.ring().push(changes.clone());
             }
+            assert_revision(&state, revision);
             events.append(&mut applied.events);
             effects.append(&mut applied.effects);
             rows.append(&mut applied.rows);
@@ -434,12 +436,9 @@ impl ApplyLoop {
         let Some(dir) = self.salvage_dir.clone().filter(|_| is_uncompared) else {
             return Ok(());
         };
-        let (size, view) = core_thread::patient(async {
-            let state = self.state.read();
-            (state.changes_size(), self.flusher.view())
-        })
-        .await;
-        let (member, own, rows) = (self.member_id, (view.await?.0, size), Arc::clone(rows));
+        let own =
+            core_thread::pausable(state_view(&self.state, &self.history, &self.flusher)).await?;
+        let (member, rows) = (self.member_id, Arc::clone(rows));
         let save = move || salvage::save_if_contradicted(&dir, member, own, (last.index, &rows));
         self.flusher.run(save).await?
     }
@@ -504,7 +503,31 @@ impl ApplyLoop {
     }
 }
 
-/// A snapshot that can be taken over at once.
+/// Returns an immutable view of the state store with everything applied so far, and the size of its key history.
+pub(crate) async fn state_view(
+    state: &RwLock<State>,
+    history: &History,
+    flusher: &Flusher,
+) -> io::Result<(Arc<dyn Snapshot>, Size)> {
+    loop {
+        let (size, generation, view) = {
+            let state = state.read();
+            (
+                state.changes_size(),
+                history.ring().generation(),
+                flusher.view(),
+            )
+        };
+        let (view, view_generation) = view.await?;
+        if generation == view_generation {
+            return Ok((view, size));
+        }
+        // A Raft snapshot replaces the state store shortly before it replaces the state.
+        tokio::time::sleep(REPLACING_PAUSE).await;
+    }
+}
+
+/// A Raft snapshot that is loaded and ready to install.
 pub struct Prepared {
     flusher: Flusher,
     /// `None` once it was.
@@ -556,6 +579,20 @@ fn next_revision(revision: i64, id: log::LogId, changes: &RevisionEvents) -> io:
     Err(out_of_order(format!(
         "{id:?} made revision {made} after {revision}"
     )))
+}
+
+/// Checks the state after an entry, before its rows, events or response leave the apply loop. `recorded` is the revision of the
+/// last event.
+fn assert_revision(state: &State, recorded: i64) {
+    assert_eq!(
+        state.revision(),
+        recorded,
+        "the revision differs from that of the last event"
+    );
+    assert!(
+        state.compact_revision() <= recorded,
+        "a future revision is compacted"
+    );
 }
 
 fn out_of_order(text: String) -> io::Error {
@@ -612,7 +649,7 @@ mod tests {
             hub: WatchHub::new(ring, revision),
             wakes: Arc::default(),
             effects: Box::new(|_| {}),
-            waiters: Arc::new(Waiters::new(0)),
+            waiters: Arc::new(PendingProposals::new(0)),
             flusher,
             store,
             hashes: Arc::default(),
@@ -784,5 +821,14 @@ mod tests {
         assert!(!key.is_unique(), "consensus would wait for this");
         assert!(work.now_or_never().is_none());
         assert!(key.is_unique());
+    }
+
+    #[test]
+    #[should_panic(expected = "the revision differs")]
+    fn a_revision_without_an_event_is_detected() {
+        let mut state = State::new();
+        let recorded = state.revision();
+        state.apply(1, &put(0), None);
+        assert_revision(&state, recorded);
     }
 }

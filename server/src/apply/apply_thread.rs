@@ -1,7 +1,7 @@
-//! A thread that applies entries while consensus goes on.
+//! A thread that applies entries off the core thread, so that Raft keeps running meanwhile.
 //!
-//! It applies those that take long, and, on a machine with many processors, all that come many at a time: a thread that does both
-//! would be the first to be busy all the time there.
+//! It takes heavy entries and, on machines with many CPUs, all large batches. There, a single thread for both Raft and applying
+//! would be the bottleneck.
 
 use std::io;
 use std::sync::mpsc::{self, Sender};

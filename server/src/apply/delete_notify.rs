@@ -1,8 +1,7 @@
-//! Who waits for the deletion of which key.
+//! Notifies waiters when a key is deleted.
 //!
-//! The apply loop tells of every deletion after the state shows it. Whoever registers while it holds the
-//! state's read lock therefore either sees that a key is gone, or is told when it goes. To be told is a
-//! hint: what it means is decided by looking at the state again.
+//! The apply loop notifies after the deletion is visible in the state. A waiter that registers under the state's read lock therefore
+//! either sees that the key is gone or is notified later. A notification is only a hint: the waiter must read the state again.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +14,7 @@ use tokio::sync::Notify;
 
 /// Everyone who waits on this member.
 #[derive(Debug, Default)]
-pub struct Wakes {
+pub struct DeleteNotifier {
     ids: AtomicU64,
     /// By key and by a number of their own.
     waiting: Mutex<BTreeMap<(Bytes, u64), Arc<Signal>>>,
@@ -28,7 +27,7 @@ struct Signal {
     notify: Notify,
 }
 
-impl Wakes {
+impl DeleteNotifier {
     /// Tells those who wait for a deletion among `revisions`, which the state shows already.
     pub fn deleted(&self, revisions: &[Arc<RevisionEvents>]) {
         let waiting = self.waiting.lock();
@@ -76,7 +75,7 @@ impl Wakes {
 /// One who waits. Dropped, it waits no more.
 #[derive(Debug)]
 pub struct Registered {
-    wakes: Arc<Wakes>,
+    wakes: Arc<DeleteNotifier>,
     keys: Vec<Bytes>,
     id: u64,
     signal: Arc<Signal>,
@@ -129,7 +128,7 @@ mod tests {
 
     #[test]
     fn whoever_waits_for_a_key_is_told_when_it_is_deleted_and_of_nothing_else() {
-        let wakes = Arc::new(Wakes::default());
+        let wakes = Arc::new(DeleteNotifier::default());
         let waiter = wakes.register(["a/1".into(), "a/2".into()]);
         wakes.deleted(&[
             event(3, "a/1", EventKind::Put),
@@ -144,7 +143,7 @@ mod tests {
 
     #[test]
     fn all_who_wait_for_a_key_are_told() {
-        let wakes = Arc::new(Wakes::default());
+        let wakes = Arc::new(DeleteNotifier::default());
         let waiters: Vec<_> = (0..3).map(|_| wakes.register(["a/1".into()])).collect();
         wakes.deleted(&[event(7, "a/1", EventKind::Delete)]);
         for waiter in waiters {
@@ -154,7 +153,7 @@ mod tests {
 
     #[test]
     fn when_the_state_is_replaced_everyone_looks_again() {
-        let wakes = Arc::new(Wakes::default());
+        let wakes = Arc::new(DeleteNotifier::default());
         let waiter = wakes.register(["a/1".into()]);
         wakes.all();
         assert_eq!(waiter.woken().now_or_never(), Some(None));
@@ -162,7 +161,7 @@ mod tests {
 
     #[test]
     fn whoever_goes_away_is_forgotten() {
-        let wakes = Arc::new(Wakes::default());
+        let wakes = Arc::new(DeleteNotifier::default());
         drop(wakes.register(["a/1".into(), "a/2".into()]));
         assert!(wakes.waiting.lock().is_empty());
     }

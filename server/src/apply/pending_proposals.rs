@@ -1,4 +1,4 @@
-//! Those who wait for their own command to be applied on this member.
+//! Proposals of this member that wait for their entry to be applied.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -36,7 +36,7 @@ impl Outcome {
     }
 }
 
-struct Waiter {
+struct Pending {
     term: u64,
     tx: oneshot::Sender<Outcome>,
 }
@@ -47,15 +47,15 @@ struct Waiter {
 /// that term. Once an entry of a later term is committed, no entry of the earlier term can be committed
 /// any more behind it (Raft's log terms never go back), so a waiter of an earlier term that has not been
 /// answered by then never will be, and its command may safely be proposed anew.
-pub struct Waiters {
+pub struct PendingProposals {
     next_id: AtomicU64,
-    waiting: Mutex<BTreeMap<u64, Waiter>>,
+    waiting: Mutex<BTreeMap<u64, Pending>>,
     proposers: AtomicUsize,
 }
 
 /// Somebody with a command to propose, as often as it takes.
 pub struct Proposer<'a> {
-    waiters: &'a Waiters,
+    waiters: &'a PendingProposals,
     id: u64,
 }
 
@@ -73,7 +73,7 @@ impl Drop for Proposer<'_> {
     }
 }
 
-impl Waiters {
+impl PendingProposals {
     /// `first_id` differs for every start of a member, so that a command of an earlier start, applied
     /// late, is not taken for one of this start.
     pub fn new(first_id: u64) -> Self {
@@ -101,7 +101,7 @@ impl Waiters {
     /// Waits for the command `id`, which is about to be proposed in `term`.
     pub fn wait(&self, id: u64, term: u64) -> oneshot::Receiver<Outcome> {
         let (tx, rx) = oneshot::channel();
-        self.waiting.lock().insert(id, Waiter { term, tx });
+        self.waiting.lock().insert(id, Pending { term, tx });
         rx
     }
 
@@ -155,7 +155,7 @@ impl Waiters {
         self.proposers.load(Ordering::Relaxed)
     }
 
-    fn end(&self, outcome: impl Fn(&Waiter) -> Option<Outcome>) {
+    fn end(&self, outcome: impl Fn(&Pending) -> Option<Outcome>) {
         let mut ended = Vec::new();
         let mut waiting = self.waiting.lock();
         let ids: Vec<u64> = waiting.keys().copied().collect();
@@ -173,6 +173,8 @@ impl Waiters {
     }
 }
 
+pub use PendingProposals as Waiters; // TEMP-ALIAS
+
 #[cfg(test)]
 mod tests {
     use tokio::sync::oneshot::error::TryRecvError;
@@ -181,7 +183,7 @@ mod tests {
 
     #[test]
     fn a_late_refusal_of_an_earlier_attempt_leaves_the_later_one_waiting() {
-        let waiters = Waiters::new(0);
+        let waiters = PendingProposals::new(0);
         let id = waiters.next_id();
         let first = waiters.wait(id, 1);
         waiters.term_applied(2);
@@ -193,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_refused_attempt_is_told_so() {
-        let waiters = Waiters::new(0);
+        let waiters = PendingProposals::new(0);
         let id = waiters.next_id();
         let attempt = waiters.wait(id, 1);
         waiters.refused(id, 1);

@@ -1,25 +1,23 @@
-//! Clients whose machine vanished without a word.
+//! Per-connection TCP acknowledgement timeout, which detects clients whose host has vanished without closing the connection.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-/// Among the extensions of an answer: how long its client may leave it unacknowledged before the connection is closed, and the
-/// call dropped.
+/// Response extension: how long the client may leave data unacknowledged before the connection closes and the call is dropped.
 ///
-/// Without it Linux tries for a quarter of an hour. It isn't for every answer, since a client that reads nothing for so long is
-/// taken for one that vanished.
+/// Without it, Linux retransmits for about 15 minutes. It is opt-in, because a client that merely stops reading times out too.
 #[derive(Clone, Copy, Debug)]
 pub struct SilenceMax(pub Duration);
 
-/// What a connection was told of that.
+/// The timeout that the calls on one connection have requested.
 #[derive(Clone, Debug, Default)]
-pub struct Silence {
+pub struct ConnectionAckTimeout {
     millis_max: Arc<AtomicU32>,
 }
 
-impl Silence {
-    /// From now on. The longest that was asked for holds: the connection may have other calls.
+impl ConnectionAckTimeout {
+    /// Requests a timeout. The longest one wins, because the connection may carry other calls.
     pub fn limit(&self, SilenceMax(time): SilenceMax) {
         let millis = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         self.millis_max.fetch_max(millis, Ordering::Relaxed);
@@ -30,3 +28,5 @@ impl Silence {
         self.millis_max.load(Ordering::Relaxed)
     }
 }
+
+pub use ConnectionAckTimeout as Silence; // TEMP-ALIAS

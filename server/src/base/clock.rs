@@ -1,4 +1,4 @@
-//! Clocks that tokio has none of. In a simulation, those of the machine and of the day show its time.
+//! Clocks that tokio lacks: CPU time, uptime and wall time. In simulation, uptime and wall time follow the simulated clock.
 
 use std::cell::RefCell;
 use std::sync::Arc;

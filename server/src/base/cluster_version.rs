@@ -1,4 +1,4 @@
-//! The version of etcd that the cluster as a whole stands for: that of its oldest member, as etcd counts it.
+//! The etcd version that the cluster reports: as in etcd, the version of its oldest member.
 
 use std::fmt;
 

@@ -2,8 +2,8 @@
 //!
 //! - A brief call may run on the core thread, and [leaves](leave) it when it finds more work.
 //! - A call [offloads](offload) synchronous work that grows with the data.
-//! - A heavy entry holds the state's lock for seconds. Every task that reads the state must therefore be [`patient`]: it is then
-//!   not polled while the state is [locked for long](pause_readers), instead of blocking its thread. Renewals are not patient,
+//! - A heavy entry holds the state's lock for seconds. Every task that reads the state must therefore be [`pausable`]: it is then
+//!   not polled while the state is [locked for long](pause_readers), instead of blocking its thread. Renewals are not pausable,
 //!   and never read the state.
 
 use std::cell::{Cell, RefCell};
@@ -171,17 +171,17 @@ pub async fn write_state(state: &RwLock<State>) -> RwLockWriteGuard<'_, State> {
     }
 }
 
-/// Keeps [patient] work paused on all threads until it is dropped.
+/// Keeps [pausable] work paused on all threads until it is dropped.
 #[derive(Debug)]
 pub struct Paused {
-    _here: LockedForLong,
+    _here: PauseGuard,
     _elsewhere: watch::Sender<()>,
 }
 
-/// Pauses [patient] work on the core thread, which calls this, and on every RPC thread. Once it returns, no such work is in the
+/// Pauses [pausable] work on the core thread, which calls this, and on every RPC thread. Once it returns, no such work is in the
 /// middle of a poll, so another thread can hold the state's lock for any time without blocking these threads.
 pub async fn pause_readers() -> Paused {
-    let here = lock_for_long();
+    let here = pause_this_thread();
     let (elsewhere, resumed) = watch::channel(());
     let (pausing, mut paused) = mpsc::channel::<()>(1);
     RPC_THREADS.with_borrow(|runtimes| {
@@ -191,7 +191,7 @@ pub async fn pause_readers() -> Paused {
                 // Work that the previous pause held up runs first, or a stream of heavy entries would starve it.
                 tokio::task::yield_now().await;
                 // The runtime has a single thread, so this is dropped where it was made.
-                let _locked = lock_for_long();
+                let _locked = pause_this_thread();
                 drop(pausing);
                 let _ = resumed.changed().await;
             });
@@ -211,17 +211,17 @@ struct Locked {
     waiting: Vec<Waker>,
 }
 
-/// Until it is dropped, the state is locked for long by another thread.
+/// Keeps [pausable] work on this thread paused until it is dropped.
 #[derive(Debug)]
-pub struct LockedForLong(());
+pub struct PauseGuard(());
 
-/// Has [patient] work of this thread wait.
-pub fn lock_for_long() -> LockedForLong {
+/// Pauses [pausable] work on this thread, while another thread holds the state's lock.
+pub fn pause_this_thread() -> PauseGuard {
     LOCKED.with_borrow_mut(|locked| locked.times += 1);
-    LockedForLong(())
+    PauseGuard(())
 }
 
-impl Drop for LockedForLong {
+impl Drop for PauseGuard {
     fn drop(&mut self) {
         let waiting = LOCKED.with_borrow_mut(|locked| {
             // A runtime that shuts down may drop its tasks on another thread.
@@ -236,19 +236,19 @@ impl Drop for LockedForLong {
 }
 
 pin_project! {
-    /// Work that isn't done while the state is locked for long.
-    pub struct Patient<F> {
+    /// The future that [`pausable`] returns.
+    pub struct Pausable<F> {
         #[pin]
         work: F,
     }
 }
 
-/// Does `work`, but for the time in which the state is locked for long.
-pub fn patient<F: Future>(work: F) -> Patient<F> {
-    Patient { work }
+/// Wraps `work` so that it is not polled while readers are paused.
+pub fn pausable<F: Future>(work: F) -> Pausable<F> {
+    Pausable { work }
 }
 
-impl<F: Future> Future for Patient<F> {
+impl<F: Future> Future for Pausable<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
@@ -268,6 +268,8 @@ pub fn poll_state(context: &Context<'_>) -> Poll<()> {
     })
 }
 
+pub use pausable as patient; // TEMP-ALIAS
+
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
@@ -275,9 +277,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn patient_work_goes_on_when_nobody_has_locked_the_state() {
-        let locked = [lock_for_long(), lock_for_long()];
-        let work = tokio::spawn(patient(async { 1 }));
+    async fn pausable_work_resumes_when_the_last_guard_is_dropped() {
+        let locked = [pause_this_thread(), pause_this_thread()];
+        let work = tokio::spawn(pausable(async { 1 }));
         tokio::task::yield_now().await;
         let [first, second] = locked;
         drop(first);
@@ -285,6 +287,6 @@ mod tests {
         assert!(!work.is_finished());
         drop(second);
         assert_eq!(work.await.unwrap(), 1);
-        assert_eq!(patient(async { 2 }).now_or_never(), Some(2));
+        assert_eq!(pausable(async { 2 }).now_or_never(), Some(2));
     }
 }

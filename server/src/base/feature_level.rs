@@ -1,11 +1,11 @@
-//! Which entries the members of a cluster understand.
+//! Cluster feature levels, which gate new kinds of log entries during a rolling upgrade.
 //!
-//! Every member has to apply the same entries in the same way, and in a rolling upgrade some are of an older release than
-//! others. So each release has a level, which its members publish, and the level of the cluster is the lowest of them. A
-//! new kind of entry, and a field that changes what an entry does, belongs to a new level, and is proposed only once the
-//! cluster has it. A member that meets an entry above its own level stops: skipping it would make it differ from the others.
+//! All members must apply an entry identically, even if they run different releases. Each member publishes the level of its release,
+//! and the cluster's level is the minimum. A new kind of entry, or a field that changes an entry's effect, belongs to a new level and
+//! is proposed only once the cluster has reached it. A member that meets an entry above its own level stops, because skipping the
+//! entry would make it diverge.
 //!
-//! Level 0 is that of releases which publish none, and skip what they don't know.
+//! Level 0 stands for releases that publish no level and skip unknown entries.
 
 use std::io;
 

@@ -1,4 +1,4 @@
-//! What the log was told a moment ago, so that what happens again and again doesn't fill it.
+//! Rate limiting for repeated messages in the server log.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,23 +6,28 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Until the log is told the same again.
+/// Minimum interval between two messages with the same key.
 pub const TELL_AGAIN: Duration = Duration::from_secs(60);
 
-/// What the log was told, and when.
+/// The time at which each key was last logged.
 #[derive(Debug, Default)]
-pub struct Told<K>(Mutex<BTreeMap<K, Instant>>);
+pub struct LogThrottle<K>(Mutex<BTreeMap<K, Instant>>);
 
-impl<K: Ord> Told<K> {
-    /// Whether the log is to be told of it now. Then it counts as told.
-    pub fn is_news(&self, what: K) -> bool {
-        let mut told = self.0.lock();
-        told.retain(|_, at| at.elapsed() < TELL_AGAIN);
-        let is_news = !told.contains_key(&what);
-        if is_news {
-            told.insert(what, Instant::now());
+pub use LogThrottle as Told; // TEMP-ALIAS
+
+impl<K: Ord> LogThrottle<K> {
+    #[doc(hidden)] // TEMP-ALIAS
+    #[rustfmt::skip] // TEMP-ALIAS
+    pub fn is_news(&self, what: K) -> bool { self.should_log(what) } // TEMP-ALIAS
+    /// Returns whether to log `what` now, and if so records it as logged.
+    pub fn should_log(&self, what: K) -> bool {
+        let mut logged = self.0.lock();
+        logged.retain(|_, at| at.elapsed() < TELL_AGAIN);
+        let should_log = !logged.contains_key(&what);
+        if should_log {
+            logged.insert(what, Instant::now());
         }
-        is_news
+        should_log
     }
 }
 
@@ -31,12 +36,12 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_log_is_told_of_the_same_once_a_minute() {
-        let told = Told::default();
-        assert!(told.is_news("a"));
-        assert!(!told.is_news("a"));
-        assert!(told.is_news("b"));
+    async fn a_key_is_logged_once_a_minute() {
+        let logged = LogThrottle::default();
+        assert!(logged.should_log("a"));
+        assert!(!logged.should_log("a"));
+        assert!(logged.should_log("b"));
         tokio::time::advance(TELL_AGAIN).await;
-        assert!(told.is_news("a"));
+        assert!(logged.should_log("a"));
     }
 }

@@ -1,4 +1,4 @@
-//! What is refused on local facts, before anything is proposed.
+//! Admission control: rejects writes before they are proposed if the store is over quota or applying lags too far behind.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Who leads, what only the leader can answer, and handing leadership over.
+//! Leader tracking, leadership transfer, and the requests that only the leader can serve, such as lease renewals.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::{Core, Leadership};
 use crate::apply::lessor::Lessor;
 use crate::base::chaos::{Mutant, Point, planted, reach};
 use crate::peer::CallError;
-use crate::raft::{Asker, NotHandedOver};
+use crate::raft::{Asker, TransferFailure};
 
 /// How long a renewal waits for the apply loop before it reads the unapplied entries itself.
 const APPLY_WAIT: Duration = Duration::from_millis(10);
@@ -96,8 +96,8 @@ impl Core {
                     "leadership stays here: the member cannot take over"
                 );
                 return Err(match why {
-                    NotHandedOver::Refused(_) => TransferError::Refused,
-                    NotHandedOver::Unanswered(_) => TransferError::Timeout,
+                    TransferFailure::Refused(_) => TransferError::Refused,
+                    TransferFailure::Unanswered(_) => TransferError::Timeout,
                 });
             }
         };

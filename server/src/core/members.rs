@@ -1,5 +1,4 @@
-//! Changing who the members are. Any member takes the request; the leader looks whether it can be done, and makes one entry of
-//! it.
+//! Membership changes. Any member accepts the request; the leader validates it and commits it as a single Raft entry.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -36,7 +35,7 @@ pub enum MembersError {
 }
 
 /// What became of a change that the leader was asked for.
-enum Asked {
+enum ChangeOutcome {
     Answered(ChangeMembersResponse),
     NotMade,
     Unknown,
@@ -69,7 +68,7 @@ impl Core {
         loop {
             let leadership = self.leader().await?;
             match self.ask_to_change(leadership, change).await {
-                Asked::Answered(answer) => {
+                ChangeOutcome::Answered(answer) => {
                     let refusal = answer.refusal();
                     if refusal != MemberRefusal::None {
                         return Err(MembersError::Refused(refusal));
@@ -79,8 +78,8 @@ impl Core {
                     }
                     return Ok(());
                 }
-                Asked::NotMade => tokio::time::sleep(RETRY_INTERVAL).await,
-                Asked::Unknown => {
+                ChangeOutcome::NotMade => tokio::time::sleep(RETRY_INTERVAL).await,
+                ChangeOutcome::Unknown => {
                     let mut applied = self.shared.applied.clone();
                     loop {
                         let term = applied.borrow_and_update().map_or(0, |id| id.term);
@@ -112,13 +111,13 @@ impl Core {
         }
     }
 
-    async fn ask_to_change(&self, asked: Leadership, change: &Kind) -> Asked {
+    async fn ask_to_change(&self, asked: Leadership, change: &Kind) -> ChangeOutcome {
         let Leadership { term, leader, .. } = asked;
         if leader == self.member_id() {
             return match self.change_members_here(term, change).await {
-                Ok(answer) => Asked::Answered(answer),
-                Err(NotChanged::Unknown) => Asked::Unknown,
-                Err(NotChanged::NotLeader | NotChanged::Overtaken) => Asked::NotMade,
+                Ok(answer) => ChangeOutcome::Answered(answer),
+                Err(NotChanged::Unknown) => ChangeOutcome::Unknown,
+                Err(NotChanged::NotLeader | NotChanged::Overtaken) => ChangeOutcome::NotMade,
             };
         }
         let question = call::Question::ChangeMembers(ChangeMembersRequest {
@@ -133,12 +132,12 @@ impl Core {
             biased;
             answer = answer => answer,
             // One that lost its power never answers.
-            _ = leadership.wait_for(|now| now.term > term) => return Asked::Unknown,
+            _ = leadership.wait_for(|now| now.term > term) => return ChangeOutcome::Unknown,
         };
         match answer {
-            Ok(reply::Answer::ChangeMembers(answer)) => Asked::Answered(answer),
-            Ok(_) | Err(CallError::Lost(_)) => Asked::Unknown,
-            Err(CallError::Unreachable(..) | CallError::Refused(_)) => Asked::NotMade,
+            Ok(reply::Answer::ChangeMembers(answer)) => ChangeOutcome::Answered(answer),
+            Ok(_) | Err(CallError::Lost(_)) => ChangeOutcome::Unknown,
+            Err(CallError::Unreachable(..) | CallError::Refused(_)) => ChangeOutcome::NotMade,
         }
     }
 
@@ -199,7 +198,7 @@ impl Core {
             self.caught_up().await.ok_or(NotChanged::NotLeader)?;
             let base = {
                 let state = self.state().read();
-                let sight = Sight {
+                let sight = LeaderView {
                     me: self.member_id(),
                     members: state.members(),
                     connected: &|id| self.shared.peers.connected_for(id),
@@ -254,7 +253,7 @@ fn joining(stored: &StoredMembership) -> Vec<u64> {
 }
 
 /// The members as their leader sees them.
-struct Sight<'a> {
+struct LeaderView<'a> {
     me: u64,
     members: &'a BTreeMap<u64, Member>,
     /// How long another member has been connected.
@@ -263,7 +262,7 @@ struct Sight<'a> {
     progress: &'a dyn Fn(u64) -> Option<f64>,
 }
 
-impl Sight<'_> {
+impl LeaderView<'_> {
     /// Why the change is not made; the rules are etcd's.
     fn refusal(&self, rules: MemberRules, change: &Kind) -> Option<MemberRefusal> {
         use MemberRefusal::{
@@ -387,7 +386,7 @@ mod tests {
             let name = if *kind == 'u' { "" } else { "m" };
             (*id, member(*id, name, "lb".contains(*kind)))
         });
-        let sight = Sight {
+        let sight = LeaderView {
             me: 1,
             members: &members.collect(),
             connected: &|id| match kinds[&id] {

@@ -1,5 +1,4 @@
-//! The handle every service holds, and the state it looks at. Each thing that is asked of the cluster through it has a
-//! file of its own.
+//! [`Core`], the handle through which services propose, read and query the cluster. Each group of operations has its own file.
 
 pub mod admission;
 mod leadership;
@@ -21,9 +20,10 @@ use baton_state_machine::{ApplyError, RowChange, Size, State};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
-use crate::apply::delete_notify::Wakes;
+use crate::apply::apply_loop::state_view;
+use crate::apply::delete_notify::DeleteNotifier;
 use crate::apply::lessor::LeaseView;
-use crate::apply::pending_proposals::Waiters;
+use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::Auth;
 use crate::config::MemberRules;
 use crate::core::read_index::ReadRounds;
@@ -33,7 +33,7 @@ use crate::storage::compactor::ReadPins;
 use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::storage::state_digest::StateDigests;
 use crate::storage::state_hash::StateHashes;
-use crate::storage::{Needed, Snapshot, StateStore};
+use crate::storage::{LiveRows, Snapshot, StateStore};
 use crate::telemetry::metrics::RequestTimes;
 use crate::watch::{History, WatchHub};
 
@@ -44,9 +44,6 @@ pub use leadership::{AskError, TransferError};
 pub use members::MembersError;
 pub use propose::ProposeError;
 pub use status::RaftStatus;
-
-/// Pause while a snapshot of another member takes the place of the state.
-pub(crate) const REPLACING_PAUSE: Duration = Duration::from_millis(20);
 
 /// Fixed properties of this member.
 #[derive(Clone, Debug)]
@@ -71,8 +68,8 @@ pub(crate) struct Shared {
     pub lease_view: Arc<LeaseView>,
     pub history: Arc<History>,
     pub hub: Arc<WatchHub>,
-    pub wakes: Arc<Wakes>,
-    pub waiters: Arc<Waiters>,
+    pub wakes: Arc<DeleteNotifier>,
+    pub waiters: Arc<PendingProposals>,
     pub hashes: Arc<StateHashes>,
     pub digests: Arc<StateDigests>,
     pub auth: Arc<Auth>,
@@ -131,7 +128,7 @@ impl Core {
     }
 
     /// The replicated state as applied so far. Hold the guard briefly: applying waits for it. Lock it only in a
-    /// [patient](crate::base::core_thread::patient) future.
+    /// [pausable](crate::base::core_thread::pausable) future.
     pub fn state(&self) -> &RwLock<State> {
         &self.shared.state
     }
@@ -173,7 +170,7 @@ impl Core {
     }
 
     /// Where waiters of a line wait.
-    pub fn wakes(&self) -> &Arc<Wakes> {
+    pub fn wakes(&self) -> &Arc<DeleteNotifier> {
         &self.shared.wakes
     }
 
@@ -240,19 +237,7 @@ impl Core {
     /// # Errors
     /// If the state store fails.
     pub async fn state_view(&self) -> std::io::Result<(Arc<dyn Snapshot>, Size)> {
-        loop {
-            let (size, generation, view) = {
-                let state = self.state().read();
-                let generation = self.shared.history.ring().generation();
-                (state.changes_size(), generation, self.shared.flusher.view())
-            };
-            let (view, of_view) = view.await?;
-            if generation == of_view {
-                return Ok((view, size));
-            }
-            // The state store is replaced a moment before the state is.
-            tokio::time::sleep(REPLACING_PAUSE).await;
-        }
+        state_view(self.state(), self.history(), &self.shared.flusher).await
     }
 
     /// Where chance of this start of the member comes from.
@@ -270,7 +255,7 @@ impl Core {
     ///
     /// # Errors
     /// If they cannot be written anew. All rows are there then.
-    pub async fn keep_rows(&self, needed: Needed, generation: u64) -> std::io::Result<()> {
+    pub async fn keep_rows(&self, needed: LiveRows, generation: u64) -> std::io::Result<()> {
         let flusher = &self.shared.flusher;
         let Some(view) = flusher.begin_copy(generation).await? else {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What can be proposed, each kind with its own answer.
+//! The [`Proposal`] trait, which pairs each replicated command with its response type.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;

@@ -1,4 +1,4 @@
-//! Proposing a change, and learning what became of it.
+//! The write path: proposes a command, forwards it to the leader, retries where that is safe, and waits for the outcome.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -143,7 +143,7 @@ impl Core {
         superseded: impl Future<Output = ()>,
     ) -> impl Future<Output = Result<Committed<P::Response>, ProposeError>> {
         let commit = self.commit(caller.into(), proposal.into_op(), superseded);
-        core_thread::patient(commit).map(|committed| {
+        core_thread::pausable(commit).map(|committed| {
             let committed = committed?;
             let response = P::response(committed.response).ok_or(ApplyError::Malformed)?;
             Ok(Committed {

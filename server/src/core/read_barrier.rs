@@ -1,4 +1,4 @@
-//! Waiting until a read is safe.
+//! The read barrier: waits until a local read is linearizable.
 
 use metrics::counter;
 

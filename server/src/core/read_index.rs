@@ -1,4 +1,4 @@
-//! Rounds to the leader that make reads linearizable, shared by all who ask meanwhile.
+//! Batches concurrent linearizable reads into shared ReadIndex rounds to the leader.
 
 use std::time::Duration;
 
@@ -35,14 +35,14 @@ pub enum ReadError {
     Stopped,
 }
 
-enum Asked {
+enum ReadRequest {
     /// Wait until the read index is applied here.
     Applied(oneshot::Sender<Result<(), ReadError>>),
     /// Only confirm that this member leads.
     Confirmed(oneshot::Sender<Result<(), ReadError>>),
 }
 
-impl Asked {
+impl ReadRequest {
     fn tx(&self) -> &oneshot::Sender<Result<(), ReadError>> {
         match self {
             Self::Applied(tx) | Self::Confirmed(tx) => tx,
@@ -53,9 +53,9 @@ impl Asked {
 /// Where rounds are asked for. Cheap to clone.
 #[derive(Clone)]
 pub struct ReadRounds {
-    reads: mpsc::UnboundedSender<Asked>,
+    reads: mpsc::UnboundedSender<ReadRequest>,
     /// Confirmations have rounds of their own, because a round for reads lasts until the read index is applied.
-    confirmations: mpsc::UnboundedSender<Asked>,
+    confirmations: mpsc::UnboundedSender<ReadRequest>,
 }
 
 /// What the rounds need to know.
@@ -90,8 +90,8 @@ impl ReadRounds {
     }
 
     async fn ask(
-        queue: &mpsc::UnboundedSender<Asked>,
-        asked: impl FnOnce(oneshot::Sender<Result<(), ReadError>>) -> Asked,
+        queue: &mpsc::UnboundedSender<ReadRequest>,
+        asked: impl FnOnce(oneshot::Sender<Result<(), ReadError>>) -> ReadRequest,
     ) -> Result<(), ReadError> {
         let (tx, rx) = oneshot::channel();
         let _ = queue.send(asked(tx));
@@ -100,19 +100,19 @@ impl ReadRounds {
 
     /// Returns once everything committed before the call is applied here.
     pub async fn applied(&self) -> Result<(), ReadError> {
-        Self::ask(&self.reads, Asked::Applied).await
+        Self::ask(&self.reads, ReadRequest::Applied).await
     }
 
     /// Returns once a majority confirmed that this member leads.
     pub async fn confirmed(&self) -> Result<(), ReadError> {
-        Self::ask(&self.confirmations, Asked::Confirmed).await
+        Self::ask(&self.confirmations, ReadRequest::Confirmed).await
     }
 }
 
 impl Rounds {
     /// One round serves all who asked since the one before began. That may be under way still, but has a part of its time to
     /// itself.
-    async fn run(&self, mut queue: mpsc::UnboundedReceiver<Asked>) {
+    async fn run(&self, mut queue: mpsc::UnboundedReceiver<ReadRequest>) {
         let mut under_way = FuturesUnordered::new();
         let (mut begun, mut took) = (Instant::now(), Duration::ZERO);
         loop {
@@ -144,15 +144,15 @@ impl Rounds {
         }
     }
 
-    async fn serve(&self, mut batch: Vec<Asked>) {
+    async fn serve(&self, mut batch: Vec<ReadRequest>) {
         let Some((read, here)) = self.round(&mut batch).await else {
             return;
         };
         let mut waiting = Vec::new();
         for asked in batch {
             match asked {
-                Asked::Applied(tx) => waiting.push(tx),
-                Asked::Confirmed(tx) => {
+                ReadRequest::Applied(tx) => waiting.push(tx),
+                ReadRequest::Confirmed(tx) => {
                     let _ = tx.send(if here {
                         Ok(())
                     } else {
@@ -177,7 +177,7 @@ impl Rounds {
 
     /// Asks until somebody answers or nobody waits any more: the read index with the term of its
     /// entry, and whether it is this member's own.
-    async fn round(&self, batch: &mut Vec<Asked>) -> Option<(log::LogId, bool)> {
+    async fn round(&self, batch: &mut Vec<ReadRequest>) -> Option<(log::LogId, bool)> {
         let mut leadership = self.leadership.clone();
         let mut slow_at = Instant::now() + SLOW;
         loop {

@@ -1,4 +1,5 @@
-//! Long reads of the state, in steps, so that applying never waits for one. (It waits for the conditions of a transaction.)
+//! Long reads of the state, split into steps so that they never block the apply loop. Only the conditions of a transaction are
+//! evaluated in one step.
 
 use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 use baton_proto::log::Caller;
@@ -6,8 +7,9 @@ use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{ApplyError, HashKv, State};
 use bytes::Bytes;
 
+use crate::apply::apply_loop::REPLACING_PAUSE;
 use crate::base::core_thread;
-use crate::core::{Core, REPLACING_PAUSE};
+use crate::core::Core;
 use crate::watch::HistoryView;
 
 /// Keys visited under one hold of the state's lock.

@@ -1,4 +1,4 @@
-//! Where this member stands.
+//! This member's Raft status, applied position and disk usage.
 
 use std::io;
 use std::sync::atomic::Ordering;

@@ -1,4 +1,4 @@
-//! Writes and reads of the log that do not wait for the apply loop.
+//! Commits and reads Raft log entries without waiting for the apply loop.
 
 use std::ops::RangeInclusive;
 
@@ -21,7 +21,7 @@ impl Raft {
             complete: Box::new(drop),
             committed: Some(committed),
         };
-        !self.clocks.refuses_proposals()
+        !self.timers.refuses_proposals()
             && self.write(command, term, responder).await.is_ok()
             && is_committed.await.is_ok()
     }

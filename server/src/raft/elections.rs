@@ -1,4 +1,4 @@
-//! Lets a leader speak and other members campaign when the [clocks](super::timers) say so.
+//! Drives heartbeats, pre-votes and elections according to the [timers](super::timers).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::{Raft, View};
 use crate::peer::Peers;
 
 /// What others say to a campaign.
-enum Advice {
+enum PreVoteResult {
     /// A majority would vote for this member.
     Campaign,
     /// There is a vote of the same term or a later one, which this member has to take note of first.
@@ -43,9 +43,9 @@ impl Raft {
                 return;
             }
             let (wake_at, quiet_since) = match view.leads {
-                true => (self.speak(&view, &peers).await, None),
+                true => (self.send_heartbeat(&view, &peers).await, None),
                 false => {
-                    let (at, quiet_since) = self.clocks.next_campaign(&view, &mut chance);
+                    let (at, quiet_since) = self.timers.next_campaign(&view, &mut chance);
                     let now = Instant::now();
                     let at = if self.is_alone() && !view.campaigns {
                         now
@@ -63,21 +63,21 @@ impl Raft {
                 },
                 Ok(member) = ended.recv() => {
                     if member == view.leader {
-                        self.clocks.leader_ended(view.term);
+                        self.timers.leader_ended(view.term);
                     }
                     continue;
                 }
                 () = tokio::time::sleep_until(wake_at) => {}
             }
-            if quiet_since == Some(self.clocks.quiet_since()) {
+            if quiet_since == Some(self.timers.quiet_since()) {
                 self.campaign(&peers).await;
             }
         }
     }
 
     /// Sends heartbeats if it may, and returns when to do so again.
-    async fn speak(&self, view: &View, peers: &Peers) -> Instant {
-        if self.clocks.may_speak(view) || self.is_answered(view, peers).await {
+    async fn send_heartbeat(&self, view: &View, peers: &Peers) -> Instant {
+        if self.timers.may_send_heartbeat(view) || self.is_answered(view, peers).await {
             let _ = self.inner.trigger().heartbeat().await;
         }
         Instant::now() + self.heartbeat_interval
@@ -99,10 +99,10 @@ impl Raft {
             }
             true
         };
-        let limit = self.clocks.election_timeout() / 2;
+        let limit = self.timers.election_timeout() / 2;
         let is_majority = tokio::time::timeout(limit, is_majority).await == Ok(true);
         if is_majority {
-            self.clocks.answered();
+            self.timers.answered();
         }
         is_majority
     }
@@ -113,26 +113,26 @@ impl Raft {
 
     async fn campaign(&self, peers: &Peers) {
         if !self.voters().contains(&self.member_id) {
-            return self.clocks.passes(&self.view());
+            return self.timers.passes(&self.view());
         }
         let mut term = Term(self.view().term).next().0;
-        self.clocks.asks();
+        self.timers.asks();
         loop {
             match self.advice(peers, term).await {
-                Advice::Campaign => break,
-                Advice::CatchUp(vote) => {
+                PreVoteResult::Campaign => break,
+                PreVoteResult::CatchUp(vote) => {
                     let later = vote.leader_id.term.next().0;
                     if later <= term || !self.take_note(vote).await {
-                        return self.clocks.passes(&self.view());
+                        return self.timers.passes(&self.view());
                     }
                     term = later;
                 }
-                Advice::Wait => return self.clocks.passes(&self.view()),
+                PreVoteResult::Wait => return self.timers.passes(&self.view()),
                 // The next try is due at once, for whoever comes back has no leader to wait for.
-                Advice::Alone => return tokio::time::sleep(self.heartbeat_interval).await,
+                PreVoteResult::Alone => return tokio::time::sleep(self.heartbeat_interval).await,
             }
         }
-        if !self.clocks.campaigns(term) {
+        if !self.timers.campaigns(term) {
             return;
         }
         tracing::info!(
@@ -147,22 +147,22 @@ impl Raft {
             .metrics(|m| m.current_term.0 >= term, "its own vote")
             .await;
         if voted.is_ok() {
-            self.clocks.voted(begun.elapsed());
+            self.timers.voted(begun.elapsed());
         }
     }
 
     /// Asks the others whether they would vote for this member in `term`. Nothing changes by it, so a member that cannot win
     /// disturbs nobody.
-    async fn advice(&self, peers: &Peers, term: u64) -> Advice {
+    async fn advice(&self, peers: &Peers, term: u64) -> PreVoteResult {
         let membership = self.membership();
         let mut answers = self.ask_for_votes(peers, &membership, term);
         let mut granted = BTreeSet::from([self.member_id]);
         let mut answered = BTreeSet::from([self.member_id]);
-        let limit = tokio::time::sleep(self.clocks.election_timeout());
+        let limit = tokio::time::sleep(self.timers.election_timeout());
         tokio::pin!(limit);
         loop {
             if is_majority(&membership, &granted) {
-                return Advice::Campaign;
+                return PreVoteResult::Campaign;
             }
             let answer = tokio::select! {
                 biased;
@@ -171,8 +171,8 @@ impl Raft {
             };
             let Some((id, answer)) = answer else {
                 return match is_majority(&membership, &answered) {
-                    true => Advice::Wait,
-                    false => Advice::Alone,
+                    true => PreVoteResult::Wait,
+                    false => PreVoteResult::Alone,
                 };
             };
             let Some(response) = answer else {
@@ -184,7 +184,7 @@ impl Raft {
                     granted.insert(id);
                 }
                 VoteResponse { vote, .. } if vote.leader_id.term.0 >= term => {
-                    return Advice::CatchUp(vote);
+                    return PreVoteResult::CatchUp(vote);
                 }
                 _ => {}
             }

@@ -1,4 +1,4 @@
-//! What holds whatever another member sends. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
+//! Fuzz harness for Raft frames from peers. Unit tests run it on a few inputs, the targets in `tools/fuzz/` on many.
 
 use baton_proto::peer::{Frame, call, frame, reply};
 use prost::Message;

@@ -1,4 +1,4 @@
-//! The durable log, as openraft asks for it.
+//! openraft's `RaftLogStorage`, implemented on the WAL.
 
 use std::fmt::Debug;
 use std::io;

@@ -1,8 +1,8 @@
-//! Changing who the members are, by one entry each.
+//! Single-step Raft membership changes, one entry each.
 //!
-//! As long as a single voter comes or goes at a time, every two majorities share a member, and no joint membership is needed
-//! in between. An entry that changes the voters needs a majority of the new ones. So a new member has no vote before it has the
-//! log: until it starts, nothing could be committed in a cluster that needs it.
+//! If only one voter is added or removed at a time, any two quorums intersect and joint consensus is unnecessary. An entry that
+//! changes the voters needs a quorum of the new voters. A new member therefore joins as a learner until it has the log; otherwise a
+//! cluster that needs its vote could commit nothing before it starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,7 +14,7 @@ use openraft::{ChangeMembers, EntryPayload};
 
 use super::types::{Membership, PeerNode, TypeConfig, log_id};
 use super::{Raft, seeded};
-use crate::base::chaos::{Mutant, look_away, planted};
+use crate::base::chaos::{Mutant, delay_membership_change, planted};
 
 /// Why there is no entry that changes the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,7 @@ impl Raft {
             // It was removed, and leads for a moment yet.
             return Err(NotChanged::NotLeader);
         }
-        look_away().await;
+        delay_membership_change().await;
         let preconditions = [
             Precondition::<TypeConfig>::CommittedLeaderId {
                 committed_leader_id: log_id(log::LogId { term, index: 0 }).leader_id,

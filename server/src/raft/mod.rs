@@ -1,7 +1,7 @@
-//! Consensus. The only code that names openraft: an alpha is pinned behind this module.
+//! Raft consensus. This is the only module that uses openraft, which is pinned to an alpha release.
 //!
-//! [`Raft`] is what the rest of the server sees. Commands go in as bytes bound to a term; committed
-//! entries come out at the apply loop. A proposal is answered there, not here.
+//! The rest of the server sees only [`Raft`]. Commands go in as bytes bound to a term, and committed entries come out at the apply
+//! loop, which also responds to the proposer.
 
 mod committed;
 mod elections;
@@ -48,7 +48,7 @@ use log_store::LogStore;
 use network::Network;
 use snapshot::{Received, Row, Snapshot, SnapshotData};
 use state_machine::StateMachine;
-use timers::{ANSWER_TIMEOUTS, Clocks, HandingOver};
+use timers::{ANSWER_TIMEOUTS, Timers, TransferGuard};
 use types::{
     AppendResult, EncodedCommand, FnResponder, PeerNode, Term, TypeConfig, VoteRequest,
     VoteResponse, append, append_result_to_proto, log_id, vote, vote_request,
@@ -93,7 +93,7 @@ pub struct View {
 
 /// Why another member was not made the leader.
 #[derive(Debug, thiserror::Error)]
-pub enum NotHandedOver {
+pub enum TransferFailure {
     /// It cannot lead: this member goes on.
     #[error("{0}")]
     Refused(String),
@@ -130,7 +130,7 @@ pub struct Raft {
     inner: openraft::Raft<TypeConfig, StateMachine>,
     member_id: u64,
     heartbeat_interval: Duration,
-    clocks: Arc<Clocks>,
+    timers: Arc<Timers>,
     seed: u64,
     apply_loop: Arc<ApplyLoop>,
     log: WeakLog,
@@ -186,7 +186,7 @@ impl Raft {
         // The log is purged up to a snapshot; what a killed process left may not be durable yet.
         apply_loop.store.sync()?;
         let heartbeat_interval = options.heartbeat_interval;
-        let clocks = Clocks::new(heartbeat_interval, options.election_timeout);
+        let timers = Timers::new(heartbeat_interval, options.election_timeout);
         let sending = Arc::default();
         let state_machine = StateMachine {
             apply_loop: Arc::clone(&apply_loop),
@@ -215,7 +215,7 @@ impl Raft {
             inner,
             member_id,
             heartbeat_interval,
-            clocks: Arc::new(clocks),
+            timers: Arc::new(timers),
             seed,
             apply_loop,
             log: weak_log,
@@ -276,7 +276,7 @@ impl Raft {
         done: impl FnOnce(Proposed) + Send + 'static,
     ) -> io::Result<()> {
         use openraft::errors::ClientWriteError;
-        if self.clocks.refuses_proposals() {
+        if self.timers.refuses_proposals() {
             done(Proposed::Refused);
             return Ok(());
         }
@@ -342,9 +342,9 @@ impl Raft {
         &self,
         peers: &Peers,
         to: u64,
-    ) -> Result<HandingOver<'_>, NotHandedOver> {
-        let refused = |why: &str| NotHandedOver::Refused(why.to_owned());
-        let timeout = self.clocks.election_timeout();
+    ) -> Result<TransferGuard<'_>, TransferFailure> {
+        let refused = |why: &str| TransferFailure::Refused(why.to_owned());
+        let timeout = self.timers.election_timeout();
         if !self.voters_matched(timeout).contains_key(&to) {
             return Err(refused("it does not answer"));
         }
@@ -354,7 +354,7 @@ impl Raft {
         let last = self.last_proposed(term).await;
         let nearly = tokio::time::timeout(timeout, self.matched(to, last));
         nearly.await.map_err(behind)?;
-        let guard = self.clocks.hand_over();
+        let guard = self.timers.hand_over();
         let caught_up = async {
             let mut last = None;
             loop {
@@ -377,11 +377,15 @@ impl Raft {
         let asked = peers.call(to, Purpose::Heartbeats, question);
         match tokio::time::timeout(timeout, asked).await {
             Ok(Ok(reply::Answer::Transfer(answer))) if answer.refused.is_empty() => Ok(guard),
-            Ok(Ok(reply::Answer::Transfer(answer))) => Err(NotHandedOver::Refused(answer.refused)),
+            Ok(Ok(reply::Answer::Transfer(answer))) => {
+                Err(TransferFailure::Refused(answer.refused))
+            }
             Ok(Ok(_)) => Err(refused("it answers something else than it was asked")),
-            Ok(Err(lost @ CallError::Lost(_))) => Err(NotHandedOver::Unanswered(lost.to_string())),
+            Ok(Err(lost @ CallError::Lost(_))) => {
+                Err(TransferFailure::Unanswered(lost.to_string()))
+            }
             Ok(Err(error)) => Err(refused(&error.to_string())),
-            Err(_) => Err(NotHandedOver::Unanswered("it does not answer".to_owned())),
+            Err(_) => Err(TransferFailure::Unanswered("it does not answer".to_owned())),
         }
     }
 
@@ -461,7 +465,7 @@ impl Raft {
 
     /// Time since a leader was heard.
     pub fn silence(&self) -> Duration {
-        self.clocks.silence()
+        self.timers.silence()
     }
 
     /// Answers a question of another member that concerns consensus; `None` for others.
@@ -491,7 +495,7 @@ impl Raft {
 
     /// Votes, unless there is a leader that did not ask for the election itself.
     async fn vote(&self, mut request: VoteRequest) -> Option<VoteResponse> {
-        if !request.leadership_transfer && self.clocks.has_leader(&self.view()) {
+        if !request.leadership_transfer && self.timers.has_leader(&self.view()) {
             return Some(self.vote_is(false));
         }
         // What openraft knows of the time does not count.
@@ -499,7 +503,7 @@ impl Raft {
         let begun = tokio::time::Instant::now();
         let response = self.inner.vote(request).await.ok()?;
         if response.vote_granted {
-            self.clocks.voted(begun.elapsed());
+            self.timers.voted(begun.elapsed());
         }
         Some(response)
     }
@@ -513,8 +517,8 @@ impl Raft {
         let last = self.last_log_id();
         let knows_enough = request.last_log_id >= last;
         let goes_first = request.last_log_id > last || from > self.member_id;
-        let clocks = &self.clocks;
-        self.vote_is(knows_enough && clocks.lets_campaign(&self.view(), from, term, goes_first))
+        let timers = &self.timers;
+        self.vote_is(knows_enough && timers.grants_pre_vote(&self.view(), from, term, goes_first))
     }
 
     fn vote_is(&self, granted: bool) -> VoteResponse {
@@ -532,7 +536,7 @@ impl Raft {
         let last = request.entries.last().map(|e| e.log_id).or(prev);
         let is_heartbeat = request.entries.is_empty();
         let vote = request.vote;
-        self.clocks.heard(vote.leader_id.term.0);
+        self.timers.heard(vote.leader_id.term.0);
         let mut answer = std::pin::pin!(self.inner.append_entries(request));
         // Consensus takes one after the other. A refusal may have to wait for the disk, too.
         let follows = self
@@ -570,7 +574,7 @@ impl Raft {
             TransferLeaderRequest::new(vote(from), request.to, request.last_log_id.map(log_id));
         // The leader does not wait for longer.
         let taken = self.inner.handle_transfer_leader(request);
-        match tokio::time::timeout(self.clocks.election_timeout(), taken).await {
+        match tokio::time::timeout(self.timers.election_timeout(), taken).await {
             Ok(Ok(Ok(()))) => TransferResponse::default(),
             Ok(Ok(Err(e))) => refused(&format!("{e:?}")),
             Ok(Err(e)) => refused(&e.to_string()),
@@ -584,7 +588,7 @@ impl Raft {
         rx: impl Stream<Item = Frame> + Send + 'static,
         tx: mpsc::Sender<Frame>,
     ) {
-        let clocks = Arc::clone(&self.clocks);
+        let timers = Arc::clone(&self.timers);
         // Of the requests that consensus has yet to answer, which it does in their order.
         let unanswered = Arc::new(Mutex::new(VecDeque::new()));
         let asked = Arc::clone(&unanswered);
@@ -593,7 +597,7 @@ impl Raft {
                 let is_unanswered = request.unanswered;
                 let request = append(request)?;
                 asked.lock().push_back(is_unanswered);
-                clocks.heard(request.vote.leader_id.term.0);
+                timers.heard(request.vote.leader_id.term.0);
                 Some(request)
             }
             _ => None,

@@ -1,4 +1,4 @@
-//! What openraft sends to other members, as frames on peer streams.
+//! openraft's network layer: sends Raft RPCs as frames on peer streams.
 
 use std::future::Future;
 use std::io;

@@ -1,8 +1,8 @@
-//! Whether this member still leads, and up to where a linearizable read must wait.
+//! The leader's side of ReadIndex: confirms leadership and returns the index that a linearizable read must wait for.
 //!
-//! Nobody leads a later term without the vote of somebody in every majority. So a leader that finds a majority in its own term
-//! still led when it began to ask. A member that asks for a client of its own says which term it is in, and counts: in a
-//! cluster of three nobody else has to be asked.
+//! A leader of a later term needs a vote from every quorum. A leader that finds a quorum in its own term was therefore still the
+//! leader when it began to ask. A follower that requests a read index reports its term and counts toward that quorum, so in a cluster
+//! of three the leader contacts no other member.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ pub struct Asker {
 }
 
 /// One leadership, the first entry of which is committed.
-struct Leads {
+struct EstablishedLeader {
     vote: Vote,
     committed: LogId,
     membership: Arc<StoredMembership>,
@@ -76,13 +76,13 @@ impl Raft {
             && stored.nodes().map(|(id, _)| *id).eq([self.member_id])
     }
 
-    async fn leads(&self) -> Option<Leads> {
+    async fn leads(&self) -> Option<EstablishedLeader> {
         let leads = self.inner.with_raft_state(|state| {
             let vote = *state.vote_ref();
             let committed = *state.cluster_committed()?;
             let is_established = state.server_state == ServerState::Leader
                 && term_of(&committed) == vote.leader_id.term.0;
-            is_established.then(|| Leads {
+            is_established.then(|| EstablishedLeader {
                 vote,
                 committed,
                 membership: Arc::clone(state.membership_state.effective()),
@@ -91,7 +91,7 @@ impl Raft {
         leads.await.ok()?
     }
 
-    async fn established(&self) -> Option<Leads> {
+    async fn established(&self) -> Option<EstablishedLeader> {
         match self.leads().await {
             Some(leads) => Some(leads),
             // Boxed, for it is rare and large.
@@ -100,8 +100,8 @@ impl Raft {
     }
 
     /// Waits for the first entry of this leader's term to be committed: before, it does not know what else is.
-    async fn becomes_established(&self) -> Option<Leads> {
-        let wait = self.inner.wait(Some(self.clocks.election_timeout()));
+    async fn becomes_established(&self) -> Option<EstablishedLeader> {
+        let wait = self.inner.wait(Some(self.timers.election_timeout()));
         let done = |m: &openraft::RaftMetrics<TypeConfig>| {
             let committed = m.cluster_committed.as_ref().map(term_of);
             m.state != ServerState::Leader || committed == Some(m.current_term.0)
@@ -114,9 +114,9 @@ impl Raft {
     }
 
     /// Asks the others whether they follow this leader, until a majority does.
-    async fn finds_majority(&self, peers: &Peers, leads: &Leads) -> bool {
+    async fn finds_majority(&self, peers: &Peers, leads: &EstablishedLeader) -> bool {
         // Asking is speaking, and a leader without a majority has to be quiet.
-        if self.clocks.is_cut_off() {
+        if self.timers.is_cut_off() {
             return false;
         }
         let heartbeat = append_to_proto(AppendRequest {
@@ -149,11 +149,11 @@ impl Raft {
             }
             true
         };
-        tokio::time::timeout(self.clocks.election_timeout(), is_followed).await == Ok(true)
+        tokio::time::timeout(self.timers.election_timeout(), is_followed).await == Ok(true)
     }
 }
 
-fn is_followed_by(leads: &Leads, leader: u64, asker: Option<Asker>) -> bool {
+fn is_followed_by(leads: &EstablishedLeader, leader: u64, asker: Option<Asker>) -> bool {
     let term = leads.vote.leader_id.term.0;
     let asker = asker.filter(|asker| asker.term == term);
     let follow = asker.map(|asker| asker.id).into_iter().chain([leader]);
@@ -167,12 +167,12 @@ mod tests {
     use super::*;
     use crate::raft::types::{Membership, PeerNode, Term};
 
-    fn leads(voters: u64) -> Leads {
+    fn leads(voters: u64) -> EstablishedLeader {
         let ids: BTreeSet<u64> = (1..=voters).collect();
         let nodes = ids.iter().map(|id| (*id, PeerNode::default()));
         let nodes: BTreeMap<u64, PeerNode> = nodes.collect();
         let membership = Membership::new(vec![ids], nodes).unwrap();
-        Leads {
+        EstablishedLeader {
             vote: Vote::new_committed(Term(7), 1),
             committed: LogId::new_term_index(Term(7), 20),
             membership: Arc::new(StoredMembership::new(None, membership)),

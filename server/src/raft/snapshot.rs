@@ -1,4 +1,4 @@
-//! Snapshots: a pointer into the state store here, a stream of rows in between, a new store there.
+//! Raft snapshot transfer: the sender streams the rows of a state store view, and the receiver verifies them and builds a new store.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The apply loop, as openraft asks for it.
+//! openraft's `RaftStateMachine`, implemented on the apply loop.
 
 use std::io;
 use std::sync::Arc;

@@ -1,9 +1,8 @@
-//! When a leader speaks, when a member campaigns, and whom it would vote for.
+//! Heartbeat and election timers, and the rules for granting a pre-vote.
 //!
-//! openraft derives from one setting how often a leader speaks and how long an answer may take, and from another when a
-//! member campaigns and how long a vote may take. A slow disk or a long way between members would then cost the cluster its
-//! leader. So its own timers are off, its limits far away ([`ANSWER_TIMEOUTS`]), and the time is kept here. Safety never
-//! depends on it.
+//! openraft derives both the heartbeat interval and the append timeout from one setting, and both the election timeout and the vote
+//! timeout from another. A slow disk or a high-latency link would then depose the leader. Its timers are therefore disabled, its
+//! timeouts are long ([`ANSWER_TIMEOUTS`]), and this module keeps the time. Safety never depends on these timers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -22,7 +21,7 @@ pub const ANSWER_TIMEOUTS: u32 = 10;
 const CHANCE_MAX: u32 = 2;
 
 /// What this member heard and did last, as far as elections depend on it.
-pub struct Clocks {
+pub struct Timers {
     heartbeat_interval: Duration,
     election_timeout: Duration,
     inner: Mutex<Inner>,
@@ -60,7 +59,7 @@ struct Inner {
     hands_over: u32,
 }
 
-impl Clocks {
+impl Timers {
     pub fn new(heartbeat_interval: Duration, election_timeout: Duration) -> Self {
         let now = Instant::now();
         Self {
@@ -187,7 +186,7 @@ impl Clocks {
 
     /// Whether this member lets `from` campaign for `term`, the log of which suffices. If so it holds back itself for a while,
     /// so that they don't take each other's votes. Of two that ask each other only one `goes_first`.
-    pub fn lets_campaign(&self, view: &View, from: u64, term: u64, goes_first: bool) -> bool {
+    pub fn grants_pre_vote(&self, view: &View, from: u64, term: u64, goes_first: bool) -> bool {
         if self.has_leader(view) || term <= view.term {
             return false;
         }
@@ -232,7 +231,7 @@ impl Clocks {
 
     /// As leader: notes whether it has a majority, and tells whether it may speak. Without one it is quiet every other while:
     /// members that hear it elect nobody, though somebody else could reach a majority.
-    pub fn may_speak(&self, view: &View) -> bool {
+    pub fn may_send_heartbeat(&self, view: &View) -> bool {
         let mut inner = self.inner.lock();
         if inner.elected.0 != view.term {
             inner.elected = (view.term, Instant::now());
@@ -262,9 +261,9 @@ impl Clocks {
     }
 
     /// Refuses proposals until the guard is dropped, so that a successor can catch up.
-    pub fn hand_over(&self) -> HandingOver<'_> {
+    pub fn hand_over(&self) -> TransferGuard<'_> {
         self.inner.lock().hands_over += 1;
-        HandingOver(self)
+        TransferGuard(self)
     }
 }
 
@@ -298,9 +297,9 @@ impl Inner {
 }
 
 /// Leadership is being handed over.
-pub struct HandingOver<'a>(&'a Clocks);
+pub struct TransferGuard<'a>(&'a Timers);
 
-impl Drop for HandingOver<'_> {
+impl Drop for TransferGuard<'_> {
     fn drop(&mut self) {
         self.0.inner.lock().hands_over -= 1;
     }
@@ -318,19 +317,19 @@ mod tests {
         let mut chance = SmallRng::seed_from_u64(1);
         for _ in 0..100 {
             let view = View::default();
-            let clocks = Clocks::new(timeout / 10, timeout);
+            let timers = Timers::new(timeout / 10, timeout);
             tokio::time::advance(Duration::from_millis(1)).await;
             let now = Instant::now();
-            assert!(clocks.next_campaign(&view, &mut chance).0 <= now + timeout / 2);
-            clocks.passes(&view);
-            assert!(clocks.next_campaign(&view, &mut chance).0 >= now + timeout);
+            assert!(timers.next_campaign(&view, &mut chance).0 <= now + timeout / 2);
+            timers.passes(&view);
+            assert!(timers.next_campaign(&view, &mut chance).0 >= now + timeout);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_leader_that_refuses_connections_and_speaks_is_followed() {
         let interval = Duration::from_millis(100);
-        let clocks = Clocks::new(interval, 10 * interval);
+        let timers = Timers::new(interval, 10 * interval);
         let view = View {
             term: 1,
             leader: 2,
@@ -338,13 +337,13 @@ mod tests {
         };
         let mut chance = SmallRng::seed_from_u64(1);
         for _ in 0..100 {
-            clocks.heard(1);
-            clocks.leader_ended(1);
+            timers.heard(1);
+            timers.leader_ended(1);
             tokio::time::advance(interval).await;
-            assert!(clocks.next_campaign(&view, &mut chance).0 > Instant::now());
-            assert!(clocks.has_leader(&view));
+            assert!(timers.next_campaign(&view, &mut chance).0 > Instant::now());
+            assert!(timers.has_leader(&view));
         }
         tokio::time::advance(interval).await;
-        assert!(!clocks.has_leader(&view), "it says nothing any more");
+        assert!(!timers.has_leader(&view), "it says nothing any more");
     }
 }

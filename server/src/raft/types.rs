@@ -1,4 +1,4 @@
-//! openraft's type parameters, and the passage between its types and ours.
+//! openraft's type configuration, and conversions between its types, the WAL's and the protobuf messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

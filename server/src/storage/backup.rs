@@ -1,7 +1,7 @@
-//! A member's state as etcd's snapshot file, which etcd's own tools check and restore.
+//! Writes a backup in etcd's snapshot format, which etcd's own tools can verify and restore.
 //!
-//! It is made from a view of the state store, so writes go on meanwhile. Rows of keys, leases, users and roles are spelled
-//! as etcd does; only what stands around them is not.
+//! The backup reads a view of the state store, so writes continue meanwhile. Rows of keys, leases, users and roles are encoded as in
+//! etcd; only the surrounding structure differs.
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};

@@ -1,8 +1,7 @@
-//! Removing what a compaction made unreadable.
+//! Removes compacted revisions in the background.
 //!
-//! A compaction takes effect when its entry is applied: from then on reads below its revision are
-//! refused. What nobody can read any more is removed here, later, on every member at its own pace,
-//! a little at a time so that applying never waits long.
+//! A compaction takes effect when its entry is applied: reads below its revision fail from then on. Each member removes the
+//! unreadable history later and at its own pace, in batches small enough not to stall the apply loop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -195,7 +194,7 @@ impl Compactor {
                 *done = (*done).min(revision - 1);
                 false
             });
-            let written_anew = write_anew(revision).await;
+            let rewritten = write_anew(revision).await;
             let started = Instant::now();
             let mut cursor = CompactCursor::new();
             while !cursor.is_done() {
@@ -210,7 +209,7 @@ impl Compactor {
                     counter!("etcd_debugging_mvcc_db_compaction_keys_total")
                         .increment(rows.len() as u64);
                     if !rows.is_empty() {
-                        remove_rows(rows, written_anew);
+                        remove_rows(rows, rewritten);
                     }
                 }
                 histogram!("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds")
@@ -226,7 +225,7 @@ impl Compactor {
                 took_ms = started.elapsed().as_millis() as u64,
                 "finished scheduled compaction"
             );
-            if written_anew.is_none() {
+            if rewritten.is_none() {
                 // What stood in the way may be gone, as a full quota.
                 write_anew(revision).await;
             }

@@ -1,21 +1,21 @@
-//! The data directory: what is where, and who may use it.
+//! The data directory: its layout, its lock and the identity of the member that owns it.
 //!
 //! ```text
-//! <data-dir>/LOCK                  held by the process that uses it
-//! <data-dir>/member/meta.json      format version, cluster id, member id
-//! <data-dir>/member/members.json    where the members are reached
-//! <data-dir>/member/log/           the log, or a link to where it is
-//! <data-dir>/member/CURRENT        names the state in use
-//! <data-dir>/member/state-<n>/     the applied state
-//! <data-dir>/member/DOUBTED        names the state if it could not be synced
-//! <data-dir>/member/damaged-state/ a state that could not be read, until it is rebuilt
+//! <data-dir>/LOCK                  held by the running process
+//! <data-dir>/member/meta.json      format version, cluster ID, member ID
+//! <data-dir>/member/members.json   peer URLs of the members
+//! <data-dir>/member/log/           the WAL, or a symlink to it
+//! <data-dir>/member/CURRENT        names the current state store
+//! <data-dir>/member/state-<n>/     a state store
+//! <data-dir>/member/DOUBTED        names the state store if its fsync failed
+//! <data-dir>/member/damaged-state/ an unreadable state store, until it is rebuilt
 //! <data-dir>/member/forced         records that the last start had --force-new-cluster
-//! <data-dir>/member/restored.db    a backup that the first start takes in
+//! <data-dir>/member/restored.db    a backup that the first start imports
 //! ```
 
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Write};
+use std::io;
 use std::iter;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Disk;
 use super::fjall_store::{FjallStore, StateError};
-use super::fs_util::sync_dir;
+use super::fs_util::{sync_dir, write_durably};
 use super::real_disk::RealDisk;
 
 /// Format of the directory that this version writes.
@@ -555,19 +555,4 @@ fn make_dir(path: &Path) -> io::Result<()> {
         Ok(found) if found.is_dir() => fs::set_permissions(path, fs::Permissions::from_mode(0o700)),
         _ => DirBuilder::new().recursive(true).mode(0o700).create(path),
     }
-}
-
-/// Writes a file so that after a crash it has the old or the new content.
-pub(super) fn write_durably(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
-    let new = dir.join(format!("{name}.new"));
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&new)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&new, dir.join(name))?;
-    sync_dir(dir)
 }

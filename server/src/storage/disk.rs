@@ -1,4 +1,4 @@
-//! The seam under the log: a directory of files.
+//! [`Disk`], the file system interface of the WAL, which the simulator replaces.
 
 use std::io;
 

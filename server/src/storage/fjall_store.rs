@@ -1,4 +1,4 @@
-//! The state store on disk: one fjall database, in a directory that is replaced as a whole.
+//! The on-disk [`StateStore`]: a fjall database in a directory that can be replaced atomically.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -21,7 +21,7 @@ use parking_lot::{Mutex, RwLock};
 use super::fs_util::{self, sync_dir};
 use super::state_store::behind;
 use super::{
-    AllRows, Beside, EachRow, Needed, Replacement, Rows, SCAN_BYTES, Snapshot, StateStore,
+    AllRows, EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
     out_of_space,
 };
 use crate::base::chaos::{Point, point};
@@ -337,7 +337,7 @@ impl FjallStore {
             false => Ok(()),
         };
         begun
-            .and_then(|()| store.write_anew_if_doubted())
+            .and_then(|()| store.rewrite_if_unsynced())
             .map_err(|source| StateError::of(&store.current().path, source))?;
         Ok(store)
     }
@@ -351,7 +351,7 @@ impl FjallStore {
         }
     }
 
-    fn write_anew_if_doubted(&self) -> io::Result<()> {
+    fn rewrite_if_unsynced(&self) -> io::Result<()> {
         let path = self.current().path.clone();
         let mark = self.dir.join(DOUBTED);
         let doubted = match fs::read_to_string(&mark) {
@@ -418,7 +418,7 @@ impl std::fmt::Debug for FjallStore {
 
 impl FjallStore {
     /// A database of its own, which is removed if nothing comes of it.
-    fn write_beside(
+    fn stage(
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<Open> {
@@ -435,7 +435,7 @@ impl FjallStore {
     }
 
     /// Returns what was in use, which goes when nobody reads it any more.
-    fn put_in_place(&self, open: Open) -> io::Result<Arc<Open>> {
+    fn install(&self, open: Open) -> io::Result<Arc<Open>> {
         let _one = self.replacing.lock();
         let name = open.path.file_name().unwrap_or_default().to_string_lossy();
         point(Point::ReplaceBeforeCurrent);
@@ -509,23 +509,23 @@ impl StateStore for FjallStore {
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<()> {
-        let open = self.write_beside(rows)?;
-        self.put_in_place(open).map(drop)
+        let open = self.stage(rows)?;
+        self.install(open).map(drop)
     }
 
     fn prepare(
         self: Arc<Self>,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<Replacement> {
-        let open = self.write_beside(rows)?;
+        let open = self.stage(rows)?;
         open.behind.store(true, Ordering::Relaxed);
-        Ok(Box::new(OpenBeside { store: self, open }))
+        Ok(Box::new(StagedDatabase { store: self, open }))
     }
 
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,
-        mut needed: Needed,
+        mut needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>> {
         blocking(move || self.prepare(&mut needed.rows(&*view)))
     }
@@ -640,12 +640,12 @@ fn ingest(
     }
 }
 
-struct OpenBeside {
+struct StagedDatabase {
     store: Arc<FjallStore>,
     open: Open,
 }
 
-impl Beside for OpenBeside {
+impl StagedStore for StagedDatabase {
     fn write(&mut self, rows: Vec<RowChange>) -> io::Result<()> {
         let mut rows = rows.into_iter().peekable();
         while rows.peek().is_some() {
@@ -655,8 +655,8 @@ impl Beside for OpenBeside {
         self.open.write_durably([])
     }
 
-    fn put_in_place(self: Box<Self>) -> io::Result<()> {
-        let old = self.store.put_in_place(self.open)?;
+    fn install(self: Box<Self>) -> io::Result<()> {
+        let old = self.store.install(self.open)?;
         old.behind.store(true, Ordering::Relaxed);
         Ok(())
     }
@@ -737,7 +737,7 @@ pub(super) fn current(dir: &Path) -> io::Result<Option<String>> {
 }
 
 fn set_current(dir: &Path, name: &str) -> io::Result<()> {
-    super::data_dir::write_durably(dir, CURRENT, format!("{name}\n").as_bytes())
+    fs_util::write_durably(dir, CURRENT, format!("{name}\n").as_bytes())
 }
 
 /// Marks a state as one that could not be synced.

@@ -1,12 +1,10 @@
-//! Writes applied state to the state store, behind the answers.
+//! Write-behind of applied rows to the state store.
 //!
-//! One task owns all writes, so batches land in apply order. An answer never waits for it; what waits
-//! is the purge of the log, which goes only as far as a snapshot, and a snapshot is taken here after
-//! a sync. When writing falls behind by more than [`QUEUE_BYTES_MAX`], proposals wait, and at
-//! [`BACKLOG_BYTES_MAX`] applying does.
+//! One task performs all writes, so batches land in apply order. Responses never wait for it. Purging the WAL does: the WAL is purged
+//! only up to a snapshot, which the flusher takes after a sync. For backpressure, proposals wait once [`QUEUE_BYTES_MAX`] are
+//! unwritten, and the apply loop at [`BACKLOG_BYTES_MAX`].
 //!
-//! It also does [other work](Flusher::run) that would take long on the core thread: no heartbeat would be
-//! sent or answered there meanwhile.
+//! The flusher also runs [other long work](Flusher::run) that would block heartbeats on the core thread.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +16,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::base::chaos::{Point, point, positions_apart};
+use crate::base::chaos::{Point, point, split_off_positions};
 use crate::storage::{Replacement, Snapshot, StateStore};
 
 /// Bytes of unwritten rows at which proposals begin to wait.
@@ -344,7 +342,7 @@ impl Work {
                 Job::Replace { content, done } => {
                     self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
                     self.since_copy = None;
-                    content.put_in_place()?;
+                    content.install()?;
                     self.unsynced = 0;
                     self.generation += 1;
                     let _ = done.send(Ok(()));
@@ -364,7 +362,7 @@ impl Work {
                         }
                         (Ok(mut copy), Some((rows, _))) => match copy.write(rows) {
                             Ok(()) => {
-                                copy.put_in_place()?;
+                                copy.install()?;
                                 self.unsynced = 0;
                                 Ok(())
                             }
@@ -402,7 +400,7 @@ impl Work {
             }
         }
         point(Point::FlushBeforeWrite);
-        if let Some(positions) = positions_apart(batch) {
+        if let Some(positions) = split_off_positions(batch) {
             self.store.write(positions)?;
             point(Point::FlushAfterWrite);
         }
@@ -439,7 +437,7 @@ mod tests {
     use futures_util::future::FutureExt;
 
     use super::*;
-    use crate::storage::{MemStore, Needed};
+    use crate::storage::{LiveRows, MemStore};
 
     /// Or a table might have them and the journal not, where the other table's rows of the same entry are.
     #[tokio::test]
@@ -478,7 +476,7 @@ mod tests {
         let copied = async {
             let view = flusher.begin_copy(0).await.unwrap().unwrap();
             meanwhile(&flusher, &store).await;
-            let needed = Needed {
+            let needed = LiveRows {
                 keys: vec!["b".into()],
                 behind: "b".into(),
             };

@@ -1,7 +1,8 @@
-//! Directories with all that is below them.
+//! File system helpers: atomic file writes, and copying and syncing of directory trees.
 
-use std::fs::{self, File};
-use std::io;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
@@ -72,6 +73,28 @@ fn list(dir: &Path, paths: &mut Vec<PathBuf>) -> io::Result<()> {
 
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
+}
+
+/// Writes `path` through the temporary file `temp`, so that a crash leaves either the old or the new content.
+pub(super) fn write_atomically(
+    path: &Path,
+    temp: &Path,
+    mode: u32,
+    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true).mode(mode);
+    let mut out = BufWriter::new(options.open(temp)?);
+    let written = write(&mut out).and_then(|()| out.into_inner()?.sync_all());
+    written.inspect_err(|_| drop(fs::remove_file(temp)))?;
+    fs::rename(temp, path)?;
+    path.parent().map_or(Ok(()), sync_dir)
+}
+
+/// Atomically writes a file that only its owner can read.
+pub(super) fn write_durably(dir: &Path, name: &str, content: &[u8]) -> io::Result<()> {
+    let temp = dir.join(format!("{name}.new"));
+    write_atomically(&dir.join(name), &temp, 0o600, |out| out.write_all(content))
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! Looks at a data directory from outside, for a human: who it belongs to, what the log and the state
-//! hold, and what is damaged. Changes nothing.
+//! Read-only inspection of a data directory for operators: its identity, the contents of the WAL and the state store, and any damage.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! A state store in memory, which forgets on a crash what was not synced.
+//! An in-memory [`StateStore`] for simulation, which loses unsynced batches in a crash.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::state_store::behind;
-use super::{Beside, EachRow, Needed, Replacement, Rows, SCAN_BYTES, Snapshot, StateStore};
+use super::{EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore};
 
 /// Ordered tables in memory. Clones are the same store.
 #[derive(Clone, Debug, Default)]
@@ -67,7 +67,7 @@ impl MemStore {
         }
     }
 
-    fn put_in_place(&self, rows: Tables) -> io::Result<()> {
+    fn install(&self, rows: Tables) -> io::Result<()> {
         let mut state = self.of_process()?;
         state.rows = Arc::new(rows);
         state.undo.clear();
@@ -160,7 +160,7 @@ impl StateStore for MemStore {
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<()> {
-        self.put_in_place(collect(rows)?)
+        self.install(collect(rows)?)
     }
 
     fn prepare(
@@ -168,13 +168,13 @@ impl StateStore for MemStore {
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<Replacement> {
         let rows = collect(rows)?;
-        Ok(Box::new(TablesBeside { store: self, rows }))
+        Ok(Box::new(StagedTables { store: self, rows }))
     }
 
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,
-        mut needed: Needed,
+        mut needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>> {
         let prepared = self.prepare(&mut needed.rows(&*view));
         std::future::ready(prepared).boxed()
@@ -199,19 +199,19 @@ impl StateStore for MemStore {
     }
 }
 
-struct TablesBeside {
+struct StagedTables {
     store: Arc<MemStore>,
     rows: Tables,
 }
 
-impl Beside for TablesBeside {
+impl StagedStore for StagedTables {
     fn write(&mut self, rows: Vec<RowChange>) -> io::Result<()> {
         change(&mut self.rows, rows);
         Ok(())
     }
 
-    fn put_in_place(self: Box<Self>) -> io::Result<()> {
-        self.store.put_in_place(self.rows)
+    fn install(self: Box<Self>) -> io::Result<()> {
+        self.store.install(self.rows)
     }
 }
 

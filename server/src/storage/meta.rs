@@ -1,5 +1,4 @@
-//! What the server itself keeps beside the replicated state: keys of rows in
-//! [`Table::Meta`].
+//! Keys of the server's own rows in [`Table::Meta`]: the applied position, the membership and the running hash.
 
 use std::io;
 

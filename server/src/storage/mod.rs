@@ -1,8 +1,7 @@
-//! What survives a restart. The only code that knows a file name.
+//! Persistent storage. No other module knows a file name.
 //!
-//! Two stores with different promises: the [`log`] (vote and entries) is synced before anything is
-//! acknowledged and can never be rebuilt; the state store ([`StateStore`]) holds applied state,
-//! is written behind the answers, and can always be rebuilt from the log or from a peer.
+//! The [`wal`] holds Raft votes and entries. It is synced before anything is acknowledged and cannot be rebuilt. The [`StateStore`]
+//! holds the applied state. It is written after the response and can always be rebuilt from the WAL or from a peer.
 
 pub mod backup;
 pub mod compactor;
@@ -34,7 +33,7 @@ pub use meta::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY, meta_value, read_pos
 pub use real_disk::{RealDisk, RealFile};
 pub use sim_disk::{SimDisk, SimFile};
 pub use state_store::{
-    AllRows, Beside, EachRow, Needed, Replacement, Rows, SCAN_BYTES, Snapshot, StateStore,
+    AllRows, EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
 };
 
 /// What to do about a member that must not go on under its id.

@@ -1,4 +1,4 @@
-//! The file system.
+//! [`Disk`] on the real file system.
 
 use std::fs::{self, File, OpenOptions};
 use std::io;

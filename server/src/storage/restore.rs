@@ -1,7 +1,7 @@
-//! Takes in a backup that `batonctl snapshot restore` put into the data directory, before the member first starts.
+//! Imports the backup that `batonctl snapshot restore` placed in the data directory, before the member's first start.
 //!
-//! All members of the new cluster begin with the same rows, as if the first entry of the log had made them. The directory is
-//! the member's when all of that is durable; if it is cut short, it begins anew at the next start.
+//! All members of the new cluster start with the same rows, as if the first Raft entry had written them. The member claims the
+//! directory only once the import is durable; an interrupted import restarts at the next start.
 
 use std::collections::BTreeMap;
 use std::io;

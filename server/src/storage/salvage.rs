@@ -1,8 +1,8 @@
 //! Saves the state of a diverged member before it is replaced, and reports the keys in which it differs from the majority.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, BufWriter, Write};
+use std::fs::{self, DirBuilder};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use prost::Message;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::backup::Backup;
+use super::fs_util::{sync_dir, write_atomically};
 use super::state_digest::compact_revision;
 use crate::storage::{EachRow, Snapshot, meta_value, read_position};
 
@@ -22,6 +23,8 @@ use crate::storage::{EachRow, Snapshot, meta_value, read_position};
 const SAVED_MAX: usize = 5;
 /// Number of differing keys that are named in the server log.
 const LOGGED_KEYS: usize = 10;
+/// Name of a file while it is being written.
+const TEMP: &str = "partial";
 
 /// A diverged state that was saved as `<index>.db`.
 pub struct Salvage {
@@ -35,9 +38,9 @@ impl Salvage {
         let backup = dir.join(format!("{index}.db"));
         let save = || {
             DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-            dir.parent().map_or(Ok(()), sync)?;
+            dir.parent().map_or(Ok(()), sync_dir)?;
             check_room(dir, &backup)?;
-            write_atomically(&backup, |out| {
+            write_atomically(&backup, &dir.join(TEMP), 0o666, |out| {
                 Backup::new(Arc::clone(&view), size, &|| Ok(()))?.write_file(out)
             })
         };
@@ -59,7 +62,7 @@ impl Salvage {
             let line = |(key, kind): &(Bytes, &str)| format!("{kind}\t{}", key.escape_ascii());
             differences.iter().map(line)
         };
-        write_atomically(&report, |out| {
+        write_atomically(&report, &report.with_file_name(TEMP), 0o666, |out| {
             lines().try_for_each(|line| writeln!(out, "{line}"))
         })?;
         tracing::warn!(
@@ -117,22 +120,6 @@ fn check_room(dir: &Path, backup: &Path) -> io::Result<()> {
              and move them elsewhere"
         ))),
     }
-}
-
-fn sync(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
-}
-
-fn write_atomically(
-    path: &Path,
-    write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> io::Result<()> {
-    let partial = path.with_file_name("partial");
-    let mut out = BufWriter::new(File::create(&partial)?);
-    let written = write(&mut out).and_then(|()| out.into_inner()?.sync_all());
-    written.inspect_err(|_| drop(fs::remove_file(&partial)))?;
-    fs::rename(&partial, path)?;
-    path.parent().map_or(Ok(()), sync)
 }
 
 /// Passes every row of [`Table::Rev`] to a callback, in revision order.

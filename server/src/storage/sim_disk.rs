@@ -1,4 +1,4 @@
-//! A disk that loses what was not synced.
+//! A simulated [`Disk`] with fault injection, which loses unsynced writes in a crash.
 
 use std::collections::BTreeMap;
 use std::io;

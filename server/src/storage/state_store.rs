@@ -1,4 +1,4 @@
-//! The seam under the applied state: two ordered tables.
+//! [`StateStore`], the storage interface of the applied state: two ordered tables with atomic batches and snapshots.
 
 use std::io;
 use std::ops::Bound;
@@ -18,16 +18,16 @@ pub const SCAN_BYTES: usize = 1 << 20;
 /// Is given the key and the value of a row.
 pub type EachRow<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
-/// Content that was written durably beside the one in use. If it is dropped, it goes.
-pub trait Beside: Send {
+/// A complete, durable replacement for the live store. Dropping it deletes it.
+pub trait StagedStore: Send {
     /// Adds rows durably.
     fn write(&mut self, rows: Vec<RowChange>) -> io::Result<()>;
-    /// Takes the place of the content in use, at once and durably.
-    fn put_in_place(self: Box<Self>) -> io::Result<()>;
+    /// Replaces the live store atomically and durably.
+    fn install(self: Box<Self>) -> io::Result<()>;
 }
 
-/// See [`Beside`].
-pub type Replacement = Box<dyn Beside>;
+/// See [`StagedStore`].
+pub type Replacement = Box<dyn StagedStore>;
 
 /// Ordered tables with atomic batches. Written behind the answers by one flusher; read by anyone.
 ///
@@ -61,7 +61,7 @@ pub trait StateStore: Send + Sync + 'static {
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,
-        needed: Needed,
+        needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>>;
     /// Leaves the next start as little to replay as it can. Nothing may be written after it.
     fn settle(&self) -> io::Result<()>;
@@ -124,16 +124,16 @@ impl<'a> AllRows<'a> {
     }
 }
 
-/// Rows that are needed still, of a view in which most are not.
+/// The rows that survive a compaction.
 #[derive(Debug)]
-pub struct Needed {
+pub struct LiveRows {
     /// Keys in [`Table::Rev`].
     pub keys: Vec<Bytes>,
     /// All rows behind this are needed, too.
     pub behind: Bytes,
 }
 
-impl Needed {
+impl LiveRows {
     /// What `view` has of them, and all of the other table.
     pub(super) fn rows<'a>(
         &'a mut self,

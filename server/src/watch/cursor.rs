@@ -1,4 +1,4 @@
-//! A watcher's place in history, and how it moves on.
+//! A watcher's position in the MVCC history, and the reading of its next batch of events.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Values that the state doesn't have in memory: from the ring, else from the state store.
+//! Looks up values that the state does not cache: first in the ring, then in the state store.
 
 use std::fmt;
 use std::io;

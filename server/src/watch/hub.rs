@@ -1,28 +1,24 @@
-//! Which watchers a change concerns, and where each of them stands.
+//! The watcher registry, which routes each published revision to the watchers whose range it touches.
 //!
-//! # Why no event is lost, sent twice or out of order
+//! # Why no event is lost, duplicated or reordered
 //!
-//! 1. The apply loop records revision `r` in the [`Ring`] before it publishes it, and publishes
-//!    revisions one after the other. So whatever is `<= published` can be read: from the ring, or,
-//!    once evicted, from the state store.
-//! 2. Registering and publishing happen under one lock. A watcher registered while `published = p`
-//!    takes upon itself to read its range from `start` to `p`, and is in the index from then on:
-//!    `r <= p` is read by it and never announced to it, `r > p` is announced to it and was not part
-//!    of that first reading. There is no moment in which a revision is neither or both.
-//! 3. An announcement is a pair (first, last) of matching revisions in the stream's [`Mailbox`];
-//!    further ones only move `last`. Taking the pair and adding to it exclude each other, so every
-//!    announced revision lies in exactly one pair that is taken. Pairs are taken in order, and
-//!    between the end of one and the start of the next nothing matches.
-//! 4. A [`Cursor`](super::cursor::Cursor) goes from the revision after the last one it sent to the
-//!    end of the last pair it took, over whole revisions, and never back.
-//! 5. A snapshot of the leader moves the state from `p` to `q` without publishing what is between.
-//!    [`reset`](WatchHub::reset) announces `p + 1 ..= q` to everyone, as if each revision of it
-//!    matched; the ring no longer has them, so they are read from the new state, or, where its
-//!    history begins later, the watch is cancelled and says so. A watcher that waits for a revision
-//!    beyond `q` hears nothing.
+//! 1. The apply loop records revision `r` in the [`Ring`] before publishing it, and publishes in order. Every revision
+//!    `<= published` is therefore readable, from the ring or, after eviction, from the state store.
+//! 2. Registration and publishing take the same lock. A watcher that registers at `published = p` reads its range from `start` to
+//!    `p` by itself and is indexed from then on. A revision `r <= p` is read but never announced; `r > p` is announced but was not
+//!    part of that read. No revision is both or neither.
+//! 3. An announcement is an interval (first, last) of matching revisions in the stream's [`Mailbox`]; further matches only advance
+//!    `last`. Taking and extending the interval are mutually exclusive, so each announced revision is in exactly one taken
+//!    interval. Intervals are taken in order, and no revision between two of them matches.
+//! 4. A [`Cursor`](super::cursor::Cursor) advances by whole revisions, from the last one it sent to the end of the last interval it
+//!    took, and never moves back.
+//! 5. A Raft snapshot moves the state from `p` to `q` without publishing the revisions between. [`reset`](WatchHub::reset)
+//!    announces `p + 1 ..= q` to all watchers as if every revision matched. The ring no longer has them, so they are read from the
+//!    new state; if they are compacted there, the watch is cancelled with that reason. A watcher that starts beyond `q` is not
+//!    notified.
 //!
-//! Progress follows from the same facts: who reads `published = p` first, and then finds no pair in
-//! the mailbox and no cursor short of its end, has sent everything up to `p`.
+//! Progress notifications rest on the same facts: a stream that reads `published = p`, and then finds its mailbox empty and all its
+//! cursors caught up, has sent everything up to `p`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -34,7 +30,7 @@ use metrics::{Counter, Gauge, counter, gauge};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::ranges::{End, Ranges};
+use super::ranges::{Ranges, UpperBound};
 use super::ring::Ring;
 
 /// What a watcher wants to see.
@@ -55,7 +51,7 @@ pub struct WatcherSpec {
 pub struct Watched {
     start: Bytes,
     /// `None` for the one key `start`.
-    end: Option<End>,
+    end: Option<UpperBound>,
 }
 
 impl Watched {
@@ -69,9 +65,9 @@ impl Watched {
         };
         let end = match &range_end[..] {
             [] => None,
-            [0] => Some(End::Open),
+            [0] => Some(UpperBound::Open),
             _ if range_end <= start => return None,
-            _ => Some(End::Before(range_end)),
+            _ => Some(UpperBound::Before(range_end)),
         };
         Some(Self { start, end })
     }
@@ -80,8 +76,8 @@ impl Watched {
     pub fn contains(&self, key: &[u8]) -> bool {
         match &self.end {
             None => self.start == *key,
-            Some(End::Before(end)) => self.start <= *key && *key < end[..],
-            Some(End::Open) => self.start <= *key,
+            Some(UpperBound::Before(end)) => self.start <= *key && *key < end[..],
+            Some(UpperBound::Open) => self.start <= *key,
         }
     }
 
@@ -89,8 +85,8 @@ impl Watched {
     pub fn bounds(&self) -> (Bytes, Bytes) {
         let end = match &self.end {
             None => Bytes::new(),
-            Some(End::Before(end)) => end.clone(),
-            Some(End::Open) => Bytes::from_static(&[0]),
+            Some(UpperBound::Before(end)) => end.clone(),
+            Some(UpperBound::Open) => Bytes::from_static(&[0]),
         };
         (self.start.clone(), end)
     }

@@ -1,17 +1,15 @@
-//! Telling clients what changed: every event once, in revision order, whole revisions.
+//! Watch delivery: every event exactly once, in revision order, in whole revisions.
 //!
 //! ```text
 //! apply loop --push--> Ring --flushed--> state store
 //!     |                  ^                   ^
-//!     publish            | read              | read what the ring no longer has
+//!     publish            | read              | read what the ring has evicted
 //!     v                  |                   |
 //! WatchHub --wake--> watch stream: one Cursor per watcher
 //! ```
 //!
-//! The [`ring`] keeps recent revisions, [`history`] finds older ones, the [`hub`] knows which
-//! watchers a change concerns, and a [`cursor`] is a watcher's place between what it was sent and
-//! what it has yet to be sent. No watcher has a buffer of events: a slow one is a cursor that is far
-//! behind.
+//! The [`ring`] caches recent revisions, [`history`] looks up older ones, the [`hub`] matches changes to watchers, and a [`cursor`]
+//! tracks what a watcher has been sent. Watchers have no event buffers: a slow watcher is just a cursor that lags.
 
 pub mod cursor;
 pub mod history;

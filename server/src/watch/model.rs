@@ -1,4 +1,4 @@
-//! Random histories against a naive model: every watcher is sent what a plain list of all events says.
+//! Model-based tests: on random histories, every watcher must receive what a plain list of all events predicts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

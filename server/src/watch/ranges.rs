@@ -1,8 +1,8 @@
-//! Which watched ranges contain a key.
+//! An interval tree that finds the watched ranges containing a key.
 //!
-//! A treap ordered by (start, end), each node knowing the largest end below it: a key is found in
-//! `O(log n)` plus the ranges that contain it, however they overlap. Equal ranges share a node.
-//! Priorities come from a counter, so the shape, like everything else here, repeats from run to run.
+//! It is a treap ordered by (start, end), in which each node stores the largest end in its subtree. A lookup costs `O(log n)` plus
+//! the number of matches, however the ranges overlap. Equal ranges share a node. Priorities come from a counter, so the shape is
+//! deterministic.
 
 use std::cmp::Ordering;
 
@@ -10,18 +10,18 @@ use bytes::Bytes;
 
 /// Where a range ends.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum End {
+pub(crate) enum UpperBound {
     /// Before this key.
     Before(Bytes),
     /// Nowhere.
     Open,
 }
 
-impl End {
+impl UpperBound {
     fn is_after(&self, key: &[u8]) -> bool {
         match self {
-            End::Before(end) => key < &end[..],
-            End::Open => true,
+            UpperBound::Before(end) => key < &end[..],
+            UpperBound::Open => true,
         }
     }
 }
@@ -38,18 +38,18 @@ pub(crate) struct Ranges {
 #[derive(Debug)]
 struct Node {
     start: Bytes,
-    end: End,
+    end: UpperBound,
     /// Sorted.
     ids: Vec<u64>,
     priority: u64,
-    max_end: End,
+    max_end: UpperBound,
     left: Option<usize>,
     right: Option<usize>,
 }
 
 impl Ranges {
     /// Adds `id` to the range from `start` to `end`.
-    pub(crate) fn insert(&mut self, start: &Bytes, end: &End, id: u64) {
+    pub(crate) fn insert(&mut self, start: &Bytes, end: &UpperBound, id: u64) {
         if let Some(node) = self.find(start, end) {
             let ids = &mut self.nodes[node].ids;
             if let Err(place) = ids.binary_search(&id) {
@@ -83,7 +83,7 @@ impl Ranges {
     }
 
     /// Removes `id` from the range from `start` to `end`.
-    pub(crate) fn remove(&mut self, start: &Bytes, end: &End, id: u64) {
+    pub(crate) fn remove(&mut self, start: &Bytes, end: &UpperBound, id: u64) {
         let Some(node) = self.find(start, end) else {
             return;
         };
@@ -116,7 +116,7 @@ impl Ranges {
         }
     }
 
-    fn find(&self, start: &Bytes, end: &End) -> Option<usize> {
+    fn find(&self, start: &Bytes, end: &UpperBound) -> Option<usize> {
         let mut at = self.root;
         while let Some(index) = at {
             let node = &self.nodes[index];
@@ -134,7 +134,7 @@ impl Ranges {
         &mut self,
         tree: Option<usize>,
         start: &Bytes,
-        end: &End,
+        end: &UpperBound,
     ) -> (Option<usize>, Option<usize>) {
         let Some(at) = tree else {
             return (None, None);
@@ -220,7 +220,7 @@ mod tests {
     fn the_ranges_found_are_the_ranges_that_contain_the_key() {
         let mut rng = StdRng::seed_from_u64(7);
         let mut ranges = Ranges::default();
-        let mut model: Vec<(Bytes, End, u64)> = Vec::new();
+        let mut model: Vec<(Bytes, UpperBound, u64)> = Vec::new();
         for id in 0..3_000 {
             if rng.random_bool(0.45) && !model.is_empty() {
                 let (start, end, id) = model.swap_remove(rng.random_range(0..model.len()));
@@ -228,9 +228,9 @@ mod tests {
             } else {
                 let start = key(&mut rng);
                 let end = if rng.random_bool(0.2) {
-                    End::Open
+                    UpperBound::Open
                 } else {
-                    End::Before(key(&mut rng))
+                    UpperBound::Before(key(&mut rng))
                 };
                 ranges.insert(&start, &end, id);
                 model.push((start, end, id));
@@ -255,11 +255,11 @@ mod tests {
         for round in 0..2 {
             for id in 0..100_u64 {
                 let start = Bytes::copy_from_slice(&id.to_be_bytes());
-                ranges.insert(&start, &End::Open, id);
+                ranges.insert(&start, &UpperBound::Open, id);
             }
             for id in 0..100_u64 {
                 let start = Bytes::copy_from_slice(&id.to_be_bytes());
-                ranges.remove(&start, &End::Open, id);
+                ranges.remove(&start, &UpperBound::Open, id);
             }
             assert_eq!(ranges.root, None, "round {round}");
             assert_eq!(ranges.nodes.len(), 100);

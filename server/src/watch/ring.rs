@@ -1,4 +1,4 @@
-//! The most recent revisions, in memory, for watchers and for reads of values just overwritten.
+//! An in-memory ring buffer of recent revisions, for watchers and for reads of recently overwritten values.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, OnceLock};

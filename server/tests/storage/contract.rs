@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use baton_state_machine::{RowChange, Table};
-use batond::storage::{AllRows, FjallStore, MemStore, Needed, SCAN_BYTES, Snapshot, StateStore};
+use batond::storage::{AllRows, FjallStore, LiveRows, MemStore, SCAN_BYTES, Snapshot, StateStore};
 use bytes::Bytes;
 
 use crate::rows::{block_on, key, keys, put, remove};
@@ -61,14 +61,14 @@ fn defragment(store: &Store) {
 
 /// Rewrites the store as a compaction does: keeps the revision rows `needed` and those after `behind`, then adds `since`.
 fn rewrite(store: &Store, needed: &[u32], behind: u32, since: Vec<RowChange>) {
-    let needed = Needed {
+    let needed = LiveRows {
         keys: needed.iter().copied().map(key).collect(),
         behind: key(behind),
     };
     let copy = block_on(|| Arc::clone(store).copy(store.snapshot(), needed));
     let mut copy = copy.expect("copy");
     copy.write(since).expect("write to the copy");
-    copy.put_in_place().expect("put in place");
+    copy.install().expect("put in place");
 }
 
 fn a_batch_is_visible_once_written_and_tables_do_not_mix(store: &Store) {

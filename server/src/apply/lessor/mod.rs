@@ -50,14 +50,14 @@ const DRAIN_TIMEOUTS: u32 = 30;
 #[derive(Debug)]
 pub struct Lessor {
     election_timeout: Duration,
-    reign: Mutex<Option<Reign>>,
-    /// Locked after `reign`.
-    told: Mutex<Told>,
-    /// An earlier deadline than before, or a new reign.
+    primary: Mutex<Option<Primary>>,
+    /// Locked after `primary`.
+    announced: Mutex<AnnouncedDeadlines>,
+    /// An earlier deadline than before, or a new term as leader.
     rearm: Notify,
     /// An announcement was queued.
     queued: Notify,
-    /// A lease is gone, announcements are committed, or the reign is over.
+    /// A lease is gone, announcements are committed, or leadership is lost.
     ended: Notify,
     unapplied: Mutex<Unapplied>,
     renewed: Counter,
@@ -68,10 +68,10 @@ pub struct Lessor {
 #[error("not a primary lessor")]
 pub struct NotLeading;
 
-/// What the leader told of leases that were quiet: when they end. Each of them counts only for the leader that comes next: one
+/// The announced deadlines of quiet leases. An announcement counts only for the leader that comes next: one
 /// that has led in between may have renewed the lease.
 #[derive(Debug, Default)]
-struct Told {
+struct AnnouncedDeadlines {
     in_term: BTreeMap<i64, Instant>,
     in_term_before: BTreeMap<i64, Instant>,
     /// Leases that this member renewed as the leader of a term before it had taken them in, with that term. They get their full
@@ -79,21 +79,21 @@ struct Told {
     renewed: BTreeMap<i64, u64>,
 }
 
-impl Told {
+impl AnnouncedDeadlines {
     fn forget_announcements(&mut self) {
         self.in_term.clear();
         self.in_term_before.clear();
     }
 }
 
-/// One leadership.
+/// State of the primary lessor, which exists while this member leads one term.
 #[derive(Debug, Default)]
-struct Reign {
+struct Primary {
     term: u64,
     /// Every lease is known. Until then none is renewed, and none ends.
     complete: bool,
     leases: BTreeMap<i64, Lease>,
-    /// When to look at which lease. A keepalive changes nothing here: a lease that comes up early is put back.
+    /// Lease IDs by their next timer, at most one each. A keepalive changes nothing here: a lease that comes up early is put back.
     timers: BTreeSet<(Instant, i64)>,
     announcements: Announcements,
 }
@@ -118,23 +118,23 @@ impl Announcements {
 struct Lease {
     ttl: Duration,
     /// For how long it may go without being renewed until it is quiet.
-    patience: Duration,
+    quiet_after: Duration,
     /// Its remaining time was announced, and no retraction is queued.
     is_quiet: bool,
     /// Number of announcements that must be committed before a renewal is acknowledged.
     retracted_at: usize,
     deadline: Instant,
-    /// When to look at it, never later than its deadline.
+    /// Time of its next check, never later than its deadline.
     timer: Instant,
     /// Its end is proposed; it cannot be renewed any more.
     ending: bool,
 }
 
 impl Lease {
-    /// When to look at it next.
-    fn next_look(&self) -> Instant {
+    /// Returns when the lease becomes quiet or, if it already is, expires.
+    fn next_timer(&self) -> Instant {
         // As if it had been renewed its full time before its deadline.
-        let quiet_for = (self.ttl + GRACE).saturating_sub(self.patience);
+        let quiet_for = (self.ttl + GRACE).saturating_sub(self.quiet_after);
         match self.deadline.checked_sub(quiet_for) {
             Some(quiet) if !self.is_quiet => quiet,
             _ => self.deadline,
@@ -148,19 +148,19 @@ impl Lease {
     }
 }
 
-impl Reign {
-    fn grant(&mut self, id: i64, ttl: Duration, patience: Duration, deadline: Instant) {
+impl Primary {
+    fn grant(&mut self, id: i64, ttl: Duration, quiet_after: Duration, deadline: Instant) {
         self.revoke(id);
         let mut lease = Lease {
             ttl,
-            patience,
+            quiet_after,
             is_quiet: false,
             retracted_at: 0,
             deadline,
             timer: deadline,
             ending: false,
         };
-        lease.timer = lease.next_look();
+        lease.timer = lease.next_timer();
         self.timers.insert((lease.timer, id));
         self.leases.insert(id, lease);
     }
@@ -169,6 +169,10 @@ impl Reign {
         if let Some(lease) = self.leases.remove(&id) {
             self.timers.remove(&(lease.timer, id));
         }
+        assert!(
+            self.timers.len() <= self.leases.len(),
+            "there are more timers than leases"
+        );
     }
 
     /// Extends a lease unless it is ending, and queues the retraction if it was quiet. Returns whether it queued one.
@@ -183,7 +187,7 @@ impl Reign {
             lease.retracted_at = self.announcements.push(id, None);
             // Its holder renews more rarely than others.
             let quiet_for = lease.deadline.duration_since(was_due);
-            lease.patience = lease.patience.max(quiet_for * 5 / 4);
+            lease.quiet_after = lease.quiet_after.max(quiet_for * 5 / 4);
         }
         was_quiet
     }
@@ -206,16 +210,16 @@ impl Reign {
                 return (due, Some(at));
             }
             self.timers.pop_first();
-            let Some(lease) = self.leases.get_mut(&id) else {
-                continue;
-            };
+            let lease = self.leases.get_mut(&id).filter(|lease| lease.timer == at);
+            let lease = lease.expect("a timer outlived its lease");
+            assert!(at <= lease.deadline, "a timer is later than its deadline");
             if lease.deadline <= now {
                 lease.timer = lease.deadline;
                 lease.ending = true;
                 due.lease_ids.push(id);
                 continue;
             }
-            if !lease.is_quiet && lease.next_look() <= now {
+            if !lease.is_quiet && lease.next_timer() <= now {
                 lease.is_quiet = true;
                 let left = lease.deadline.duration_since(now).as_millis();
                 // A part of a millisecond counts as one.
@@ -223,7 +227,7 @@ impl Reign {
                 self.announcements.push(id, ms);
                 quiet += 1;
             }
-            lease.timer = lease.next_look();
+            lease.timer = lease.next_timer();
             self.timers.insert((lease.timer, id));
         }
         (due, None)
@@ -235,8 +239,8 @@ impl Lessor {
     pub fn new(election_timeout: Duration) -> Self {
         Self {
             election_timeout,
-            reign: Mutex::new(None),
-            told: Mutex::default(),
+            primary: Mutex::new(None),
+            announced: Mutex::default(),
             rearm: Notify::new(),
             queued: Notify::new(),
             ended: Notify::new(),
@@ -248,14 +252,14 @@ impl Lessor {
     /// Prepares to lead `term`: from now on what is [applied](Self::effects) is taken in. Call it when the first entry of
     /// the term is applied, so that no lease of an earlier term is missing.
     pub fn prepare(&self, term: u64) {
-        *self.reign.lock() = Some(Reign {
+        *self.primary.lock() = Some(Primary {
             term,
-            ..Reign::default()
+            ..Primary::default()
         });
     }
 
     /// For how long a lease may go without being renewed until the others are told.
-    fn patience(&self, ttl: Duration) -> Duration {
+    fn quiet_after(&self, ttl: Duration) -> Duration {
         match ttl > 2 * self.election_timeout {
             true => ttl * QUIET_PERCENT / 100,
             // The next leader adds as much.
@@ -267,19 +271,19 @@ impl Lessor {
     /// known to be left of it. Call it under the lock under which they were read, so that they are not revoked in between. Returns the id
     /// of the last.
     pub fn take_in(&self, leases: impl IntoIterator<Item = (i64, Duration)>) -> Option<i64> {
-        let mut reign = self.reign.lock();
-        let reign = reign.as_mut()?;
-        let told = self.told.lock();
+        let mut primary = self.primary.lock();
+        let primary = primary.as_mut()?;
+        let announced = self.announced.lock();
         let from = now() + self.election_timeout + GRACE;
         let mut last = None;
         for (id, ttl) in leases {
-            let deadline = match told.in_term_before.get(&id) {
+            let deadline = match announced.in_term_before.get(&id) {
                 _ if planted(Mutant::NoLeaseExtension) => now() + ttl / 2,
                 // Whoever could not renew it while nobody led has the time to do so.
-                Some(end) if !told.renewed.contains_key(&id) => (*end).clamp(from, from + ttl),
+                Some(end) if !announced.renewed.contains_key(&id) => (*end).clamp(from, from + ttl),
                 _ => from + ttl,
             };
-            reign.grant(id, ttl, self.patience(ttl), deadline);
+            primary.grant(id, ttl, self.quiet_after(ttl), deadline);
             last = Some(id);
         }
         last
@@ -287,10 +291,10 @@ impl Lessor {
 
     /// Begins to keep deadlines: every lease was taken in.
     pub fn lead(&self) {
-        if let Some(reign) = self.reign.lock().as_mut() {
-            reign.complete = true;
-            let mut told = self.told.lock();
-            told.renewed.retain(|_, term| *term > reign.term);
+        if let Some(primary) = self.primary.lock().as_mut() {
+            primary.complete = true;
+            let mut announced = self.announced.lock();
+            announced.renewed.retain(|_, term| *term > primary.term);
         }
         self.rearm.notify_one();
         self.ended.notify_waiters();
@@ -298,7 +302,7 @@ impl Lessor {
 
     /// Forgets all deadlines: another member leads, or none.
     pub fn follow(&self) {
-        *self.reign.lock() = None;
+        *self.primary.lock() = None;
         self.ended.notify_waiters();
     }
 
@@ -318,48 +322,50 @@ impl Lessor {
             return;
         }
         let now = now();
-        let mut reign = self.reign.lock();
-        let mut told = self.told.lock();
+        let mut primary = self.primary.lock();
+        let mut announced = self.announced.lock();
         for effect in effects {
             match *effect {
                 Effect::LeaseGranted { id, ttl } => {
                     counter!("etcd_debugging_lease_granted_total").increment(1);
                     histogram!("etcd_debugging_lease_ttl_total").record(ttl.as_secs_f64());
-                    if let Some(reign) = reign.as_mut() {
-                        reign.grant(id, ttl, self.patience(ttl), now + ttl + GRACE);
+                    if let Some(primary) = primary.as_mut() {
+                        primary.grant(id, ttl, self.quiet_after(ttl), now + ttl + GRACE);
                     }
                 }
                 Effect::LeaseRevoked { id } => {
                     counter!("etcd_debugging_lease_revoked_total").increment(1);
-                    told.in_term.remove(&id);
-                    told.in_term_before.remove(&id);
-                    if let Some(reign) = reign.as_mut() {
-                        reign.revoke(id);
+                    announced.in_term.remove(&id);
+                    announced.in_term_before.remove(&id);
+                    if let Some(primary) = primary.as_mut() {
+                        primary.revoke(id);
                     }
                 }
                 Effect::LeaseLeft { id, left } => {
                     match left {
                         // Their clocks may run at slightly different rates.
-                        Some(left) => told.in_term.insert(id, now + left + left / 1000),
-                        None => told.in_term.remove(&id),
+                        Some(left) => announced.in_term.insert(id, now + left + left / 1000),
+                        None => announced.in_term.remove(&id),
                     };
                     // The announcement was about an earlier lease with the same id.
-                    if let Some(reign) = reign.as_mut().filter(|_| left.is_some())
-                        && let Some(lease) = reign.leases.get_mut(&id)
+                    if let Some(primary) = primary.as_mut().filter(|_| left.is_some())
+                        && let Some(lease) = primary.leases.get_mut(&id)
                         && !lease.is_quiet
                         && lease.retracted_at == 0
                     {
-                        lease.retracted_at = reign.announcements.push(id, None);
+                        lease.retracted_at = primary.announcements.push(id, None);
                         self.queued.notify_one();
                     }
                 }
-                Effect::TermBegun => told.in_term_before = std::mem::take(&mut told.in_term),
+                Effect::TermBegun => {
+                    announced.in_term_before = std::mem::take(&mut announced.in_term)
+                }
                 // A CORRUPT alarm voids the retractions that are committed while it is raised.
-                Effect::LeasesReplaced | Effect::AlarmsChanged => told.forget_announcements(),
+                Effect::LeasesReplaced | Effect::AlarmsChanged => announced.forget_announcements(),
                 _ => {}
             }
         }
-        drop((told, reign));
+        drop((announced, primary));
         self.rearm.notify_one();
         self.ended.notify_waiters();
     }
@@ -371,7 +377,7 @@ impl Lessor {
 
     /// Moves the deadline of a lease for a renewal that has just arrived. This promises the holder nothing yet.
     pub fn extend(&self, id: i64) {
-        if self.reign.lock().as_mut().is_some_and(|r| r.extend(id)) {
+        if self.primary.lock().as_mut().is_some_and(|r| r.extend(id)) {
             self.queued.notify_one();
         }
     }
@@ -380,15 +386,18 @@ impl Lessor {
     /// when it is taken in. `ttl` is `None` if the lease does not exist. Returns the same as [`renew`](Self::renew), or `None` if
     /// all leases have been taken in.
     pub fn renew_before_leading(&self, term: u64, id: i64, ttl: Option<Duration>) -> Option<i64> {
-        let mut reign = self.reign.lock();
-        if reign.as_ref().is_some_and(|r| r.complete && r.term >= term) {
+        let mut primary = self.primary.lock();
+        if primary
+            .as_ref()
+            .is_some_and(|r| r.complete && r.term >= term)
+        {
             return None;
         }
         let Some(ttl) = ttl else {
             return Some(0);
         };
-        self.told.lock().renewed.insert(id, term);
-        if let Some(lease) = reign.as_mut().and_then(|r| r.leases.get_mut(&id)) {
+        self.announced.lock().renewed.insert(id, term);
+        if let Some(lease) = primary.as_mut().and_then(|r| r.leases.get_mut(&id)) {
             lease.extend();
         }
         Some(self.acknowledge(ttl))
@@ -414,16 +423,20 @@ impl Lessor {
             // Registered before looking, so that an end in between is not missed.
             ended.as_mut().enable();
             {
-                let mut reign = self.reign.lock();
-                let reign = reign.as_mut().filter(|reign| reign.complete);
-                let reign = reign.ok_or(NotLeading)?;
-                if reign.extend(id) {
+                let mut primary = self.primary.lock();
+                let primary = primary.as_mut().filter(|primary| primary.complete);
+                let primary = primary.ok_or(NotLeading)?;
+                if primary.extend(id) {
                     self.queued.notify_one();
                 }
-                let Some(lease) = reign.leases.get(&id) else {
+                let Some(lease) = primary.leases.get(&id) else {
                     return Ok(10 * i64::from(planted(Mutant::KeepaliveAfterRevoke)));
                 };
-                if !lease.ending && reign.announcements.committed >= lease.retracted_at {
+                // Otherwise this renewal would wait forever.
+                let queued =
+                    primary.announcements.committed + primary.announcements.uncommitted.len();
+                assert!(lease.retracted_at <= queued, "a retraction was lost");
+                if !lease.ending && primary.announcements.committed >= lease.retracted_at {
                     return Ok(self.acknowledge(lease.ttl));
                 }
             }
@@ -438,8 +451,8 @@ impl Lessor {
             let ended = self.ended.notified();
             tokio::pin!(ended);
             ended.as_mut().enable();
-            let are_ending = self.reign.lock().as_ref().is_some_and(|reign| {
-                let is_ending = |id| reign.leases.get(id).is_some_and(|lease| lease.ending);
+            let are_ending = self.primary.lock().as_ref().is_some_and(|primary| {
+                let is_ending = |id| primary.leases.get(id).is_some_and(|lease| lease.ending);
                 ids.iter().all(is_ending)
             });
             if !are_ending {
@@ -454,11 +467,11 @@ impl Lessor {
     /// # Errors
     /// If this member does not lead.
     pub fn remaining(&self, id: i64) -> Result<Option<Duration>, NotLeading> {
-        let reign = self.reign.lock();
-        let reign = reign.as_ref().filter(|reign| reign.complete);
-        let reign = reign.ok_or(NotLeading)?;
+        let primary = self.primary.lock();
+        let primary = primary.as_ref().filter(|primary| primary.complete);
+        let primary = primary.ok_or(NotLeading)?;
         let now = now() + GRACE;
-        Ok(reign
+        Ok(primary
             .leases
             .get(&id)
             .map(|lease| lease.deadline.saturating_duration_since(now)))
@@ -466,15 +479,15 @@ impl Lessor {
 
     /// All leases, the one that ends first in front; `None` where this member does not lead.
     pub fn by_deadline(&self) -> Option<Vec<i64>> {
-        let reign = self.reign.lock();
-        let mut leases: Vec<(Instant, i64)> = reign
+        let primary = self.primary.lock();
+        let mut leases: Vec<(Instant, i64)> = primary
             .as_ref()
-            .filter(|reign| reign.complete)?
+            .filter(|primary| primary.complete)?
             .leases
             .iter()
             .map(|(id, lease)| (lease.deadline, *id))
             .collect();
-        drop(reign);
+        drop(primary);
         leases.sort_unstable();
         Some(leases.into_iter().map(|(_, id)| id).collect())
     }
@@ -493,7 +506,7 @@ impl Lessor {
     async fn expire<F: Future<Output = bool>>(&self, propose: impl Fn(Expire) -> F) {
         loop {
             let cutoff = now();
-            let has_expired = (self.reign.lock().as_ref()).is_some_and(|r| r.has_expired(cutoff));
+            let has_expired = (self.primary.lock().as_ref()).is_some_and(|r| r.has_expired(cutoff));
             if has_expired && !planted(Mutant::RenewalBehindApply) {
                 // A renewal that arrived in time may still be unread, because its thread was busy.
                 let limit = self.election_timeout * DRAIN_TIMEOUTS;
@@ -526,12 +539,12 @@ impl Lessor {
     }
 
     fn take_due(&self, cutoff: Instant) -> (Option<Expire>, Option<Instant>) {
-        let mut reign = self.reign.lock();
-        let Some(reign) = reign.as_mut().filter(|reign| reign.complete) else {
+        let mut primary = self.primary.lock();
+        let Some(primary) = primary.as_mut().filter(|primary| primary.complete) else {
             return (None, None);
         };
-        let (due, next) = reign.take_due(cutoff, EXPIRE_BATCH_MAX);
-        if !reign.announcements.uncommitted.is_empty() {
+        let (due, next) = primary.take_due(cutoff, EXPIRE_BATCH_MAX);
+        if !primary.announcements.uncommitted.is_empty() {
             self.queued.notify_one();
         }
         if due.lease_ids.is_empty() {
@@ -544,13 +557,16 @@ impl Lessor {
 
     /// Schedules the leases again that a proposal failed to end.
     fn retry(&self, proposed: &Expire) {
-        let mut reign = self.reign.lock();
-        let Some(reign) = reign.as_mut().filter(|reign| reign.term == proposed.term) else {
+        let mut primary = self.primary.lock();
+        let Some(primary) = primary
+            .as_mut()
+            .filter(|primary| primary.term == proposed.term)
+        else {
             return;
         };
         for id in &proposed.lease_ids {
-            if let Some(lease) = reign.leases.get(id).filter(|lease| lease.ending) {
-                reign.timers.insert((lease.timer, *id));
+            if let Some(lease) = primary.leases.get(id).filter(|lease| lease.ending) {
+                primary.timers.insert((lease.timer, *id));
                 self.rearm.notify_one();
             }
         }
@@ -568,9 +584,9 @@ impl Lessor {
                 continue;
             }
             let count = batch.left.len();
-            if let Some(reign) = self.reign.lock().as_mut()
-                && reign.term == batch.term
-                && let queue = &mut reign.announcements
+            if let Some(primary) = self.primary.lock().as_mut()
+                && primary.term == batch.term
+                && let queue = &mut primary.announcements
                 && queue.uncommitted.iter().take(count).eq(&batch.left)
             {
                 queue.uncommitted.drain(..count);
@@ -581,11 +597,11 @@ impl Lessor {
     }
 
     fn next_announcements(&self) -> Option<Expire> {
-        let reign = self.reign.lock();
-        let reign = reign.as_ref()?;
-        let left = reign.announcements.uncommitted.iter();
+        let primary = self.primary.lock();
+        let primary = primary.as_ref()?;
+        let left = primary.announcements.uncommitted.iter();
         let batch = Expire {
-            term: reign.term,
+            term: primary.term,
             lease_ids: Vec::new(),
             left: left.take(EXPIRE_BATCH_MAX).copied().collect(),
         };
@@ -791,7 +807,7 @@ mod tests {
                 tokio::time::sleep(seconds(10)).await;
                 assert_eq!(lessor.renew(7).await, Ok(30));
             }
-            assert!(!lessor.reign.lock().as_ref().unwrap().leases[&7].is_quiet);
+            assert!(!lessor.primary.lock().as_ref().unwrap().leases[&7].is_quiet);
         };
         tokio::select! {
             () = run => {}
@@ -801,21 +817,28 @@ mod tests {
 
     #[tokio::test]
     async fn a_renewal_that_waits_for_a_blocked_thread_saves_its_lease() {
-        let threads = crate::api::transport::Threads::start(1).unwrap();
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_time().build().unwrap();
+        let rpc_thread = runtime.handle().clone();
+        core_thread::set_rpc_threads(vec![rpc_thread.clone()]);
+        let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
+        #[allow(clippy::disallowed_methods)] // The test needs a thread that it can block.
+        let thread = std::thread::spawn(move || drop(runtime.block_on(stopped)));
         let lessor = std::sync::Arc::new(Lessor::new(ELECTION));
         lead(&lessor, 1, []);
         let ttl = Duration::from_millis(1);
         lessor.effects(&[Effect::LeaseGranted { id: 7, ttl }]);
         let (unblock, blocked) = std::sync::mpsc::channel::<()>();
         let its = std::sync::Arc::clone(&lessor);
-        let renewal = threads.runtimes().next().spawn(async move {
+        let renewal = rpc_thread.spawn(async move {
             let _ = blocked.recv();
             its.renew(7).await
         });
         assert_eq!(ends(&lessor, 3 * GRACE).await, []);
         drop(unblock);
         assert_eq!(renewal.await.unwrap(), Ok(1));
-        threads.stop();
+        drop(stop);
+        thread.join().unwrap();
     }
 
     #[tokio::test(start_paused = true)]
@@ -913,7 +936,7 @@ mod tests {
             lessor.effects(&granted(id, 3_600));
             lessor.effects(&[Effect::LeaseRevoked { id }]);
         }
-        assert_eq!(lessor.reign.lock().as_ref().unwrap().timers.len(), 0);
+        assert_eq!(lessor.primary.lock().as_ref().unwrap().timers.len(), 0);
     }
 
     #[tokio::test(start_paused = true)]
@@ -925,8 +948,19 @@ mod tests {
                 assert_eq!(lessor.renew(id).await, Ok(30));
             }
         }
-        assert_eq!(lessor.reign.lock().as_ref().unwrap().timers.len(), 100_000);
+        assert_eq!(
+            lessor.primary.lock().as_ref().unwrap().timers.len(),
+            100_000
+        );
         let ends = ends(&lessor, Duration::from_secs(33)).await;
         assert_eq!(ends.len(), 100_000);
+    }
+
+    #[test]
+    #[should_panic(expected = "a timer outlived its lease")]
+    fn a_timer_without_a_lease_is_detected() {
+        let (mut primary, now) = (Primary::default(), Instant::now());
+        primary.timers.insert((now, 7));
+        primary.take_due(now, 1);
     }
 }

@@ -1,4 +1,4 @@
-//! What happens at the points, in a build that has them.
+//! Runtime registry of armed failpoints. Compiled only with the feature `chaos`.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -153,7 +153,7 @@ pub fn simulate(decide: Option<Rc<dyn Fn(Point) -> Duration>>) {
     reason = "stopping the thread is what was asked for"
 )]
 pub fn point(point: Point) {
-    let (simulated, stall) = come_to(point);
+    let (simulated, stall) = record_hit(point);
     if !simulated && !stall.is_zero() {
         std::thread::sleep(stall);
     }
@@ -161,14 +161,14 @@ pub fn point(point: Point) {
 
 /// The same where the code is asynchronous: a stall stops only this task.
 pub async fn reach(point: Point) {
-    let (_, stall) = come_to(point);
+    let (_, stall) = record_hit(point);
     if !stall.is_zero() {
         tokio::time::sleep(stall).await;
     }
 }
 
 /// Whether this is a simulation, and how long to wait.
-fn come_to(point: Point) -> (bool, Duration) {
+fn record_hit(point: Point) -> (bool, Duration) {
     HITS[point as usize].fetch_add(1, Ordering::Relaxed);
     if let Some(decide) = SIMULATED.with(|simulated| simulated.borrow().clone()) {
         return (true, decide(point));

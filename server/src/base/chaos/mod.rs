@@ -1,30 +1,26 @@
-//! Points of the code at which a fault campaign crashes or stalls the server, and bugs that are planted in it.
+//! Failpoints, at which a fault campaign crashes or stalls the server, and mutants, which are deliberate bugs.
 //!
-//! A build has them only with the feature `chaos`, which nothing enables by itself: in every other build [`point`] and
-//! [`reach`] do nothing and [`planted`] is a constant `false`. A build that has them says so when it starts.
+//! Both exist only with the feature `chaos`, which is never enabled by default. Otherwise [`point`] and [`reach`] are no-ops and
+//! [`planted`] is a constant `false`. A build with the feature says so at startup.
 //!
-//! | Where | What |
+//! | Interface | Purpose |
 //! |---|---|
-//! | `BATON_CHAOS_POINTS` | Points armed from the start: `log.before_sync=crash:3,apply.before=stall:200` |
-//! | `BATON_CHAOS_MUTANT` | The planted bug in effect, by its [name](Mutant): `skip-log-sync` |
-//! | `GET /debug/chaos/points` | Every point, how often it was reached, and what it is armed with, as JSON |
-//! | `PUT /debug/chaos/points?arm=…` | Arms these points and disarms all others; without `arm`, all |
-//! | `GET /debug/chaos/mutants` | Every planted bug, what it breaks, and whether it is in effect, as JSON |
+//! | `BATON_CHAOS_POINTS` | Failpoints armed at startup: `log.before_sync=crash:3,apply.before=stall:200` |
+//! | `BATON_CHAOS_MUTANT` | The active mutant, by [name](Mutant): `skip-log-sync` |
+//! | `GET /debug/chaos/points` | Every failpoint with its hit count and action, as JSON |
+//! | `PUT /debug/chaos/points?arm=…` | Arms these failpoints and disarms all others; without `arm`, disarms all |
+//! | `GET /debug/chaos/mutants` | Every mutant, what it breaks, and whether it is active, as JSON |
 //!
-//! An action is one of
+//! The actions are:
 //!
-//! - `crash`, `crash:N`: the process kills itself when the point is reached, for the N-th time since it was
-//!   armed;
-//! - `stall:MS`, `stall:MS:N`: whoever reaches the point waits MS milliseconds, the first N times only. Where the code is not
-//!   asynchronous this stops the thread: of the log or the flusher, or, at points of the apply loop, whichever applies.
+//! - `crash`, `crash:N`: the process kills itself on the first or N-th hit since the failpoint was armed.
+//! - `stall:MS`, `stall:MS:N`: each hit, or each of the first N, waits MS milliseconds. In synchronous code this blocks the thread of
+//!   the WAL, the flusher or the apply loop.
+//! - `plant`, with the name of a mutant: activates it in a running member, as in `skip-entry=plant`.
 //!
-//! The list may also name a mutant with the action `plant`, which activates it in a running member: `skip-entry=plant`.
+//! Unknown names and actions are rejected, because a fault that silently does nothing looks like a server that tolerates it.
 //!
-//! A name or an action that does not exist is refused: a fault that silently does nothing would look like a
-//! server that withstands it.
-//!
-//! In a simulation all members share a thread, and its process must live on: [`simulate`] puts a function of the simulation in
-//! the place of all actions.
+//! In simulation all members share one thread and the process must survive, so [`simulate`] replaces all actions with a callback.
 
 pub use baton_state_machine::planted::{Mutant, planted, planted_once};
 
@@ -137,8 +133,8 @@ pub use baton_state_machine::planted::plant;
 #[cfg(feature = "chaos")]
 pub use failpoints::{arm, by_wall_clock, mutants, point, points, reach, simulate, start};
 pub use mutations::{
-    ack_before_sync, apply_twice, delay_expiry, guess_revision, look_away, now, positions_apart,
-    split_events,
+    ack_before_sync, apply_twice, delay_expiry, delay_membership_change, guess_revision, now,
+    split_events, split_off_positions,
 };
 
 /// The code has come to a point. Nothing, in this build.

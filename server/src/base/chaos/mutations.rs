@@ -1,4 +1,4 @@
-//! What planted bugs do where that takes more than a word.
+//! The faulty behavior of those mutants that need more than a condition at the call site.
 
 use std::io;
 use std::time::Duration;
@@ -66,14 +66,14 @@ pub async fn delay_expiry() {
 }
 
 /// Between looking who the members are and changing them.
-pub async fn look_away() {
+pub async fn delay_membership_change() {
     if planted(Mutant::MembersOvertaken) {
         sleep(Duration::from_millis(300)).await;
     }
 }
 
 /// Takes the positions out of a batch, to be written ahead of it.
-pub fn positions_apart(batch: &mut Vec<RowChange>) -> Option<Vec<RowChange>> {
+pub fn split_off_positions(batch: &mut Vec<RowChange>) -> Option<Vec<RowChange>> {
     let is_position = |row: &mut RowChange| row.key.starts_with(b"server/");
     planted(Mutant::AppliedApart).then(|| batch.extract_if(.., is_position).collect())
 }

@@ -1,4 +1,4 @@
-//! Asking for compactions by a clock.
+//! Automatic compaction, by age or by number of revisions.
 
 use std::collections::VecDeque;
 use std::time::Duration;

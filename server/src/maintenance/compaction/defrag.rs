@@ -1,8 +1,8 @@
-//! Giving disk space back after compactions.
+//! Automatic defragmentation after compactions.
 //!
-//! The state store keeps removed rows until it merges the files they are in. By itself it looks at how large its files are,
-//! not at how much of them is in use, and may put that off until there are gigabytes. So a member has it done when most of what
-//! the store occupies is unused. That is the exception: see `rewrite.rs`.
+//! The state store keeps deleted rows until it merges their files. It schedules merges by file size, not by live data, and may wait
+//! until gigabytes have accumulated. A member therefore forces a merge when most of the store is unused. This is the fallback;
+//! usually [`rewrite`](super::rewrite) has already freed the space.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! Writing the state store anew where a compaction leaves little of it.
+//! Rewrites the state store when few rows survive a compaction.
 //!
-//! To remove a million rows one by one, and to merge the files they were in, keeps the store busy for many seconds. Copying the
-//! few rows that are left takes it a moment, and gives the disk space back.
+//! Deleting a million rows and merging their files keeps the store busy for many seconds. Copying the few live rows is fast and
+//! frees the disk space as well.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use baton_state_machine::{CompactCursor, RowChange, State, rows_before};
 use super::defrag::{is_mostly_unused, members_before};
 use crate::core::Core;
 use crate::core::admission::Admission;
-use crate::storage::Needed;
+use crate::storage::LiveRows;
 use crate::storage::compactor::Compactor;
 
 /// With more left, rows are removed one by one: a copy takes some ten seconds for each gigabyte.
@@ -65,10 +65,10 @@ pub async fn write_anew(
     }
 }
 
-/// Removes rows from the state store that are gone from the state, unless that is still the one that was `written_anew`. Call it
+/// Removes rows from the state store that are gone from the state, unless that is still the one that was `rewritten`. Call it
 /// under the state's write lock.
-pub fn remove(core: &Core, rows: Vec<RowChange>, written_anew: Option<u64>) {
-    if written_anew != Some(core.history().ring().generation()) {
+pub fn remove(core: &Core, rows: Vec<RowChange>, rewritten: Option<u64>) {
+    if rewritten != Some(core.history().ring().generation()) {
         core.remove_rows(rows);
     }
 }
@@ -91,7 +91,7 @@ fn mean_row(state: &State) -> u64 {
 }
 
 /// The rows that a compaction at `revision` leaves. `None` if they are too many, or the rest not worth the work.
-async fn find_left(core: &Core, revision: i64) -> Option<Needed> {
+async fn find_left(core: &Core, revision: i64) -> Option<LiveRows> {
     let (occupied, free) = (core.disk_bytes(), core.free_disk_bytes().ok()?);
     let mut left = left_besides(&core.state().read(), revision);
     let (mut cursor, mut keys) = (CompactCursor::new(), Vec::new());
@@ -109,5 +109,5 @@ async fn find_left(core: &Core, revision: i64) -> Option<Needed> {
         tokio::task::yield_now().await;
     }
     let behind = rows_before(revision);
-    Some(Needed { keys, behind })
+    Some(LiveRows { keys, behind })
 }

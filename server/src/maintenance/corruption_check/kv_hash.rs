@@ -5,10 +5,9 @@
 use std::time::Duration;
 
 use baton_proto::peer::{DataHashRequest, DataHashResponse, call, reply};
-use futures_util::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict};
+use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, ask_all};
 use crate::config::DataChecks;
 use crate::core::Core;
 use crate::core::scan::{self, ScanError};
@@ -97,14 +96,10 @@ async fn check(core: &Core, enforcer: &mut Enforcer) -> bool {
 async fn compare(core: &Core) -> Comparison {
     let revision = core.state().read().revision();
     let (members, voters) = verdict::members(core);
-    let hashes = members.into_iter().map(|member| async move {
-        let hash = timeout(RESPONSE_TIMEOUT, ask(core, member, revision)).await;
-        Some((member, hash.ok()??))
-    });
-    let hashes: Vec<_> = join_all(hashes).await.into_iter().flatten().collect();
+    let hashes = ask_all(members, RESPONSE_TIMEOUT, |id| ask(core, id, revision)).await;
     // The hash depends on the compact revision. A member that has applied another compaction waits for the next check.
-    let own = hashes.iter().find(|(id, _)| *id == core.member_id());
-    let compact_revision = own.map(|(_, hash)| hash.compact_revision);
+    let own = hashes.get(&core.member_id());
+    let compact_revision = own.map(|hash| hash.compact_revision);
     let fingerprints = hashes
         .into_iter()
         .filter(|(_, it)| Some(it.compact_revision) == compact_revision)

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use baton_proto::log::{BeginStateHash, CompareState};
 use baton_proto::peer::{StateHashRequest, StateHashResponse, call, reply};
-use futures_util::future::join_all;
 use metrics::counter;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
-use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict};
+use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, ask_all};
 use crate::base::feature_level;
 use crate::config::DataChecks;
 use crate::core::Core;
@@ -100,7 +99,10 @@ async fn poll_running_hashes(core: &Core, polled: watch::Sender<Responses>) {
             continue;
         }
         let index = core.shared.applied.borrow().map_or(0, |id| id.index);
-        let responses = ask_all(core, members, Kind::Running, index, POLL_TIMEOUT).await;
+        let responses = ask_all(members, POLL_TIMEOUT, |id| {
+            ask(core, id, Kind::Running, index)
+        })
+        .await;
         let comparison = Comparison {
             fingerprints: fingerprints(&responses),
             voters,
@@ -173,7 +175,10 @@ async fn collect_digests(
     respond(core, Kind::Digest, index).await;
     let took = started.elapsed();
     let members = present.keys().copied().collect();
-    let responses = ask_all(core, members, Kind::Digest, index, took + DIGEST_TIMEOUT).await;
+    let responses = ask_all(members, took + DIGEST_TIMEOUT, |id| {
+        ask(core, id, Kind::Digest, index)
+    })
+    .await;
     Some((responses, took))
 }
 
@@ -190,21 +195,6 @@ fn report(verdict: &Verdict, members: usize, took: Duration) {
         ?took,
         "finished a full comparison of the members"
     );
-}
-
-/// Omits the members that do not respond within `limit`.
-async fn ask_all(
-    core: &Core,
-    members: Vec<u64>,
-    kind: Kind,
-    index: u64,
-    limit: Duration,
-) -> Responses {
-    let responses = members.into_iter().map(|member| async move {
-        let response = timeout(limit, ask(core, member, kind, index)).await;
-        Some((member, response.ok()??))
-    });
-    join_all(responses).await.into_iter().flatten().collect()
 }
 
 async fn ask(core: &Core, member: u64, kind: Kind, index: u64) -> Option<StateHashResponse> {

@@ -6,7 +6,8 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use baton_proto::log::DataDiffers;
-use tokio::time::Instant;
+use futures_util::future::join_all;
+use tokio::time::{Instant, timeout};
 
 use crate::core::proposal::ITSELF;
 use crate::core::{Core, ProposeError};
@@ -83,6 +84,20 @@ pub(super) fn members(core: &Core) -> (Vec<u64>, BTreeSet<u64>) {
     let members = current.clone().flat_map(|it| it.nodes.keys().copied());
     let voters = current.flat_map(|it| &it.configs).flat_map(|it| &it.ids);
     (members.collect(), voters.copied().collect())
+}
+
+/// Asks `members` concurrently. Omits those that do not respond within `limit`.
+pub(super) async fn ask_all<T, F: Future<Output = Option<T>>>(
+    members: Vec<u64>,
+    limit: Duration,
+    ask: impl Fn(u64) -> F,
+) -> BTreeMap<u64, T> {
+    let mut calls = Vec::new();
+    for member in members {
+        let call = timeout(limit, ask(member));
+        calls.push(async move { Some((member, call.await.ok()??)) });
+    }
+    join_all(calls).await.into_iter().flatten().collect()
 }
 
 /// Acts on the successive comparisons of one check.

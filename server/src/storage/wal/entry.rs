@@ -1,4 +1,4 @@
-//! What the log keeps: votes and entries.
+//! The types that the WAL stores: Raft votes and entries.
 
 use bytes::Bytes;
 
@@ -68,4 +68,9 @@ pub struct LogState {
     pub purged: Option<LogId>,
     /// The last entry, or `purged` if none is left.
     pub last: Option<LogId>,
+}
+
+/// Returns the index that follows `last`.
+pub(super) fn next_after(last: Option<LogId>) -> u64 {
+    last.map_or(0, |last| last.index + 1)
 }

@@ -1,29 +1,23 @@
-//! Batches on disk: how a write that never finished is told from one that was damaged later.
+//! On-disk framing of WAL batches, which distinguishes a torn write from later corruption.
 //!
-//! A segment is a row of 512-byte sectors. Each carries 496 bytes and a trailer: the number of the
-//! batch it belongs to, the serial number of the segment, and a CRC32C over all of that and over its
-//! place in the file. So any sector, alone, is one of three things:
+//! A segment is a sequence of 512-byte sectors. Each has 496 bytes of payload and a trailer: the batch number, the segment's serial
+//! number, and a CRC32C over both, the payload and the sector's offset. Any sector can therefore be classified on its own:
 //!
-//! - **current**: it was written to this segment, in batch *n*;
-//! - **unwritten**: zeros, or content of the file's former life (a lower serial number);
-//! - **damaged**: anything else. No write leaves such a sector behind, because a disk writes a sector
-//!   whole or not at all.
+//! - **current**: written to this segment, in batch *n*;
+//! - **unwritten**: zeros, or left over from before the file was recycled (a lower serial number);
+//! - **damaged**: anything else. No write produces such a sector, because sector writes are atomic.
 //!
-//! A batch starts on a new sector, so no later write changes the content of a synced sector. Batch
-//! *n + 1* is written only after the sync of batch *n* returned: a sector of it proves that *n* was
-//! synced. And a sync covers all sectors of its batch, so **one unwritten sector inside a batch proves
-//! that its sync never returned**, that nobody was told of it, and that it may be forgotten. A batch
-//! that is followed by a later one, or that is damaged but has no unwritten sector, may have been
-//! acknowledged: the log is not opened.
+//! A batch starts on a new sector, so no later write changes a synced sector. Batch *n + 1* is written only after the fsync of batch
+//! *n* has returned, so any of its sectors proves that *n* was synced. An fsync covers the whole batch, so **one unwritten sector
+//! inside a batch proves that its fsync never returned**: the batch was never acknowledged and can be discarded. A batch that has a
+//! successor, or that is damaged but has no unwritten sector, may have been acknowledged, and the WAL refuses to open.
 //!
-//! A batch says how long it is in its first sector. If that sector is unwritten the batch was never
-//! acknowledged; if it is damaged nothing can be said and the log is not opened.
+//! The first sector of a batch holds its length. If that sector is unwritten, the batch was never acknowledged. If it is damaged,
+//! nothing is known and the WAL refuses to open.
 //!
-//! Batches are chained: each holds the checksum of all before it and of itself, so that a batch can
-//! follow no other than the one it was written after, across segments too.
+//! Batches are hash-chained, across segments too, so a batch is valid only after its original predecessor.
 //!
-//! What this cannot see is a disk that loses a sector it had reported as synced, if that sector was in
-//! the very last batch. From the next batch on it can.
+//! One fault is undetectable: a disk that loses a synced sector of the very last batch.
 
 use crc32c::{crc32c, crc32c_append};
 
@@ -53,7 +47,7 @@ pub(super) fn seal(sector: &mut [u8], offset: u64, serial: u32, batch: u64) {
 }
 
 /// Decides what `sector`, which stands at `offset` of the segment `serial`, is.
-pub(super) fn judge(sector: &[u8], offset: u64, serial: u32) -> Sector {
+pub(super) fn classify(sector: &[u8], offset: u64, serial: u32) -> Sector {
     let found = u32_at(sector, 504);
     if checksum(sector, offset) == u32_at(sector, 508) {
         return match found.cmp(&serial) {
@@ -133,7 +127,7 @@ pub(super) enum Found {
 
 /// Reads batch number `batch`, expected at `at` of the segment whose whole content is `file`.
 pub(super) fn read_batch(file: &[u8], at: usize, serial: u32, batch: u64, chain: u32) -> Found {
-    let sector = |offset: usize| judge(&file[offset..offset + SECTOR], offset as u64, serial);
+    let sector = |offset: usize| classify(&file[offset..offset + SECTOR], offset as u64, serial);
     let damage = |offset: usize, what: String| Found::Damage { offset, what };
     if at + SECTOR > file.len() {
         return Found::End { remains: at };
@@ -204,7 +198,7 @@ pub(super) fn reread_batch(
     batch: u64,
 ) -> Option<Vec<u8>> {
     let intact = sectors.chunks_exact(SECTOR).enumerate().all(|(i, sector)| {
-        judge(sector, offset + (i * SECTOR) as u64, serial) == Sector::Current { batch }
+        classify(sector, offset + (i * SECTOR) as u64, serial) == Sector::Current { batch }
     });
     if intact {
         records_of(sectors, u32_at(sectors, 4))
@@ -218,7 +212,7 @@ fn end(file: &[u8], at: usize, serial: u32, batch: u64) -> Found {
     let mut remains = at;
     for (i, sector) in file[at..].chunks_exact(SECTOR).enumerate() {
         let offset = at + i * SECTOR;
-        match judge(sector, offset as u64, serial) {
+        match classify(sector, offset as u64, serial) {
             Sector::Unwritten => {}
             Sector::Current { batch: found } if found > batch => {
                 let what = format!("batch {batch} is missing, but batch {found} follows");

@@ -1,4 +1,4 @@
-//! What holds whatever the files of the log hold. Tests call it with some inputs, and the targets in `tools/fuzz/` with many.
+//! Fuzz harnesses for WAL decoding and recovery. Unit tests run them on a few inputs, the targets in `tools/fuzz/` on many.
 
 use super::frame::{BODY, Found, SECTOR, framed_len, put_batch, read_batch, seal, u32_at};
 use super::record::{Record, decode_state};

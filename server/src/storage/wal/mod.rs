@@ -1,37 +1,31 @@
-//! The log: votes and entries, synced before anything is acknowledged.
+//! The write-ahead log (WAL) of Raft votes and entries, with group commit.
 //!
-//! Calls only change memory and queue the change. One writer drains the queue: everything that waits
-//! becomes one batch, one write, one sync, and then the callbacks, in the order of the calls. So votes
-//! and entries become durable strictly in the order in which they were given, and one sync serves as
-//! many callers as there are.
+//! Calls update memory and queue the change. A single writer turns everything queued into one batch, one write and one fsync, and
+//! then runs the callbacks in call order. Votes and entries therefore become durable strictly in submission order.
 //!
 //! # Why no library
-//! The log can't be rebuilt: a member that forgets an entry it acknowledged, and still votes, breaks the
-//! cluster. So what counts is what it does when the disk returns something else than was written.
-//! `raft-log` and `raft-engine` append to a file that grows, and take what they can't read at its end for a
-//! write that never finished. After a flipped bit or a cut file they may open with synced entries missing.
-//! [`frame`] tells the two apart, and `tests/storage/damage.rs` tries it on every run. Speed is alike.
+//! The WAL cannot be rebuilt: a member that forgets an acknowledged entry and still votes breaks Raft's safety. What matters is
+//! therefore how it handles corruption. `raft-log` and `raft-engine` append to a growing file and treat an unreadable tail as a torn
+//! write, so after a bit flip or a truncation they may open with synced entries missing. [`frame`] tells the two cases apart, and
+//! `tests/storage/damage.rs` checks that. Their speed is similar.
 //!
-//! # Promises
-//! After a crash, [`Log::open`] gives everything whose callback was called with `Ok`, in a prefix of
-//! all that was given — or refuses and says why. [`frame`] has the reasoning.
+//! # Guarantees
+//! After a crash, [`Log::open`] either returns a prefix of the submitted changes that includes every acknowledged one, or fails and
+//! says why. [`frame`] has the argument.
 //!
 //! # Failure
-//! A write or a sync that fails may have done anything; the kernel may even have dropped the data and
-//! report success next time. So the log never tries again: the callbacks of that batch and all later
-//! calls fail, and [`LogOptions::on_fatal`] is called, which is expected to end the process.
+//! After a failed write or fsync the file's content is unknown: the kernel may drop the data and report success next time. The WAL
+//! therefore never retries. The callbacks of that batch and of all later calls fail, and [`LogOptions::on_fatal`] is called, which
+//! must end the process.
 //!
-//! A full disk is no different, but it comes late: segments are filled with zeros before they are
-//! used, and the next one while the current one still has room. If the next one cannot be made,
-//! [`Log::space_low`] turns true and the log goes on until the current segment is full; only then it
-//! fails. Nothing that was acknowledged is lost, and after space was made the member can be started
-//! again.
+//! A full disk is fatal too, but with advance warning. Segments are zero-filled before use, the next one while the current one still
+//! has room. If that fails, [`Log::space_low`] turns true and the WAL continues until the current segment is full. No acknowledged
+//! write is lost, and the member can restart once space is freed.
 //!
 //! # Files
-//! `<serial>-<first index>.log` are the segments, `spare-<n>` files that can become one. A new log
-//! starts with a small segment; each next one is four times as long, up to
-//! [`LogOptions::segment_bytes`]. Purged segments become spares and are used again without being
-//! zeroed: the serial number tells old content from new.
+//! Segments are named `<serial>-<first index>.log`, and preallocated files `spare-<n>`. A new WAL starts with a small segment; each
+//! next one is four times as long, up to [`LogOptions::segment_bytes`]. Purged segments are recycled as spares without zeroing,
+//! because the serial number distinguishes old content from new.
 
 mod entry;
 mod frame;
@@ -51,9 +45,10 @@ use futures_util::future::BoxFuture;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::Notify;
 
+use entry::next_after;
 pub use entry::{LogEntry, LogId, LogState, Payload, Vote};
 use record::Record;
-use recover::{BatchPlace, Content, Tail, next_after};
+use recover::{BatchLocation, DurableLog, Tail};
 
 use super::{Disk, DiskFile, LOST_MEMBER_HELP};
 
@@ -209,11 +204,11 @@ struct Inner {
     state: LogState,
     tail: Tail,
     /// The log on disk.
-    content: Content,
+    content: DurableLog,
     queue: VecDeque<Op>,
     /// Records in the queue that void entries. While there are any, `content` may hold other entries
     /// than `tail` at the same index.
-    voiding: usize,
+    pending_truncations: usize,
     closed: bool,
     failed: Option<Failure>,
 }
@@ -222,12 +217,12 @@ struct Inner {
 struct Op {
     records: Vec<Record>,
     /// How many of them void entries.
-    voiding: usize,
+    pending_truncations: usize,
     done: Option<Done>,
 }
 
 /// What the writer does next.
-enum Take {
+enum NextBatch {
     Ops(Vec<Op>),
     /// Nothing yet.
     Nothing,
@@ -322,7 +317,7 @@ impl Log {
                 tail: progress.tail,
                 content: progress.content,
                 queue: VecDeque::new(),
-                voiding: 0,
+                pending_truncations: 0,
                 closed: false,
                 failed: None,
             }),
@@ -364,7 +359,11 @@ impl Log {
     /// The last entry that is durable. `None` also while entries are being voided.
     pub fn last_durable(&self) -> Option<LogId> {
         let inner = self.shared.inner.lock();
-        inner.content.state.last.filter(|_| inner.voiding == 0)
+        inner
+            .content
+            .state
+            .last
+            .filter(|_| inner.pending_truncations == 0)
     }
 
     /// Whether the next segment could not be made because the disk is full. The log goes on until
@@ -412,7 +411,7 @@ impl Log {
         let mut inner = self.shared.inner.lock();
         let refused = match &inner.failed {
             Some(failure) => Some(failure.error()),
-            None => inner.disorder(&records),
+            None => inner.order_error(&records),
         };
         if let Some(error) = refused {
             drop(inner);
@@ -421,15 +420,15 @@ impl Log {
             }
             return;
         }
-        let before = inner.voiding;
+        let before = inner.pending_truncations;
         for record in &records {
             inner.accept(record);
         }
         let wake = done.is_some();
-        let voiding = inner.voiding - before;
+        let pending_truncations = inner.pending_truncations - before;
         inner.queue.push_back(Op {
             records,
-            voiding,
+            pending_truncations,
             done,
         });
         drop(inner);
@@ -450,7 +449,7 @@ impl Log {
         let mut bytes = 0;
         loop {
             let next = found.last().map_or(from, |entry| entry.id.index + 1);
-            let (places, limit) = {
+            let (locations, limit) = {
                 let inner = self.shared.inner.lock();
                 if next < next_after(inner.state.purged) {
                     return Err(io::Error::new(io::ErrorKind::NotFound, "entry is purged"));
@@ -477,11 +476,11 @@ impl Log {
                 }
                 let limit = to.min(first);
                 (
-                    inner.places(next, limit, max_bytes.saturating_sub(bytes)),
+                    inner.locations(next, limit, max_bytes.saturating_sub(bytes)),
                     limit,
                 )
             };
-            for (entry, end) in self.read_places(&places)? {
+            for (entry, end) in self.read_batches(&locations)? {
                 let wanted = found.last().map_or(from, |entry| entry.id.index + 1);
                 if entry.id.index == wanted && wanted < end.min(limit) {
                     bytes += entry.payload.len();
@@ -503,8 +502,8 @@ impl Log {
 
     /// The entries of batches that stand one after the other in one segment, each with the index
     /// at which its batch ends to count.
-    fn read_places(&self, places: &[(BatchPlace, u64)]) -> io::Result<Vec<(LogEntry, u64)>> {
-        let (Some((first, _)), Some((last, _))) = (places.first(), places.last()) else {
+    fn read_batches(&self, locations: &[(BatchLocation, u64)]) -> io::Result<Vec<(LogEntry, u64)>> {
+        let (Some((first, _)), Some((last, _))) = (locations.first(), locations.last()) else {
             return Ok(Vec::new());
         };
         let mut bytes = vec![0; (last.offset - first.offset) as usize + last.len];
@@ -514,11 +513,15 @@ impl Log {
             result => result?,
         }
         let mut entries = Vec::new();
-        for (place, end) in places {
-            let at = (place.offset - first.offset) as usize;
-            let batch = &bytes[at..at + place.len];
-            let records =
-                frame::reread_batch(batch, place.offset, place.segment.serial, place.batch);
+        for (location, end) in locations {
+            let at = (location.offset - first.offset) as usize;
+            let batch = &bytes[at..at + location.len];
+            let records = frame::reread_batch(
+                batch,
+                location.offset,
+                location.segment.serial,
+                location.batch,
+            );
             let Some(records) = records.and_then(|records| Record::decode_all(&records)) else {
                 break;
             };
@@ -534,7 +537,7 @@ impl Log {
 
 impl Inner {
     /// Why the entries in `records` cannot be appended, if they cannot.
-    fn disorder(&self, records: &[Record]) -> Option<io::Error> {
+    fn order_error(&self, records: &[Record]) -> Option<io::Error> {
         let mut before = self.state.last;
         for record in records {
             let Record::Entry(LogEntry { id, .. }) = record else {
@@ -558,7 +561,21 @@ impl Inner {
         None
     }
 
-    /// Changes what callers see.
+    /// Checks, before a batch is acknowledged, that recovery would reproduce what callers have seen.
+    fn assert_consistent(&self) {
+        if self.queue.is_empty() {
+            assert_eq!(
+                self.content.state, self.state,
+                "the durable state differs from the accepted state"
+            );
+            assert_eq!(
+                self.pending_truncations, 0,
+                "a truncation was never written"
+            );
+        }
+    }
+
+    /// Applies a record to the state that callers see.
     fn accept(&mut self, record: &Record) {
         let state = &mut self.state;
         match record {
@@ -567,13 +584,13 @@ impl Inner {
             Record::Commit(id) => state.committed = state.committed.max(Some(*id)),
             Record::Truncate(last) => {
                 state.last = *last;
-                self.voiding += 1;
+                self.pending_truncations += 1;
             }
             Record::Purge(upto) => {
                 state.purged = state.purged.max(Some(*upto));
                 if state.last < Some(*upto) {
                     state.last = Some(*upto);
-                    self.voiding += 1;
+                    self.pending_truncations += 1;
                 }
             }
         }
@@ -581,9 +598,9 @@ impl Inner {
     }
 
     /// Takes what goes into the next batch.
-    fn take(&mut self, batch_bytes: usize) -> Take {
+    fn take(&mut self, batch_bytes: usize) -> NextBatch {
         if !self.closed && self.queue.iter().all(|op| op.done.is_none()) {
-            return Take::Nothing;
+            return NextBatch::Nothing;
         }
         let mut bytes = 0;
         let mut ops = Vec::new();
@@ -594,31 +611,31 @@ impl Inner {
             ops.push(op);
         }
         if ops.is_empty() {
-            Take::Closed
+            NextBatch::Closed
         } else {
-            Take::Ops(ops)
+            NextBatch::Ops(ops)
         }
     }
 
     /// Where entries from `from` up to `to` stand: batches of one segment that lie side by side,
     /// about `max_bytes` of them, each with the index at which it ends to count.
-    fn places(&self, from: u64, to: u64, max_bytes: usize) -> Vec<(BatchPlace, u64)> {
-        let places = &self.content.places;
-        let start = places.partition_point(|place| place.first <= from);
-        let mut found = Vec::<(BatchPlace, u64)>::new();
-        for i in start.saturating_sub(1)..places.len() {
-            let place = &places[i];
-            let end = places.get(i + 1).map_or(u64::MAX, |next| next.first);
+    fn locations(&self, from: u64, to: u64, max_bytes: usize) -> Vec<(BatchLocation, u64)> {
+        let locations = &self.content.locations;
+        let start = locations.partition_point(|location| location.first <= from);
+        let mut found = Vec::<(BatchLocation, u64)>::new();
+        for i in start.saturating_sub(1)..locations.len() {
+            let location = &locations[i];
+            let end = locations.get(i + 1).map_or(u64::MAX, |next| next.first);
             if let Some((first, _)) = found.first() {
-                if place.first >= to || place.segment != first.segment {
+                if location.first >= to || location.segment != first.segment {
                     break;
                 }
-                let span = (place.offset - first.offset) as usize + place.len;
+                let span = (location.offset - first.offset) as usize + location.len;
                 if span > max_bytes {
                     break;
                 }
             }
-            found.push((place.clone(), end));
+            found.push((location.clone(), end));
         }
         found
     }
@@ -635,14 +652,14 @@ impl Shared {
         let mut inner = self.inner.lock();
         loop {
             match inner.take(batch_bytes) {
-                Take::Ops(ops) => return Some(ops),
-                Take::Closed => return None,
-                Take::Nothing => self.work.wait(&mut inner),
+                NextBatch::Ops(ops) => return Some(ops),
+                NextBatch::Closed => return None,
+                NextBatch::Nothing => self.work.wait(&mut inner),
             }
         }
     }
 
-    fn take(&self, batch_bytes: usize) -> Take {
+    fn take(&self, batch_bytes: usize) -> NextBatch {
         self.inner.lock().take(batch_bytes)
     }
 
@@ -660,5 +677,20 @@ impl Shared {
         for done in ops.into_iter().chain(queued).filter_map(|op| op.done) {
             done(Err(failure.error()));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::SimDisk;
+
+    #[test]
+    #[should_panic(expected = "the durable state differs")]
+    fn a_vote_that_bypassed_the_queue_is_detected() {
+        let log = Log::open(SimDisk::new(1), LogOptions::default(), Driver::Thread).unwrap();
+        let mut inner = log.shared.inner.lock();
+        inner.accept(&Record::Vote(Vote::default()));
+        inner.assert_consistent();
     }
 }

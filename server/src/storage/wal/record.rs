@@ -1,4 +1,4 @@
-//! Records: what one batch of the log consists of.
+//! Encoding of the records in a WAL batch.
 
 use bytes::Bytes;
 

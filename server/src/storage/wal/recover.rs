@@ -1,10 +1,10 @@
-//! Reading the log back: replays every segment, and refuses what may be less than was acknowledged.
+//! WAL recovery: replays every segment, and fails if acknowledged data may be missing.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use super::OpenError;
-use super::entry::{LogEntry, LogId, LogState};
+use super::entry::{LogEntry, LogId, LogState, next_after};
 use super::frame::{Found, SECTOR, read_batch};
 use super::record::Record;
 use super::segment::{self, Header};
@@ -12,7 +12,7 @@ use crate::storage::Disk;
 
 /// Where a batch with entries stands.
 #[derive(Clone, Debug)]
-pub(super) struct BatchPlace {
+pub(super) struct BatchLocation {
     /// Index of its first entry that counts.
     pub(super) first: u64,
     pub(super) batch: u64,
@@ -39,16 +39,16 @@ pub(super) struct Segment {
 
 /// The durable log: its state, and where its entries stand.
 #[derive(Debug, Default)]
-pub(super) struct Content {
+pub(super) struct DurableLog {
     pub(super) state: LogState,
     /// Index of the first entry that is still there, or where the next one goes.
     pub(super) first: u64,
-    pub(super) places: VecDeque<BatchPlace>,
+    pub(super) locations: VecDeque<BatchLocation>,
     /// Oldest first; the last one is written to.
     pub(super) segments: Vec<Segment>,
 }
 
-impl Content {
+impl DurableLog {
     /// The content of a log whose records up to `state` are gone.
     fn from_state(state: LogState) -> Self {
         Self {
@@ -58,12 +58,12 @@ impl Content {
         }
     }
 
-    /// Takes in the records of a batch that stands at `place` in the newest segment. An error says
+    /// Takes in the records of a batch that stands at `location` in the newest segment. An error says
     /// why they cannot follow what came before.
     pub(super) fn replay<'a>(
         &mut self,
         records: impl Iterator<Item = &'a Record>,
-        place: BatchPlace,
+        location: BatchLocation,
     ) -> Result<(), String> {
         let mut first = None::<u64>;
         for record in records {
@@ -98,7 +98,8 @@ impl Content {
             if let Some(segment) = self.segments.last_mut() {
                 segment.next_index = next_after(self.state.last);
             }
-            self.places.push_back(BatchPlace { first, ..place });
+            self.locations
+                .push_back(BatchLocation { first, ..location });
         }
         Ok(())
     }
@@ -107,8 +108,12 @@ impl Content {
         let next = next_after(last);
         self.state.last = last;
         self.first = self.first.min(next);
-        while self.places.back().is_some_and(|place| place.first >= next) {
-            self.places.pop_back();
+        while self
+            .locations
+            .back()
+            .is_some_and(|location| location.first >= next)
+        {
+            self.locations.pop_back();
         }
         for segment in &mut self.segments {
             segment.next_index = segment.next_index.min(next);
@@ -119,11 +124,11 @@ impl Content {
         self.state.purged = self.state.purged.max(Some(upto));
         self.first = self.first.max(upto.index + 1);
         while self
-            .places
+            .locations
             .get(1)
             .is_some_and(|next| next.first <= upto.index + 1)
         {
-            self.places.pop_front();
+            self.locations.pop_front();
         }
     }
 }
@@ -185,7 +190,7 @@ impl Tail {
 /// What was read so far, which is worth something to a human even if the rest is damaged.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    pub(super) content: Content,
+    pub(super) content: DurableLog,
     pub(super) tail: Tail,
 }
 
@@ -220,7 +225,7 @@ pub(super) fn recover<D: Disk>(
             return Err(OpenError::damaged(name, 0, &what));
         }
         if i == 0 {
-            *content = Content::from_state(header.state);
+            *content = DurableLog::from_state(header.state);
         }
         if let Some((before, before_name, position, batch, chain)) = &previous {
             if before + 1 != *serial {
@@ -266,7 +271,7 @@ pub(super) fn recover<D: Disk>(
                     let damaged = |what: &str| OpenError::damaged(name, position as u64, what);
                     let records = Record::decode_all(&records)
                         .ok_or_else(|| damaged("a record cannot be decoded"))?;
-                    let place = BatchPlace {
+                    let location = BatchLocation {
                         first: 0,
                         batch,
                         offset: position as u64,
@@ -274,7 +279,7 @@ pub(super) fn recover<D: Disk>(
                         segment: id.clone(),
                     };
                     content
-                        .replay(records.iter(), place)
+                        .replay(records.iter(), location)
                         .map_err(|what| damaged(&what))?;
                     for record in records {
                         tail.apply(record);
@@ -307,11 +312,6 @@ pub(super) fn recover<D: Disk>(
         return Err(OpenError::damaged(name, 0, &what));
     }
     active.ok_or(OpenError::Missing)
-}
-
-/// The index that follows.
-pub(super) fn next_after(last: Option<LogId>) -> u64 {
-    last.map_or(0, |last| last.index + 1)
 }
 
 /// Bytes an entry counts for in memory.

@@ -1,15 +1,12 @@
-//! Segments: files of a fixed length, named by serial number and first index, zero-filled when they
-//! are made and used again when their entries are purged.
+//! WAL segments: fixed-length files, named by serial number and first index, zero-filled on creation and recycled after a purge.
 //!
-//! The first sector is the header. It repeats all state but the entries, so that an old segment can
-//! go without taking the vote with it.
+//! The first sector is the header. It repeats all state except the entries, so that removing an old segment does not lose the vote.
 
 use std::io;
 
-use super::entry::LogState;
-use super::frame::{BODY, PAGE, SECTOR, Sector, judge, seal};
+use super::entry::{LogState, next_after};
+use super::frame::{BODY, PAGE, SECTOR, Sector, classify, seal};
 use super::record::{decode_state, encode_state, take};
-use super::recover::next_after;
 use super::{Damage, OpenError};
 use crate::storage::{Disk, DiskFile};
 
@@ -59,7 +56,7 @@ impl Header {
         let sector = file
             .get(..SECTOR)
             .ok_or_else(|| damaged("the file is shorter than a header"))?;
-        if judge(sector, 0, serial) != (Sector::Current { batch: 0 }) {
+        if classify(sector, 0, serial) != (Sector::Current { batch: 0 }) {
             return Err(damaged("the header of the segment is damaged"));
         }
         let mut input = &sector[..BODY];

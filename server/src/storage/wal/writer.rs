@@ -1,4 +1,4 @@
-//! The writer: one batch after the other, and the segments they go to.
+//! The WAL writer: writes and syncs batches, and rotates, preallocates and recycles segments.
 
 use std::io;
 use std::sync::Arc;
@@ -7,11 +7,11 @@ use std::sync::atomic::Ordering;
 use futures_util::future::BoxFuture;
 use metrics::{Counter, counter};
 
-use super::entry::LogState;
+use super::entry::{LogState, next_after};
 use super::frame::{PAGE, SECTOR, framed_len, put_batch};
-use super::recover::{Active, BatchPlace, Progress, Segment, SegmentId, next_after, recover};
+use super::recover::{Active, BatchLocation, Progress, Segment, SegmentId, recover};
 use super::segment::{FILL_BYTES, Header, segment_len, serial_of, spare_name, spare_of};
-use super::{LogOptions, Op, OpenError, Shared, Take};
+use super::{LogOptions, NextBatch, Op, OpenError, Shared};
 use crate::base::chaos::{Mutant, Point, planted, point};
 use crate::storage::{Disk, DiskFile, out_of_space};
 
@@ -40,7 +40,7 @@ pub(super) struct Writer<D: Disk> {
     /// Files ready to become a segment, with their lengths.
     spares: Vec<(String, u64)>,
     /// The next spare, while it is filled with zeros.
-    filling: Option<Filling<D::File>>,
+    filling: Option<Preallocation<D::File>>,
     /// Position from which on a spare is tried again after the disk was full.
     fill_again_at: u64,
     next_spare: u64,
@@ -49,7 +49,7 @@ pub(super) struct Writer<D: Disk> {
     written_bytes: Counter,
 }
 
-struct Filling<F> {
+struct Preallocation<F> {
     file: F,
     name: String,
     filled: u64,
@@ -58,7 +58,7 @@ struct Filling<F> {
 
 /// A batch that was written and not yet synced.
 struct Written {
-    place: BatchPlace,
+    location: BatchLocation,
     /// The segment that the batch begins.
     begins: Option<Segment>,
 }
@@ -68,7 +68,7 @@ struct Written {
 /// After a sync that failed, what was to be synced may stand in the kernel's memory alone, marked as written: it is read back,
 /// and a later sync that succeeds does not write it (Rebello et al., "Can Applications Recover from fsync Failures?",
 /// ATC 2020). What is written again is.
-fn write_again(file: &mut impl DiskFile, len: u64) -> io::Result<()> {
+fn rewrite_prefix(file: &mut impl DiskFile, len: u64) -> io::Result<()> {
     const STEP: u64 = 1 << 20;
     let mut bytes = Vec::new();
     let mut at = 0;
@@ -119,7 +119,7 @@ impl<D: Disk> Writer<D> {
         if remains > 0 {
             file.write_at(position, &vec![0; remains as usize])?;
         }
-        write_again(&mut file, position)?;
+        rewrite_prefix(&mut file, position)?;
         file.sync()?;
         disk.sync_dir()?;
         let mut page = vec![0; position as usize % PAGE];
@@ -178,9 +178,9 @@ impl<D: Disk> Writer<D> {
     ) {
         loop {
             let ops = match shared.take(self.options.batch_bytes) {
-                Take::Ops(ops) => ops,
-                Take::Closed => return,
-                Take::Nothing => {
+                NextBatch::Ops(ops) => ops,
+                NextBatch::Closed => return,
+                NextBatch::Nothing => {
                     shared.work_task.notified().await;
                     continue;
                 }
@@ -215,8 +215,22 @@ impl<D: Disk> Writer<D> {
             let state = shared.inner.lock().content.state;
             begins = Some(self.begin_segment(state, len)?);
         }
+        // A batch in the wrong place would overwrite synced sectors, or be invisible to recovery.
+        assert!(
+            self.position + len as u64 <= self.len,
+            "a batch overruns its segment"
+        );
+        assert!(
+            self.position.is_multiple_of(SECTOR as u64),
+            "a batch starts inside a sector"
+        );
+        assert_eq!(
+            self.page.len() as u64,
+            self.position % PAGE as u64,
+            "the page buffer does not end at the write position"
+        );
         let page_at = self.position - self.page.len() as u64;
-        let place = BatchPlace {
+        let location = BatchLocation {
             first: 0,
             batch: self.batch,
             offset: self.position,
@@ -239,7 +253,7 @@ impl<D: Disk> Writer<D> {
         self.page.drain(..written / PAGE * PAGE);
         self.position += len as u64;
         self.batch += 1;
-        Ok(Written { place, begins })
+        Ok(Written { location, begins })
     }
 
     /// Tells everyone. False if the log has failed.
@@ -266,10 +280,11 @@ impl<D: Disk> Writer<D> {
         inner.content.segments.extend(written.begins);
         inner
             .content
-            .replay(ops.iter().flat_map(|op| &op.records), written.place)
+            .replay(ops.iter().flat_map(|op| &op.records), written.location)
             .map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))?;
-        inner.voiding -= ops.iter().map(|op| op.voiding).sum::<usize>();
-        if inner.voiding == 0 {
+        inner.pending_truncations -= ops.iter().map(|op| op.pending_truncations).sum::<usize>();
+        inner.assert_consistent();
+        if inner.pending_truncations == 0 {
             let durable = next_after(inner.content.state.last);
             inner.tail.shrink(durable, shared.tail_bytes);
         }
@@ -333,6 +348,10 @@ impl<D: Disk> Writer<D> {
                 }
                 content.segments.remove(0)
             };
+            assert_ne!(
+                segment.id, self.segment,
+                "the active segment is being retired"
+            );
             point(Point::PurgeBeforeRemove);
             if segment.len >= self.next_len() && self.spares.len() < SPARES_MAX {
                 let name = self.spare_name();
@@ -379,7 +398,7 @@ impl<D: Disk> Writer<D> {
 
     fn start_filling(&mut self, len: u64) -> io::Result<()> {
         let name = self.spare_name();
-        self.filling = Some(Filling {
+        self.filling = Some(Preallocation {
             file: self.disk.create(&name)?,
             name,
             filled: 0,
@@ -415,7 +434,7 @@ impl<D: Disk> Writer<D> {
     }
 }
 
-impl<F: DiskFile> Filling<F> {
+impl<F: DiskFile> Preallocation<F> {
     /// Entries wait for the disk meanwhile. So it is no more than is needed to get to `end`.
     fn step(&mut self, end: u64) -> io::Result<()> {
         const ZEROS: &[u8] = &[0; 128 << 10];
@@ -454,7 +473,7 @@ fn begin<D: Disk>(disk: &D, segment_bytes: u64, names: &[String]) -> io::Result<
         chain: 0,
         state: LogState::default(),
     };
-    let mut filling = Filling {
+    let mut filling = Preallocation {
         name: spare_name(0),
         file: disk.create(&spare_name(0))?,
         filled: 0,
