@@ -1,4 +1,4 @@
-//! What the program does with its command line, as scripts and service managers see it.
+//! Tests of `batond`'s command line, as scripts and service managers use it.
 
 use std::collections::BTreeMap;
 use std::process::{Command, Output};

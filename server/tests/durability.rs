@@ -1,5 +1,4 @@
-//! What an operator may find in the morning: state lost or garbled, a log damaged, a disk full, a member
-//! far behind. Real processes on real directories.
+//! Recovery tests with real processes and directories: a lost or corrupt state store, a damaged WAL, a full disk, a lagging member.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Who leads, for how long, and who can be served meanwhile: five members in one thread, on paused time.
+//! Simulation tests of elections, leadership transfer and availability during partitions, on five members.
 
 mod sim_cluster;
 mod stalled_apply;

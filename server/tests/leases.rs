@@ -1,4 +1,4 @@
-//! What a lease promises its holder, and everybody else, while leaders die, leave and stall. Real processes.
+//! Tests of lease guarantees with real processes, while leaders crash, leave and stall.
 
 use std::time::Duration;
 

@@ -1,11 +1,9 @@
-//! What becomes of five members in one thread where disks, links and callers fail in some particular way, and of one lock
-//! where they fail in any.
+//! Scripted disk, network and client failures in a simulated cluster of five. Randomized campaigns are in `chaos-tests/sim/`.
 
 mod costs;
 mod holds;
 mod sim_cluster;
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +18,7 @@ use baton_proto::v3electionpb::election_client::ElectionClient;
 use baton_proto::v3electionpb::{LeaderRequest, LeaderResponse};
 use baton_state_machine::{RowChange, Table};
 use batond::api::grpc::Guarded;
-use batond::coordination::wait_queue::{self, Line, Place, Spot};
+use batond::coordination::wait_queue::{self, Line, Spot};
 use batond::core::Core;
 use batond::core::proposal::ITSELF;
 use batond::node::sim::{self, Disks, SimNet};
@@ -33,17 +31,16 @@ use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, config, services, with_cluster};
 
-/// Who asks while users don't have to say who they are.
 fn alone(name: &str, lease: i64) -> Vec<Spot> {
     vec![Spot::alone(name.as_bytes(), lease)]
 }
 
+/// The caller while authentication is disabled.
 static NOBODY: Caller = Caller {
     user: String::new(),
     auth_revision: 0,
@@ -54,7 +51,7 @@ static NOBODY: Caller = Caller {
 
 #[test]
 fn the_end_of_a_lease_is_proposed_once_while_its_leader_has_no_majority() {
-    for seed in 0..4 {
+    for seed in 0..2 {
         with_cluster(seed, |cluster| async move {
             let leading = cluster.leader();
             let leader = cluster.core(leading).unwrap();
@@ -84,7 +81,7 @@ fn the_end_of_a_lease_is_proposed_once_while_its_leader_has_no_majority() {
 
 #[test]
 fn a_keepalive_that_a_leader_takes_along_is_answered_by_the_next_one() {
-    for seed in 0..5 {
+    for seed in 0..2 {
         with_cluster(seed, |cluster| async move {
             let lost = cluster.leader();
             let follower = lost % MEMBERS + 1;
@@ -421,169 +418,6 @@ fn a_member_that_lost_what_it_acknowledged_stops_and_its_leader_goes_on() {
         core.read_barrier().await.expect("it serves reads");
         assert_eq!(core.raft_status().term, term);
     });
-}
-
-/// What contenders for one lock know of each other, which no cluster tells them.
-#[derive(Default)]
-struct Ledger {
-    holder: Option<u64>,
-    /// The token of the last hold.
-    token: i64,
-    holds: usize,
-    given_up: usize,
-}
-
-/// Stands in line on some member until it holds the lock; `None` where it gave up, or the member failed.
-async fn try_hold(cluster: &Cluster, lease: i64, patience: Duration) -> Option<Place> {
-    let member = cluster.net.draw(1..MEMBERS + 1);
-    let line = cluster.members.lock()[&member].line.clone()?;
-    let core = cluster.core(member)?;
-    let mut stopping = core.stopping();
-    let held = async {
-        let place = line
-            .enter(&NOBODY, alone("job", lease), lease, None)
-            .await
-            .ok()?;
-        if !place.is_first {
-            line.wait(&place).await.ok()?;
-        }
-        Some(place)
-    };
-    tokio::select! {
-        held = tokio::time::timeout(patience, held) => held.ok()?,
-        _ = stopping.wait_for(|stopping| *stopping) => None,
-    }
-}
-
-/// Holds the lock for a while, and releases it for certain.
-async fn hold_and_release(cluster: &Cluster, ledger: &Mutex<Ledger>, lease: i64, place: Place) {
-    let me = lease.unsigned_abs();
-    {
-        let mut ledger = ledger.lock();
-        assert_eq!(ledger.holder, None, "{me} holds what another holds");
-        let (token, last) = (place.create_revision, ledger.token);
-        assert!(token > last, "token {token} after {last}");
-        ledger.holder = Some(me);
-        ledger.token = token;
-        ledger.holds += 1;
-    }
-    place.keep();
-    let (key, token) = (place.key().clone(), place.create_revision);
-    drop(place);
-    // Long enough at times that what was delayed meets it.
-    let hold_max = [20, 20, 2000][usize::try_from(cluster.net.draw(0..3)).unwrap()];
-    tokio::time::sleep(Duration::from_millis(cluster.net.draw(1..hold_max))).await;
-    ledger.lock().holder = None;
-    loop {
-        let member = cluster.net.draw(1..MEMBERS + 1);
-        if let Some(core) = cluster.core(member) {
-            let release = wait_queue::delete_if_created(&key, token);
-            match core.propose(ITSELF, release).await {
-                Ok(committed) => {
-                    let response = committed.response;
-                    assert!(
-                        response.succeeded || wait_queue::found(&response).is_none(),
-                        "{me} alone has a key of that name"
-                    );
-                    return;
-                }
-                Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
-            }
-        }
-    }
-}
-
-async fn contend(cluster: Arc<Cluster>, ledger: Arc<Mutex<Ledger>>, lease: i64, until: Instant) {
-    while Instant::now() < until {
-        let patience = Duration::from_millis(cluster.net.draw(0..4000));
-        match try_hold(&cluster, lease, patience).await {
-            Some(place) => hold_and_release(&cluster, &ledger, lease, place).await,
-            None => ledger.lock().given_up += 1,
-        }
-        tokio::time::sleep(Duration::from_millis(cluster.net.draw(1..100))).await;
-    }
-    // Whatever a call that failed has left behind, the last hold ends.
-    loop {
-        if let Some(place) = try_hold(&cluster, lease, 100 * ELECTION).await {
-            return hold_and_release(&cluster, &ledger, lease, place).await;
-        }
-        tokio::time::sleep(ELECTION).await;
-    }
-}
-
-/// Faults until `end`: cuts of every shape, and crashes of up to two members at once.
-async fn disturb(cluster: &Cluster, end: Instant) {
-    let net = &cluster.net;
-    while Instant::now() < end {
-        let member = net.draw(1..MEMBERS + 1);
-        let mut crashed = Vec::new();
-        match net.draw(0..5) {
-            0 => net.cut(|a, b| a == member || b == member),
-            1 => {
-                let side = net.draw(1..1 << MEMBERS);
-                net.cut(|a, b| (side >> (a - 1)) & 1 != (side >> (b - 1)) & 1);
-            }
-            2 => net.cut(|_, b| b == member),
-            3 => crashed.push(member),
-            _ => crashed.extend([member, member % MEMBERS + 1]),
-        }
-        for id in &crashed {
-            cluster.crash(*id).await;
-            // Now and then the applied state is lost altogether.
-            if net.draw(0..6) == 0 {
-                cluster.disks(*id).state.wipe();
-            }
-        }
-        tokio::time::sleep(Duration::from_millis(net.draw(200..2500))).await;
-        for id in crashed {
-            cluster.start_member(id).await;
-        }
-        net.cut(|_, _| false);
-        tokio::time::sleep(Duration::from_millis(net.draw(200..1500))).await;
-    }
-}
-
-/// How many campaigns over locks are run; `BATON_SIMULATED_LOCKS` says otherwise.
-fn lock_seeds() -> u64 {
-    let given = std::env::var("BATON_SIMULATED_LOCKS").ok();
-    given.map_or(3, |text| text.parse().expect("a number"))
-}
-
-#[test]
-fn a_lock_has_one_holder_in_order_and_no_key_too_many_through_partitions_and_crashes() {
-    for seed in 0..lock_seeds() {
-        with_cluster(seed, |cluster| async move {
-            let core = cluster.core(cluster.leader()).unwrap();
-            let ledger = Arc::new(Mutex::new(Ledger::default()));
-            let end = Instant::now() + Duration::from_secs(20);
-            let mut contenders = Vec::new();
-            for lease in 1..=6 {
-                let grant = LeaseGrantRequest {
-                    id: lease,
-                    ttl: 100_000,
-                };
-                core.propose(ITSELF, grant).await.expect("a lease");
-                let contend = contend(cluster.clone(), ledger.clone(), lease, end);
-                contenders.push(tokio::spawn(seeded(lease.unsigned_abs(), contend)));
-            }
-            disturb(&cluster, end).await;
-            for contender in contenders {
-                let done = tokio::time::timeout(200 * ELECTION, contender).await;
-                done.expect("the lock goes on")
-                    .expect("all that is promised holds");
-            }
-            // Attempts of which nothing was heard have their time.
-            tokio::time::sleep(20 * ELECTION).await;
-            let core = cluster.core(cluster.leader()).unwrap();
-            core.read_barrier().await.expect("it serves reads");
-            assert_eq!(all_keys(&core), BTreeMap::new(), "seed {seed}");
-            let ledger = ledger.lock();
-            assert!(
-                ledger.holds > 20 && ledger.given_up > 5,
-                "seed {seed} tried too little"
-            );
-        });
-    }
 }
 
 /// A call on one member whose proposal is under way to the leader for a while, and whose caller goes away

@@ -1,7 +1,6 @@
-//! What requests cost on any machine: memory that is allocated for them, and how often the log is synced.
+//! Machine-independent request costs: allocations and WAL fsyncs.
 //!
-//! Five members and their clients run in this thread, where each allocation is counted. The work of all of them is divided by
-//! the number of requests.
+//! Five members and their clients run on one thread that counts allocations. The totals are divided by the number of requests.
 
 use std::fmt::Write as _;
 

@@ -1,4 +1,4 @@
-//! Compares two answers to one request.
+//! Compares the responses of two servers to one request.
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;

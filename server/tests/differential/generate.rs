@@ -1,4 +1,4 @@
-//! Random requests, as many of them at the edges of the contract as in its middle.
+//! Generates random requests, with edge cases as frequent as ordinary ones.
 
 use std::collections::{BTreeSet, VecDeque};
 

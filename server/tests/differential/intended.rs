@@ -1,4 +1,4 @@
-//! Where Baton and the installed etcd may differ, and why. Everything else is a failure.
+//! The intended differences between Baton and the installed etcd, with their reasons. Any other difference is a failure.
 
 use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;

@@ -1,4 +1,4 @@
-//! Two servers given the same requests one after the other.
+//! Runs two servers in lockstep on the same requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! Random requests to Baton and to a real etcd, every answer and every event compared.
+//! Differential test: sends random requests to Baton and to a real etcd, and compares every response and event.
 //!
-//! `BATON_DIFF_REQUESTS` sets how many requests are made, `BATON_DIFF_SEED` the seed, which a failure prints;
-//! `BATON_DIFF_SUBJECT` names another server to judge in Baton's place. The long run is
+//! `BATON_DIFF_REQUESTS` sets the number of requests, and `BATON_DIFF_SEED` the seed, which a failure prints.
+//! `BATON_DIFF_SUBJECT` names another server to test instead of Baton. The long run is
 //! `BATON_DIFF_REQUESTS=100000 cargo test --release -p batond --test differential -- --nocapture`.
 #![allow(
     clippy::print_stderr,

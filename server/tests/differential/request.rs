@@ -1,4 +1,4 @@
-//! Requests, and how one is put to a server.
+//! The requests of the differential test, and how they are sent.
 
 use std::fmt;
 

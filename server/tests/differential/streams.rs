@@ -1,4 +1,4 @@
-//! Watch streams of one server, read apart into watchers.
+//! Demultiplexes the watch streams of one server by watcher.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;

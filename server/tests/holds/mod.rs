@@ -1,4 +1,4 @@
-//! What `baton.v1.Baton/Hold` promises where answers come late, history is compacted and callers go away.
+//! Simulation tests of `baton.v1.Baton/Hold` under delayed responses, compaction and cancelled calls.
 
 use std::cell::Cell;
 use std::sync::Arc;

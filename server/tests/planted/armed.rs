@@ -1,4 +1,4 @@
-//! What the points of the code can be armed with.
+//! Tests of failpoint actions.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;

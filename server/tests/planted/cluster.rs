@@ -1,4 +1,4 @@
-//! Bugs between members, in a simulated cluster of five.
+//! Tests of the mutants that affect replication, in a simulated cluster of five.
 
 use std::cell::Cell;
 use std::rc::Rc;

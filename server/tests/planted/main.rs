@@ -1,5 +1,4 @@
-//! Every planted bug breaks what it says: what holds in a server that is whole does not hold with it. And a server
-//! that is whole withstands being killed at the points made for it.
+//! Checks that every mutant breaks the property it claims to break, and that an unmodified server survives a crash at each failpoint.
 
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;

@@ -1,4 +1,4 @@
-//! Bugs of a single part: the state machine, the log, the lessor, a watcher's cursor.
+//! Tests of the mutants within one component: the state machine, the WAL, the lessor or a watch cursor.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! A member that is killed at a point of its code comes back with all it acknowledged, and the same state hashes.
+//! Crashes a member at each failpoint and checks that it recovers every acknowledged write and the same state hashes.
 
 use std::collections::BTreeSet;
 use std::os::unix::process::ExitStatusExt;

@@ -1,4 +1,4 @@
-//! Bugs of the services, asked through their own clients.
+//! Tests of the mutants in the gRPC services, through their clients.
 
 use std::cell::Cell;
 use std::sync::Arc;

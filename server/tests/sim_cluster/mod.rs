@@ -1,4 +1,4 @@
-//! Five members in one thread, from a seed, for the tests that tell a story of them.
+//! Test fixture: a deterministic, seeded cluster of five members on one thread.
 #![allow(dead_code, reason = "not every test needs all of it")]
 
 use std::collections::BTreeMap;

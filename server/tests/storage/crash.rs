@@ -1,5 +1,4 @@
-//! Random calls, random crashes: what was acknowledged is there, and what is there is a prefix of what
-//! was asked for.
+//! Randomized crash test of the WAL: recovery must yield a prefix of the submitted changes that includes every acknowledged one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

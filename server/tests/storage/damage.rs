@@ -1,4 +1,4 @@
-//! Damage to the log: either all that was acknowledged is there, or the log is refused.
+//! Corruption tests of the WAL: it must either recover every acknowledged change or refuse to open.
 
 use batond::storage::wal::survey;
 use batond::storage::wal::{

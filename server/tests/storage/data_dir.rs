@@ -1,4 +1,4 @@
-//! The data directory: whose it is, who uses it, and what is in it.
+//! Tests of the data directory: identity, locking and layout.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! Short forms.
+//! Helpers for the WAL tests.
 
 use std::io;
 use std::sync::mpsc;

@@ -1,4 +1,4 @@
-//! The log on a real and on a simulated disk.
+//! Tests of the WAL on a real and a simulated disk.
 
 use std::io;
 use std::sync::mpsc;

@@ -1,4 +1,4 @@
-//! What survives a restart, a crash, and a damaged disk.
+//! Tests of the storage layer across restarts, crashes and disk corruption.
 
 mod contract;
 mod crash;
