@@ -1,4 +1,4 @@
-//! Queues of jobs.
+//! `batonctl queue`: pushes, runs and inspects jobs through the Rust library's job queue.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -15,13 +15,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 
 use super::hold::{Options, close, seconds, why, with_session};
-use crate::cli::Context;
-use crate::failure::{Failure, LOST, NOT_OBTAINED, Result};
+use crate::context::Context;
+use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
 use crate::go;
-use crate::guard::Under;
 use crate::output::{self, Column, json_line, table_or_columns};
 use crate::signals::Signals;
-use crate::supervise::{self, End, Story, Task, TimeLimit};
+use crate::supervise::{self, Exit, Reporter, Task, TimeLimit};
+use crate::supervisor::HoldKind;
 
 /// Push and process jobs in a queue with at-least-once delivery
 #[derive(Debug, Subcommand)]
@@ -143,7 +143,7 @@ impl Queue {
             Self::List { name } => list(context, &name).await,
             Self::Dead { name } => dead(context, &name).await,
             Self::Revive(Revive { name, jobs }) => {
-                let settled = with_queue(context, &name, async |queue| {
+                let count = with_queue(context, &name, async |queue| {
                     let all = match jobs.is_empty() {
                         true => all_dead(&queue)
                             .await?
@@ -154,23 +154,26 @@ impl Queue {
                     };
                     queue.revive(&all).await
                 });
-                output::print(format!("{} jobs are back\n", settled.await?))
+                output::print(format!("{} jobs are back\n", count.await?))
             }
             Self::Discard(Discard { name, jobs }) => {
-                let settled = with_queue(context, &name, async |queue| queue.discard(&jobs).await);
-                output::print(format!("{} jobs are gone\n", settled.await?))
+                let count = with_queue(context, &name, async |queue| queue.discard(&jobs).await);
+                output::print(format!("{} jobs are gone\n", count.await?))
             }
         }
     }
 }
 
-/// Asks something of a queue, with a session of its own.
+/// Runs an operation on a queue in a temporary session.
 async fn with_queue<T>(
     context: &Context,
     name: &str,
-    ask: impl AsyncFnOnce(Jobs) -> std::result::Result<T, baton_recipes::Error>,
+    operation: impl AsyncFnOnce(Jobs) -> std::result::Result<T, baton_recipes::Error>,
 ) -> Result<T> {
-    with_session(context, async |session| ask(session.queue(name)?).await).await
+    with_session(context, async |session| {
+        operation(session.queue(name)?).await
+    })
+    .await
 }
 
 impl Push {
@@ -216,8 +219,8 @@ impl Push {
     }
 }
 
-/// A job, and how long its command has between SIGTERM and SIGKILL.
-struct Taken {
+/// A claimed job, and its command's grace period between SIGTERM and SIGKILL.
+struct ClaimedJob {
     job: Job,
     grace: Duration,
 }
@@ -239,8 +242,8 @@ impl Pop {
         };
         let done = match popped {
             Ok(job) => {
-                let taken = Taken { job, grace };
-                self.work(context, &session, taken, &mut signals).await
+                let claimed = ClaimedJob { job, grace };
+                self.work(context, &session, claimed, &mut signals).await
             }
             Err(failure) => Err(failure),
         };
@@ -248,11 +251,11 @@ impl Pop {
         done
     }
 
-    /// What is left of it, with the time that the command has between SIGTERM and SIGKILL.
+    /// Fits the grace period into the time `left` of the visibility timeout.
     fn time_limit(&self, left: Duration, grace: Duration) -> TimeLimit {
         let most = match self.options.grace {
             Some(_) => left / 2,
-            // Most commands need little, and all need time to work.
+            // By default, leave most of the time for the work itself.
             None => left / 4,
         };
         TimeLimit {
@@ -266,8 +269,8 @@ impl Pop {
         if let Some(attempts) = self.attempts {
             queue = queue.attempts(attempts);
         }
-        if let Some(rest) = self.retry_in {
-            queue = queue.backoff(rest, rest);
+        if let Some(delay) = self.retry_in {
+            queue = queue.backoff(delay, delay);
         }
         if let Some(limit) = self.time_limit {
             queue = queue.time_limit(limit);
@@ -294,7 +297,7 @@ impl Pop {
         &self,
         context: &Context,
         session: &Session,
-        Taken { job, grace }: Taken,
+        ClaimedJob { job, grace }: ClaimedJob,
         signals: &mut Signals,
     ) -> Result<()> {
         if self.command.is_empty() {
@@ -307,11 +310,11 @@ impl Pop {
             job.ack().await?;
             return Ok(());
         }
-        let story = Story {
+        let reporter = Reporter {
             quiet: self.options.quiet,
         };
         let id = job.id().to_string();
-        story.tell(format_args!("took the job {id} with token {}", job.token()));
+        reporter.tell(format_args!("took the job {id} with token {}", job.token()));
         let task = Task {
             command: &self.command,
             environment: vec![
@@ -326,12 +329,12 @@ impl Pop {
             stdin: Some(piped(job.payload().clone())?),
             stdout: None,
             what: format!("the job {id}"),
-            under: Under::Job,
+            under: HoldKind::Job,
             asked: Box::pin(std::future::pending()),
         };
-        let end = supervise::run(session, job.lost(), task, story, signals).await;
+        let end = supervise::run(session, job.lost(), task, reporter, signals).await;
         match end {
-            Ok(End::ByItself(0)) => {
+            Ok(Exit::ByItself(0)) => {
                 let acked = tokio::time::timeout(context.flags.command_timeout, job.ack()).await;
                 let Ok(acked) = acked else {
                     return Err(Failure::error(format!(
@@ -343,26 +346,26 @@ impl Pop {
                     let text = format!("the job {id} is done, and not taken out: {}", failure.text);
                     Failure::new(failure.code, text)
                 })?;
-                story.tell(format_args!("the job {id} is done"));
+                reporter.tell(format_args!("the job {id} is done"));
                 Ok(())
             }
-            Ok(End::ByItself(code)) => {
+            Ok(Exit::ByItself(code)) => {
                 match self.attempts.is_some() || self.retry_in.is_some() {
                     true => {
                         let reason = format!("the command ended with exit code {code}");
-                        fail(context, job, reason, story).await;
+                        fail(context, job, reason, reporter).await;
                     }
-                    false => give_back(context, job, story).await,
+                    false => release(context, job, reporter).await,
                 }
                 Err(Failure::silent(code))
             }
-            Ok(End::Stopped(reason)) => {
+            Ok(Exit::Stopped(reason)) => {
                 match (reason, self.time_limit) {
                     (Some(LossReason::TimeLimit), Some(limit)) => {
                         let reason = format!("not done within {}", go::duration(limit));
-                        fail(context, job, reason, story).await;
+                        fail(context, job, reason, reporter).await;
                     }
-                    _ => give_back(context, job, story).await,
+                    _ => release(context, job, reporter).await,
                 }
                 let text = format!(
                     "lost the job {id}: {}; the command was stopped",
@@ -371,41 +374,41 @@ impl Pop {
                 Err(Failure::new(LOST, text))
             }
             Err(failure) => {
-                give_back(context, job, story).await;
+                release(context, job, reporter).await;
                 Err(failure)
             }
         }
     }
 }
 
-async fn give_back(context: &Context, job: Job, story: Story) {
+async fn release(context: &Context, job: Job, reporter: Reporter) {
     let id = job.id().to_string();
     let released = tokio::time::timeout(context.flags.command_timeout, job.release()).await;
     if matches!(released, Ok(Ok(()))) {
-        story.tell(format_args!("the job {id} is back in its place"));
+        reporter.tell(format_args!("the job {id} is back in its place"));
     }
 }
 
-/// Notes that the command failed.
-async fn fail(context: &Context, job: Job, reason: String, story: Story) {
+/// Reports a failed attempt, which schedules a retry or dead-letters the job.
+async fn fail(context: &Context, job: Job, reason: String, reporter: Reporter) {
     let id = job.id().to_string();
     let failed = tokio::time::timeout(context.flags.command_timeout, job.fail(reason)).await;
     match failed {
         Ok(Ok(Failed::Dead)) => {
-            story.tell(format_args!(
+            reporter.tell(format_args!(
                 "the job {id} failed, and is not tried any more"
             ));
         }
-        Ok(Ok(_)) => story.tell(format_args!("the job {id} failed, and will be tried again")),
+        Ok(Ok(_)) => reporter.tell(format_args!("the job {id} failed, and will be tried again")),
         _ => {}
     }
 }
 
-/// A pipe that a task fills.
+/// Returns the read end of a pipe to which a task writes `payload`.
 fn piped(payload: Bytes) -> Result<OwnedFd> {
     let (mut sender, receiver) = pipe::pipe()?;
     tokio::spawn(async move {
-        // A command that does not read all of it has its reasons.
+        // The command may close its standard input early.
         let _ = sender.write_all(&payload).await;
     });
     Ok(receiver.into_blocking_fd()?)
