@@ -1,23 +1,23 @@
-//! Measures two servers in turn, and says by how much they differ and how far that can be trusted.
+//! The `compare` command: runs scenarios on two servers in alternating rounds and reports ratios with their spread.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use clap::Args;
 
-use crate::generator::Figure;
 use crate::host;
+use crate::metric::Metric;
 use crate::report;
 use crate::results::{self, Ratio, Results, Rounds};
-use crate::scenarios::{self, Measure, Place};
+use crate::scenarios::{self, Scenario, Topology};
 use crate::stats::median;
-use crate::target::{Side, Sides};
+use crate::target::{Target, Targets};
 use crate::usage;
 
-/// What is measured, and where the figures go.
+/// Selects scenarios and output files.
 #[derive(Args)]
-pub struct Choice {
+pub struct Options {
     /// Measures only these, separated by commas. `compare --list` names them all.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
@@ -35,161 +35,157 @@ pub struct Choice {
     page: Option<PathBuf>,
 }
 
-impl Choice {
-    /// Whether anything was chosen.
+impl Options {
+    /// Returns whether any of these options was given.
     pub fn is_given(&self) -> bool {
         !self.only.is_empty() || self.list || self.no_noise || self.json.is_some()
     }
 
-    fn measures(&self) -> Result<Vec<&'static Measure>> {
-        let known = |name: &str| scenarios::ALL.iter().any(|measure| measure.name == name);
-        if let Some(unknown) = self.only.iter().find(|name| !known(name)) {
-            bail!("there is no measure {unknown}: see baton-bench compare --list");
+    fn scenarios(&self) -> Result<Vec<&'static Scenario>> {
+        for name in &self.only {
+            scenarios::find(name)?;
         }
-        let chosen = scenarios::ALL.iter().filter(|measure| {
-            self.only.is_empty() || self.only.iter().any(|name| name == measure.name)
+        let chosen = scenarios::ALL.iter().filter(|scenario| {
+            self.only.is_empty() || self.only.iter().any(|name| name == scenario.name)
         });
         Ok(chosen.collect())
     }
 }
 
-/// Measures what was chosen, and prints each measure when it is done.
-///
-/// # Errors
-/// If a server does not start, refuses, or gives a wrong answer.
-pub async fn run(sides: &Sides, choice: &Choice, time: Duration) -> Result<()> {
-    if choice.list {
-        for measure in scenarios::ALL {
-            println!("{:<20} {}", measure.name, measure.about);
+/// Runs the selected scenarios and prints each result. Fails on any error or wrong response.
+pub async fn run(targets: &Targets, options: &Options, time: Duration) -> Result<()> {
+    if options.list {
+        for scenario in scenarios::ALL {
+            println!("{:<20} {}", scenario.name, scenario.about);
         }
         return Ok(());
     }
-    let chosen = choice.measures()?;
-    let (servers, machine) = (sides.versions()?, host::describe());
+    let chosen = options.scenarios()?;
+    let (servers, machine) = (targets.versions()?, host::describe());
     println!("{} / {} on {machine}", servers[0], servers[1]);
     println!(
         "Medians of {} rounds of {time:?}; ratios with the least and the greatest of a round",
-        sides.rounds
+        targets.rounds
     );
-    let mut results = match &choice.json {
-        Some(file) => Results::continued(file, servers, machine, &choice.only)?,
+    let mut results = match &options.json {
+        Some(file) => Results::continued(file, servers, machine, &options.only)?,
         None => Results::default(),
     };
-    if !choice.no_noise
-        && let Some(measure) = noise_of(&chosen)
+    if !options.no_noise
+        && let Some(scenario) = noise_scenario(&chosen)
     {
-        let mut pair = sides
-            .start_first_twice(measure.place.members(sides.members))
+        let mut pair = targets
+            .start_first_twice(scenario.topology.members(targets.members))
             .await?;
         prepare(&pair).await?;
         println!("\nNoise: {} against itself", pair[0].name);
-        let rounds = in_turn(measure, &mut pair, sides.rounds, time).await?;
-        print(measure, &rounds);
-        results.noise = [(measure.name.to_owned(), rounds)].into();
+        let rounds = alternate(scenario, &mut pair, targets.rounds, time).await?;
+        print(scenario, &rounds);
+        results.noise = [(scenario.name.to_owned(), rounds)].into();
     }
-    let mut place: Option<(Place, [Side; 2])> = None;
-    for measure in chosen {
-        let is_there = place
+    let mut running: Option<(Topology, [Target; 2])> = None;
+    for scenario in chosen {
+        let is_reusable = running
             .as_ref()
-            .is_some_and(|(there, _)| *there == measure.place);
-        if !is_there || measure.place.is_new() {
-            // The old ones leave the machine first.
-            drop(place.take());
-            let pair = sides
-                .start_with(measure.place.members(sides.members))
+            .is_some_and(|(topology, _)| *topology == scenario.topology);
+        if !is_reusable || scenario.topology.is_fresh() {
+            // Stop the previous clusters first, so that they do not compete for the machine.
+            drop(running.take());
+            let pair = targets
+                .start_with(scenario.topology.members(targets.members))
                 .await?;
-            if !measure.place.is_new() {
+            if !scenario.topology.is_fresh() {
                 prepare(&pair).await?;
             }
-            place = Some((measure.place, pair));
+            running = Some((scenario.topology, pair));
         }
-        let (_, pair) = place.as_mut().expect("it was just started");
-        let count = if measure.place.is_new() {
+        let (_, pair) = running.as_mut().expect("it was just started");
+        let count = if scenario.topology.is_fresh() {
             1
         } else {
-            sides.rounds
+            targets.rounds
         };
-        let rounds = in_turn(measure, pair, count, time).await?;
+        let rounds = alternate(scenario, pair, count, time).await?;
         println!();
-        print(measure, &rounds);
-        let name = measure.name.to_owned();
+        print(scenario, &rounds);
+        let name = scenario.name.to_owned();
         results.seconds.insert(name.clone(), time.as_secs());
         results.measures.insert(name, rounds);
-        if let Some(file) = &choice.json {
+        if let Some(file) = &options.json {
             results.save(file)?;
         }
     }
-    match &choice.page {
+    match &options.page {
         Some(file) => report::write(file, &results),
         None => Ok(()),
     }
 }
 
-/// What shows the noise: puts of many clients, which use everything there is, or else whatever is measured first.
-fn noise_of(chosen: &[&'static Measure]) -> Option<&'static Measure> {
-    let suits = |measure: &&&'static Measure| !measure.place.is_new();
-    let best = chosen.iter().find(|measure| measure.name == "put-64");
+/// Picks the scenario for the A/A test: `put-64`, which exercises the most, or else the first repeatable one.
+fn noise_scenario(chosen: &[&'static Scenario]) -> Option<&'static Scenario> {
+    let suits = |scenario: &&&'static Scenario| !scenario.topology.is_fresh();
+    let best = chosen.iter().find(|scenario| scenario.name == "put-64");
     best.or_else(|| chosen.iter().find(suits)).copied()
 }
 
-async fn prepare(pair: &[Side; 2]) -> Result<()> {
-    for side in pair {
-        scenarios::prepare(side).await?;
+async fn prepare(pair: &[Target; 2]) -> Result<()> {
+    for target in pair {
+        scenarios::prepare(target).await?;
     }
     Ok(())
 }
 
-/// Rounds of both sides. Who begins changes each time, so that neither gains when the machine gets faster or slower.
-async fn in_turn(
-    measure: &Measure,
-    pair: &mut [Side; 2],
+/// Runs rounds on both targets, swapping their order each time so that drift in machine speed favors neither.
+async fn alternate(
+    scenario: &Scenario,
+    pair: &mut [Target; 2],
     count: usize,
     time: Duration,
 ) -> Result<Rounds> {
     let mut rounds = Rounds::default();
     for round in 0..count {
         for turn in [round % 2, (round + 1) % 2] {
-            let figures = measure
+            let metrics = scenario
                 .round(&mut pair[turn], time)
                 .await
-                .with_context(|| format!("{} on {}", measure.name, pair[turn].name))?;
-            results::add(&mut rounds, turn, figures);
+                .with_context(|| format!("{} on {}", scenario.name, pair[turn].name))?;
+            results::add(&mut rounds, turn, metrics);
         }
     }
-    for (turn, side) in pair.iter().enumerate() {
-        let whose = format!("{} ({})", side.name, measure.name);
-        usage::warn_of_busy_clients(&whose, clients_part(&rounds, turn));
+    for (turn, target) in pair.iter().enumerate() {
+        let whose = format!("{} ({})", target.name, scenario.name);
+        usage::warn_of_busy_clients(&whose, client_utilization(&rounds, turn));
     }
     Ok(rounds)
 }
 
-/// How much of the time the clients of a server ran.
-fn clients_part(rounds: &Rounds, turn: usize) -> f64 {
-    let of = |figure| {
+/// Returns the median CPU utilization of the load generator for one target.
+fn client_utilization(rounds: &Rounds, turn: usize) -> f64 {
+    let of = |metric| {
         rounds
-            .get(&figure)
+            .get(&metric)
             .into_iter()
-            .flat_map(|sides| &sides[turn])
+            .flat_map(|targets| &targets[turn])
     };
-    let each = of(Figure::PerSecond).zip(of(Figure::OwnCpuMicros));
+    let each = of(Metric::PerSecond).zip(of(Metric::OwnCpuMicros));
     median(each.map(|(count, micros)| count * micros / 1e6))
 }
 
-fn print(measure: &Measure, rounds: &Rounds) {
-    println!("{}: {}", measure.name, measure.about);
-    for (figure, values) in rounds {
+fn print(scenario: &Scenario, rounds: &Rounds) {
+    println!("{}: {}", scenario.name, scenario.about);
+    for (metric, values) in rounds {
         let [a, b] = values
             .each_ref()
             .map(|values| median(values.iter().copied()));
         let ratio = Ratio::of(values);
-        let ratio = match figure {
-            Figure::OwnCpuMicros => String::new(),
+        let ratio = match metric {
+            Metric::OwnCpuMicros => String::new(),
             _ => format!(
                 "{:>8.2}  ({:.2} to {:.2})",
-                ratio.median, ratio.least, ratio.most
+                ratio.median, ratio.min, ratio.max
             ),
         };
-        println!("  {:<15}{a:>11.1}{b:>11.1}{ratio}", figure.name());
+        println!("  {:<15}{a:>11.1}{b:>11.1}{ratio}", metric.name());
     }
 }
 
@@ -200,9 +196,9 @@ mod tests {
     #[test]
     fn clients_that_take_nine_microseconds_a_hundred_thousand_times_run_nine_tenths_of_the_time() {
         let rounds = Rounds::from([
-            (Figure::PerSecond, [vec![], vec![100_000.0]]),
-            (Figure::OwnCpuMicros, [vec![], vec![9.0]]),
+            (Metric::PerSecond, [vec![], vec![100_000.0]]),
+            (Metric::OwnCpuMicros, [vec![], vec![9.0]]),
         ]);
-        assert_eq!(clients_part(&rounds, 1), 0.9);
+        assert_eq!(client_utilization(&rounds, 1), 0.9);
     }
 }

@@ -1,215 +1,218 @@
-//! What clients did in a stretch of time, and what that cost.
+//! The load generator: runs client tasks and samples their throughput, latency and CPU cost.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
+use crate::metric::{Metric, Metrics};
 use crate::stats::Latencies;
-use crate::target::Side;
 use crate::usage::Usage;
 
-/// A number that a measure gives.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Figure {
-    /// Operations in a second. Of all others, less is better.
-    PerSecond,
-    /// Processor time of the servers for each operation, in microseconds.
-    CpuMicros,
-    /// Latencies in microseconds.
-    P50Micros,
-    P99Micros,
-    /// Processor time of this process for each operation, in microseconds. Nothing to compare: it says what the measurement
-    /// itself takes of the machine.
-    OwnCpuMicros,
-    /// Memory of all members together.
-    MemoryMib,
-    /// The same when they have been started anew.
-    RestartedMemoryMib,
-    /// Disk space for each key.
-    DiskBytes,
-    /// From the start of a process until it answers a linearizable read.
-    StartSeconds,
-    /// Until a client has the whole snapshot.
-    BackupSeconds,
-    /// Memory after that.
-    BackupMemoryMib,
-    /// From the start of an empty member until it has all keys.
-    CatchUpSeconds,
-    /// Processor time in each second without clients, in milliseconds.
-    IdleMillis,
-    /// The longest time without an answer, in milliseconds.
-    OutageMillis,
+/// Time that clients get to finish their operations after the generator is stopped.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A set of running clients. Dropping it aborts them.
+pub struct Generator {
+    recorder: Arc<Recorder>,
+    clients: JoinSet<Result<()>>,
+    /// Process IDs of the servers. Empty for a remote cluster.
+    servers: Vec<u32>,
+    /// Start of the current sample.
+    checkpoint: Checkpoint,
 }
 
-impl Figure {
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::PerSecond => "per second",
-            Self::CpuMicros => "CPU us",
-            Self::P50Micros => "p50 us",
-            Self::P99Micros => "p99 us",
-            Self::OwnCpuMicros => "(bench CPU us)",
-            Self::MemoryMib => "memory MiB",
-            Self::RestartedMemoryMib => "restarted MiB",
-            Self::DiskBytes => "disk bytes",
-            Self::StartSeconds => "start s",
-            Self::BackupSeconds => "backup s",
-            Self::BackupMemoryMib => "backup MiB",
-            Self::CatchUpSeconds => "catch up s",
-            Self::IdleMillis => "idle CPU ms/s",
-            Self::OutageMillis => "outage ms",
-        }
+struct Checkpoint {
+    at: Instant,
+    servers: Usage,
+    own: Usage,
+}
+
+impl Checkpoint {
+    fn now(servers: &[u32]) -> Result<Self> {
+        Ok(Self {
+            at: Instant::now(),
+            servers: Usage::of(servers)?,
+            own: Usage::own()?,
+        })
     }
 }
 
-/// What a round gave.
-pub type Figures = Vec<(Figure, f64)>;
-
-/// Where clients note what is done.
-#[derive(Default)]
-pub struct Meter {
-    notes: Mutex<Notes>,
-    stopped: AtomicBool,
-}
-
-#[derive(Default)]
-struct Notes {
-    latencies: Latencies,
-    /// When operations were due that aren't done.
-    due: BTreeSet<Instant>,
-}
-
-impl Notes {
-    /// How many operations were done, and all latencies at this time. Those that are still due count with their age: a server
-    /// that answers nothing in the end mustn't look better for it.
-    fn take(&mut self, now: Instant) -> (usize, Latencies) {
-        let mut latencies = std::mem::take(&mut self.latencies);
-        let done = latencies.count();
-        for due in &self.due {
-            latencies.add(now.saturating_duration_since(*due));
-        }
-        (done, latencies)
-    }
-}
-
-/// What was done in some time, and what that took.
-#[derive(Default)]
-pub struct Measured {
-    pub time: Duration,
-    done: usize,
-    latencies: Latencies,
-    cpu_micros: f64,
-    own_cpu_micros: f64,
-}
-
-impl Meter {
-    /// Notes an operation that is due, whether or not a client has time for it.
-    pub fn due(&self, at: Instant) {
-        self.notes.lock().due.insert(at);
-    }
-
-    /// Notes an operation that began at `since`, or was due then.
-    pub fn done(&self, since: Instant) {
-        let mut notes = self.notes.lock();
-        notes.due.remove(&since);
-        notes.latencies.add(since.elapsed());
-    }
-
-    /// Clients end when they have finished what they are at.
-    pub fn is_stopped(&self) -> bool {
-        self.stopped.load(Ordering::Relaxed)
-    }
-
-    /// Measures for `time` what `clients` do, after a quarter of that in which they get going.
-    ///
-    /// # Errors
-    /// If one of them fails, or nothing is done.
-    pub async fn measure(
-        self: Arc<Self>,
-        side: &Side,
-        mut clients: JoinSet<Result<()>>,
-        time: Duration,
-    ) -> Result<Figures> {
-        self.stretch(side, &mut clients, time / 4).await?;
-        let measured = self.stretch(side, &mut clients, time).await?;
-        self.stop(clients).await?;
-        measured.figures()
-    }
-
-    /// Measures for `time` what `clients` do, or until one of them has nothing left to do.
-    ///
-    /// # Errors
-    /// If one of them fails.
-    pub async fn stretch(
-        &self,
-        side: &Side,
-        clients: &mut JoinSet<Result<()>>,
-        time: Duration,
-    ) -> Result<Measured> {
-        self.notes.lock().latencies = Latencies::default();
-        let (before, own_before) = (side.usage()?, Usage::own()?);
-        let started = Instant::now();
-        if let Ok(Some(ended)) = tokio::time::timeout(time, clients.join_next()).await {
-            ended??;
-        }
-        let now = Instant::now();
-        let (done, latencies) = self.notes.lock().take(now);
-        Ok(Measured {
-            time: now - started,
-            done,
-            latencies,
-            cpu_micros: side.usage()?.since(&before).cpu_micros,
-            own_cpu_micros: Usage::own()?.since(&own_before).cpu_micros,
+impl Generator {
+    pub fn new(servers: Vec<u32>) -> Result<Self> {
+        Ok(Self {
+            recorder: Arc::default(),
+            clients: JoinSet::new(),
+            checkpoint: Checkpoint::now(&servers)?,
+            servers,
         })
     }
 
-    /// Returns when all clients have finished what they are at.
-    ///
-    /// # Errors
-    /// If one of them fails, or waits for an answer for long.
-    pub async fn stop(&self, mut clients: JoinSet<Result<()>>) -> Result<()> {
-        self.stopped.store(true, Ordering::Relaxed);
-        let all = async {
-            while let Some(ended) = clients.join_next().await {
-                ended??;
+    pub fn recorder(&self) -> Arc<Recorder> {
+        self.recorder.clone()
+    }
+
+    /// Starts a client, which must return once [`Recorder::is_stopped`].
+    pub fn spawn<F>(&mut self, client: impl FnOnce(Arc<Recorder>) -> F)
+    where
+        F: Future<Output = Result<()>> + Send + 'static,
+    {
+        self.clients.spawn(client(self.recorder()));
+    }
+
+    /// Waits until a client returns, and propagates its error.
+    pub async fn join_next(&mut self) -> Result<()> {
+        self.clients.join_next().await.unwrap_or(Ok(Ok(())))?
+    }
+
+    /// Returns what happened since the previous sample, once that is `time` ago or a client has run out of work.
+    pub async fn sample(&mut self, time: Duration) -> Result<Sample> {
+        let deadline = self.checkpoint.at + time;
+        if let Ok(ended) = tokio::time::timeout_at(deadline.into(), self.join_next()).await {
+            ended?;
+        }
+        let start = std::mem::replace(&mut self.checkpoint, Checkpoint::now(&self.servers)?);
+        let end = &self.checkpoint;
+        Ok(Sample {
+            time: end.at - start.at,
+            cpu_micros: end.servers.cpu_micros - start.servers.cpu_micros,
+            own_cpu_micros: end.own.cpu_micros - start.own.cpu_micros,
+            resident_bytes: end.servers.resident_bytes,
+            ..self.recorder.log.lock().take(end.at)
+        })
+    }
+
+    /// Warms up for a quarter of `time`, then samples for `time`.
+    pub async fn warm_sample(&mut self, time: Duration) -> Result<Sample> {
+        self.checkpoint.at = Instant::now();
+        self.sample(time / 4).await?;
+        self.sample(time).await
+    }
+
+    /// Runs a whole round: warm-up, one sample and shutdown.
+    pub async fn measure(mut self, time: Duration) -> Result<Metrics> {
+        let sample = self.warm_sample(time).await?;
+        self.stop().await?;
+        sample.metrics()
+    }
+
+    /// Tells the clients to stop and waits for their operations in flight.
+    pub async fn stop(mut self) -> Result<()> {
+        self.recorder.stopped.store(true, Ordering::Relaxed);
+        let drain = async {
+            while !self.clients.is_empty() {
+                self.join_next().await?;
             }
             anyhow::Ok(())
         };
-        tokio::time::timeout(Duration::from_secs(30), all)
+        tokio::time::timeout(DRAIN_TIMEOUT, drain)
             .await
             .context("clients still wait for an answer")?
     }
 }
 
-impl Measured {
-    pub fn add(&mut self, more: &Self) {
-        self.time += more.time;
-        self.done += more.done;
-        self.latencies.add_all(&more.latencies);
-        self.cpu_micros += more.cpu_micros;
-        self.own_cpu_micros += more.own_cpu_micros;
+/// The clients' handle for reporting operations.
+#[derive(Default)]
+pub struct Recorder {
+    log: Mutex<Log>,
+    stopped: AtomicBool,
+}
+
+impl Recorder {
+    /// Registers an open-loop operation that is due, whether or not a client is free to send it.
+    pub fn schedule(&self, due: Instant) {
+        self.log.lock().outstanding.insert(due);
     }
 
-    /// # Errors
-    /// If nothing was done.
-    pub fn figures(&self) -> Result<Figures> {
-        if self.done == 0 {
-            bail!("nothing was done in {:?}", self.time);
+    /// Records a successful operation that was sent, or was due, at `since`.
+    pub fn complete(&self, since: Instant) {
+        let mut log = self.log.lock();
+        log.outstanding.remove(&since);
+        log.sample.latencies.record(since.elapsed());
+    }
+
+    /// Counts a failed operation, and yields so that a client whose calls fail immediately cannot starve the runtime.
+    pub async fn fail(&self) {
+        self.log.lock().sample.errors += 1;
+        tokio::task::yield_now().await;
+    }
+
+    pub fn is_stopped(&self) -> bool {
+        self.stopped.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Default)]
+struct Log {
+    sample: Sample,
+    /// Due times of the open-loop operations that have not completed.
+    outstanding: BTreeSet<Instant>,
+}
+
+impl Log {
+    /// Ends the current sample. Outstanding operations add their age to the latencies, so that a stalled server does not
+    /// look fast.
+    fn take(&mut self, now: Instant) -> Sample {
+        let mut sample = std::mem::take(&mut self.sample);
+        sample.completed = sample.latencies.count();
+        for due in &self.outstanding {
+            sample.latencies.record(now.saturating_duration_since(*due));
         }
-        let count = self.done as f64;
+        sample
+    }
+}
+
+/// The operations and resource usage of one time interval.
+#[derive(Default)]
+pub struct Sample {
+    pub time: Duration,
+    pub completed: u64,
+    pub errors: u64,
+    pub latencies: Latencies,
+    /// CPU time of all servers.
+    cpu_micros: f64,
+    /// CPU time of the load generator.
+    pub own_cpu_micros: f64,
+    /// Memory of all servers at the end of the interval.
+    pub resident_bytes: u64,
+}
+
+impl Sample {
+    pub fn merge(&mut self, later: &Self) {
+        self.time += later.time;
+        self.completed += later.completed;
+        self.errors += later.errors;
+        self.latencies.merge(&later.latencies);
+        self.cpu_micros += later.cpu_micros;
+        self.own_cpu_micros += later.own_cpu_micros;
+        self.resident_bytes = later.resident_bytes;
+    }
+
+    pub fn per_second(&self) -> f64 {
+        self.completed as f64 / self.time.as_secs_f64()
+    }
+
+    /// Returns the server CPU time per operation, in microseconds.
+    pub fn cpu_per_op(&self) -> f64 {
+        self.cpu_micros / self.completed.max(1) as f64
+    }
+
+    /// Fails if no operation completed.
+    pub fn metrics(&self) -> Result<Metrics> {
+        ensure!(self.completed > 0, "nothing was done in {:?}", self.time);
         Ok(vec![
-            (Figure::PerSecond, count / self.time.as_secs_f64()),
-            (Figure::CpuMicros, self.cpu_micros / count),
-            (Figure::P50Micros, self.latencies.percentile_micros(50.0)),
-            (Figure::P99Micros, self.latencies.percentile_micros(99.0)),
-            (Figure::OwnCpuMicros, self.own_cpu_micros / count),
+            (Metric::PerSecond, self.per_second()),
+            (Metric::CpuMicros, self.cpu_per_op()),
+            (Metric::P50Micros, self.latencies.percentile_micros(50.0)),
+            (Metric::P99Micros, self.latencies.percentile_micros(99.0)),
+            (
+                Metric::OwnCpuMicros,
+                self.own_cpu_micros / self.completed as f64,
+            ),
         ])
     }
 }
@@ -219,10 +222,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_still_due_counts_with_its_age_but_not_as_done() {
-        let (mut notes, due) = (Notes::default(), Instant::now());
-        notes.due.insert(due);
-        let (done, latencies) = notes.take(due + Duration::from_secs(5));
-        assert_eq!((done, latencies.percentile_micros(100.0)), (0, 5e6));
+    fn an_outstanding_operation_adds_its_age_but_does_not_count_as_completed() {
+        let (mut log, due) = (Log::default(), Instant::now());
+        log.outstanding.insert(due);
+        let sample = log.take(due + Duration::from_millis(2));
+        let longest = sample.latencies.percentile_micros(100.0);
+        assert_eq!((sample.completed, longest), (0, 2000.0));
     }
 }

@@ -1,8 +1,7 @@
-//! A gRPC client that costs next to nothing: the load generator has to leave the processors to the servers it measures.
+//! A minimal gRPC client over plaintext HTTP/2, so that the load generator leaves the CPU to the servers under test.
 //!
-//! One task reads and one writes for each connection. Whatever callers ask for in the same moment goes out in one system
-//! call. Headers of answers are never decoded: a call that failed has no message, which is all that a measurement has to
-//! know. Only for unencrypted connections.
+//! Each connection has a reader task and a writer task, which coalesces concurrent requests into one system call.
+//! Response headers and trailers are never decoded: a call that ends without a message has failed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::poll_fn;
@@ -32,25 +31,25 @@ const PADDED: u8 = 8;
 const ACK: u8 = 1;
 
 const FRAME_HEADER: usize = 9;
-/// What a server accepts in one frame, and before it has opened its window any further.
+/// HTTP/2's default frame size limit and initial flow control window.
 const MAX_FRAME: usize = 16_384;
 const FIRST_WINDOW: u32 = 65_535;
 const MAX_WINDOW: u32 = (1 << 31) - 1;
 
-/// A connection that any number of callers share.
+/// A multiplexed connection. Clones share it.
 #[derive(Clone)]
 pub struct Connection {
     shared: Arc<Shared>,
-    /// They end with the last clone.
+    /// Aborted when the last clone is dropped.
     _tasks: Arc<JoinSet<()>>,
 }
 
 struct Shared {
     authority: String,
     state: Mutex<State>,
-    /// There is something to write.
+    /// Wakes the writer task.
     output: Notify,
-    /// The server takes more.
+    /// Signals that the send window has grown.
     window: Notify,
 }
 
@@ -58,14 +57,14 @@ struct Shared {
 struct State {
     output: Vec<u8>,
     next_id: u32,
-    /// The dynamic table of HPACK, oldest first: values alone, for no two names have the same.
+    /// HPACK dynamic table, oldest first. Values suffice, because no two header names share one.
     sent_fields: Vec<String>,
     window: i64,
     calls: BTreeMap<u32, Incoming>,
     closed: Option<String>,
 }
 
-/// What came for a call and wasn't taken yet.
+/// Received messages that the caller has not consumed yet.
 #[derive(Default)]
 struct Incoming {
     partial: BytesMut,
@@ -76,9 +75,6 @@ struct Incoming {
 
 impl Connection {
     /// Connects to a client URL that begins with `http://`.
-    ///
-    /// # Errors
-    /// If nobody listens there.
     pub async fn open(url: &str) -> Result<Self> {
         let authority = url
             .strip_prefix("http://")
@@ -89,7 +85,7 @@ impl Connection {
         socket.set_nodelay(true)?;
         let mut output = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
         frame(&mut output, SETTINGS, 0, 0, 12);
-        // No pushed streams; all that the server has for a stream.
+        // Disable server push and maximize the stream window.
         output.put_u16(2);
         output.put_u32(0);
         output.put_u16(4);
@@ -119,9 +115,6 @@ impl Connection {
     }
 
     /// Opens `count` connections, spread over `urls`.
-    ///
-    /// # Errors
-    /// As for [`Connection::open`].
     pub async fn open_many(urls: &[String], count: usize) -> Result<Vec<Self>> {
         let mut connections = Vec::new();
         for url in urls.iter().cycle().take(count) {
@@ -130,10 +123,7 @@ impl Connection {
         Ok(connections)
     }
 
-    /// One request, one answer.
-    ///
-    /// # Errors
-    /// If the call fails.
+    /// Makes a unary call.
     pub async fn call<A: Message + Default>(
         &self,
         path: &str,
@@ -144,19 +134,13 @@ impl Connection {
         Ok(A::decode(message)?)
     }
 
-    /// A call that goes on in both directions.
-    ///
-    /// # Errors
-    /// If the connection is closed.
+    /// Starts a bidirectional streaming call.
     pub async fn stream(&self, path: &str, first: &impl Message) -> Result<Stream> {
         self.start(path, first, 0).await
     }
 
-    /// One request, many answers.
-    ///
-    /// # Errors
-    /// If the connection is closed.
-    pub async fn ask(&self, path: &str, request: &impl Message) -> Result<Stream> {
+    /// Starts a server streaming call.
+    pub async fn server_stream(&self, path: &str, request: &impl Message) -> Result<Stream> {
         self.start(path, request, END_STREAM).await
     }
 
@@ -179,8 +163,8 @@ impl Connection {
 }
 
 impl Shared {
-    /// Waits until the server takes `length` more bytes. The window of a single stream is left out of account: it is never
-    /// smaller, and callers await an answer before they send more.
+    /// Waits until the connection window admits `length` bytes. Stream windows are ignored: they are never smaller,
+    /// and callers await a response before they send more.
     async fn send<T>(&self, length: usize, send: impl FnOnce(&mut State) -> T) -> Result<T> {
         let length = length + 5;
         if length > FIRST_WINDOW as usize {
@@ -215,7 +199,7 @@ impl Shared {
     }
 }
 
-/// A call under way. Dropping it cancels it.
+/// A call in progress. Dropping it cancels the call.
 pub struct Stream {
     connection: Connection,
     path: String,
@@ -223,16 +207,12 @@ pub struct Stream {
 }
 
 impl Stream {
-    /// # Errors
-    /// If the connection is closed.
     pub async fn send(&self, message: &impl Message) -> Result<()> {
         let send = |state: &mut State| state.message(self.id, message, 0);
         let shared = &self.connection.shared;
         shared.send(message.encoded_len(), send).await
     }
 
-    /// # Errors
-    /// If the call ended.
     pub async fn next<A: Message + Default>(&self) -> Result<A> {
         let message = poll_fn(|context| self.poll(context.waker(), false)).await?;
         Ok(A::decode(message)?)
@@ -279,7 +259,7 @@ fn frame(output: &mut Vec<u8>, kind: u8, flags: u8, id: u32, length: usize) {
 }
 
 impl State {
-    /// The headers of a call: fields that went out before take a byte each, as with other clients.
+    /// Encodes request headers. Repeated fields take one byte each, as with other clients.
     fn headers(&mut self, id: u32, path: &str, authority: &str) {
         let start = self.output.len();
         frame(&mut self.output, HEADERS, END_HEADERS, id, 0);
@@ -293,11 +273,11 @@ impl State {
         self.output[start..start + 3].copy_from_slice(&length.to_be_bytes()[1..]);
     }
 
-    /// The name is a place in the static table, or 0 for `te`.
+    /// Encodes a field. `name` is an index into the HPACK static table, or 0 for `te`.
     fn field(&mut self, name: u8, value: &str) {
         const FIRST_DYNAMIC: usize = 62;
-        if let Some(place) = self.sent_fields.iter().rev().position(|sent| sent == value) {
-            self.output.push(0x80 | (FIRST_DYNAMIC + place) as u8);
+        if let Some(index) = self.sent_fields.iter().rev().position(|sent| sent == value) {
+            self.output.push(0x80 | (FIRST_DYNAMIC + index) as u8);
             return;
         }
         self.output.push(0x40 | name);
@@ -333,7 +313,7 @@ impl State {
         }
     }
 
-    /// Takes in a frame.
+    /// Handles a received frame.
     fn receive(&mut self, kind: u8, flags: u8, id: u32, mut payload: BytesMut) -> Result<()> {
         match kind {
             DATA => {
@@ -392,7 +372,7 @@ impl Incoming {
             self.wake();
         }
         if self.partial.is_empty() {
-            // It would keep the buffer it is a part of.
+            // An empty slice would still pin the read buffer.
             self.partial = BytesMut::new();
         }
     }
@@ -475,19 +455,19 @@ mod tests {
         assert!(refused.is_err(), "there are no empty keys");
 
         let large = put("k");
-        // More than the server takes before it opens its window.
+        // Exceeds the initial flow control window.
         for _ in 0..5 {
-            let answer: Result<pb::PutResponse> =
+            let response: Result<pb::PutResponse> =
                 connection.call("/etcdserverpb.KV/Put", &large).await;
-            answer.expect("a put");
+            response.expect("a put");
         }
         let get = pb::RangeRequest {
             key: large.key,
             ..pb::RangeRequest::default()
         };
-        let answer: Result<pb::RangeResponse> =
+        let response: Result<pb::RangeResponse> =
             connection.call("/etcdserverpb.KV/Range", &get).await;
-        let found = answer.expect("a get").kvs.pop();
+        let found = response.expect("a get").kvs.pop();
         assert_eq!(found.map(|kv| kv.value), Some(large.value));
     }
 }

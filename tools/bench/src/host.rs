@@ -1,10 +1,10 @@
-//! The machine, and the disk on which servers keep their data while they are measured.
+//! Describes the benchmark machine and the file system that holds the servers' data.
 
 use std::path::Path;
 
 use baton_test_cluster::machine;
 
-/// The machine in a few words. Warns if its figures say nothing about disks.
+/// Returns a one-line description. Warns if the data directory is in memory, where fsync is free.
 pub fn describe() -> String {
     let directory = std::env::temp_dir();
     let directory = directory.canonicalize().unwrap_or(directory);
@@ -19,7 +19,7 @@ pub fn describe() -> String {
     format!("{}, data on {kind}", machine::describe())
 }
 
-/// What the kernel calls the file system of a directory: that of the innermost mount around it, and of the last one there.
+/// Returns the file system type of the innermost, most recent mount that contains `directory`.
 fn file_system<'a>(mounts: &'a str, directory: &Path) -> &'a str {
     let mount = |line: &'a str| {
         let mut fields = line.split(' ').skip(1);
@@ -28,8 +28,8 @@ fn file_system<'a>(mounts: &'a str, directory: &Path) -> &'a str {
     let around = mounts
         .lines()
         .filter_map(mount)
-        .filter(|(place, _)| directory.starts_with(place));
-    let innermost = around.max_by_key(|(place, _)| place.len());
+        .filter(|(mount_point, _)| directory.starts_with(mount_point));
+    let innermost = around.max_by_key(|(mount_point, _)| mount_point.len());
     innermost.map_or("an unknown file system", |(_, kind)| kind)
 }
 

@@ -1,304 +1,251 @@
-//! Closed-loop clients: each sends its next request when the last one is answered.
+//! The `load` and `compare --kind` commands: a key-value workload shaped by command-line options.
+//!
+//! Both connect through `baton-client`, which supports TLS and authentication and reconnects after a member restarts.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Result, bail};
-use baton_client::{Client, Options, Raw};
-use baton_proto::etcdserverpb::kv_client::KvClient;
-use baton_proto::etcdserverpb::watch_client::WatchClient;
-use baton_proto::etcdserverpb::watch_request::RequestUnion;
-use baton_proto::etcdserverpb::{
-    PutRequest, RangeRequest, WatchCreateRequest, WatchRequest, WatchResponse,
-};
-use bytes::Bytes;
-use parking_lot::Mutex;
-use tokio::task::JoinSet;
-use tokio_stream::StreamExt;
-use tonic::Streaming;
+use anyhow::{Result, ensure};
+use baton_client::Client;
+use baton_proto::etcdserverpb as pb;
 
-use crate::stats::Latencies;
-use crate::usage::{self, Usage};
+use crate::generator::{Generator, Sample};
+use crate::rpc::{PUT, RANGE, Transport};
+use crate::scenarios::requests::{self, Kind, Mode, RANGE_KEYS, Workload};
+use crate::stats::median;
+use crate::target::{Target, Targets};
+use crate::{scrape, usage};
 
-/// Keys that a reader reads at a time.
-const READ: u64 = 1000;
-
-/// What clients do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Kind {
-    /// Puts.
-    Put,
-    /// Linearizable reads of one key.
-    Get,
-    /// Serializable reads of one key.
-    GetSerializable,
-    /// One put to three linearizable reads.
-    Mixed,
-    /// Puts, each followed by its event on a watch.
-    PutWatched,
+/// The shape of the workload.
+#[derive(clap::Args, Clone)]
+pub struct Options {
+    /// What clients do: put by default. Several kinds, separated by commas, are done one after the other.
+    #[arg(long = "kind", value_enum, value_delimiter = ',')]
+    kinds: Vec<Kind>,
+    /// Closed-loop clients, spread over all endpoints. Default: 64.
+    #[arg(long)]
+    clients: Option<usize>,
+    /// Connections to each endpoint that the clients share. Default: 4.
+    #[arg(long)]
+    connections: Option<usize>,
+    /// Bytes of a value. Default: 256.
+    #[arg(long)]
+    value_bytes: Option<usize>,
+    /// Different keys. Default: 10,000.
+    #[arg(long)]
+    keys: Option<u64>,
+    /// Further clients that read a thousand keys at a time meanwhile. Default: none.
+    #[arg(long)]
+    readers: Option<usize>,
+    /// Seconds of a round. Default: 5, or 2 when many things are compared.
+    #[arg(long)]
+    pub seconds: Option<u64>,
 }
 
-/// A round.
-pub struct Load {
-    pub kind: Kind,
-    pub clients: usize,
-    pub value_bytes: usize,
-    pub keys: u64,
-    /// Further clients that read many keys at a time, and are not counted.
-    pub readers: usize,
-    pub time: Duration,
-}
-
-/// What a round gave, or a part of it.
-pub struct Outcome {
-    pub latencies: Latencies,
-    errors: u64,
-    time: Duration,
-}
-
-/// What clients did.
-#[derive(Default)]
-struct Done {
-    latencies: Latencies,
-    errors: u64,
-}
-
-/// A round that goes on.
-pub struct Running {
-    started: Instant,
-    /// What this process had used by then.
-    own_before: Usage,
-    clients: JoinSet<()>,
-    /// What was done since the last part.
-    done: Arc<Mutex<Done>>,
-    last_part: Instant,
-    /// What was done before that.
-    before: Done,
-}
-
-impl Outcome {
-    pub fn count(&self) -> usize {
-        self.latencies.count()
+impl Options {
+    /// Returns whether any option other than `--seconds` was given.
+    pub fn is_given(&self) -> bool {
+        let numbers = [
+            self.clients,
+            self.connections,
+            self.value_bytes,
+            self.readers,
+        ];
+        !self.kinds.is_empty() || numbers.iter().any(Option::is_some) || self.keys.is_some()
     }
 
-    pub fn per_second(&self) -> f64 {
-        self.count() as f64 / self.time.as_secs_f64()
-    }
-
-    pub fn row(&self) -> String {
-        format!(
-            "{:>8.0} op/s  p50 {:>6.0} us  p99 {:>7.0} us  max {:>8.0} us  {} errors",
-            self.per_second(),
-            self.latencies.percentile_micros(50.0),
-            self.latencies.percentile_micros(99.0),
-            self.latencies.percentile_micros(100.0),
-            self.errors,
-        )
-    }
-}
-
-/// Opens as many connections to each endpoint, and logs in on each if `options` name a user.
-///
-/// # Errors
-/// If an endpoint cannot be reached.
-pub async fn connect(endpoints: &[String], each: usize, options: &Options) -> Result<Vec<Raw>> {
-    let mut connections = Vec::new();
-    for endpoint in endpoints {
-        for _ in 0..each {
-            let client = Client::with_options([endpoint], options.clone())?;
-            connections.push(client.raw().await?);
+    fn kinds(&self) -> &[Kind] {
+        match &self.kinds[..] {
+            [] => &[Kind::Put],
+            kinds => kinds,
         }
     }
-    Ok(connections)
+
+    fn time(&self) -> Duration {
+        Duration::from_secs(self.seconds.unwrap_or(5))
+    }
+
+    /// Connects to `endpoints` and starts the clients. `servers` are the processes whose CPU time is sampled.
+    async fn start(
+        &self,
+        kind: Kind,
+        endpoints: &[String],
+        client: &baton_client::Options,
+        servers: Vec<u32>,
+    ) -> Result<Generator> {
+        let mut connections = Vec::new();
+        for endpoint in endpoints {
+            for _ in 0..self.connections.unwrap_or(4) {
+                let client = Client::with_options([endpoint], client.clone())?;
+                connections.push(Transport::Library(client.raw().await?));
+            }
+        }
+        let workload = Arc::new(Workload {
+            kind,
+            clients: self.clients.unwrap_or(64),
+            connections,
+            keys: self.keys.unwrap_or(10_000),
+            value_bytes: self.value_bytes.unwrap_or(256),
+            put_every: 4,
+            mode: Mode::Unverified,
+        });
+        let readers = self.readers.unwrap_or(0);
+        if readers > 0 {
+            for number in 0..RANGE_KEYS {
+                let put =
+                    requests::put_request(requests::key("read", number), workload.value_bytes);
+                let _: pb::PutResponse = workload.connections[0].call(PUT, &put).await?;
+            }
+        }
+        let mut generator = workload.start(servers)?;
+        // Readers are background load: their requests are not recorded.
+        for connection in workload.connections.iter().cycle().take(readers).cloned() {
+            generator.spawn(|recorder| async move {
+                let range = pb::RangeRequest {
+                    key: "read/".into(),
+                    range_end: "read0".into(),
+                    ..pb::RangeRequest::default()
+                };
+                while !recorder.is_stopped() {
+                    if connection
+                        .call::<_, pb::RangeResponse>(RANGE, &range)
+                        .await
+                        .is_err()
+                    {
+                        tokio::task::yield_now().await;
+                    }
+                }
+                Ok(())
+            });
+        }
+        Ok(generator)
+    }
 }
 
-impl Load {
-    /// Puts what readers read.
-    async fn fill(&self, connection: &Raw) -> Result<()> {
-        let mut kv = KvClient::new(connection.clone());
-        for n in 0..READ {
-            let put = PutRequest {
-                key: format!("read/{n:012}").into(),
-                value: vec![b'v'; self.value_bytes].into(),
-                ..PutRequest::default()
-            };
-            kv.put(put).await?;
+/// Adds a last sample, so that `total` covers `time`, and stops the clients.
+async fn finish(mut generator: Generator, mut total: Sample, time: Duration) -> Result<Sample> {
+    total.merge(&generator.sample(time.saturating_sub(total.time)).await?);
+    generator.stop().await?;
+    ensure!(
+        total.completed > 0,
+        "nothing succeeded, {} errors",
+        total.errors
+    );
+    usage::warn_of_busy_clients(
+        "this load",
+        total.own_cpu_micros / 1e6 / total.time.as_secs_f64(),
+    );
+    Ok(total)
+}
+
+fn row(sample: &Sample) -> String {
+    format!(
+        "{:>8.0} op/s  p50 {:>6.0} us  p99 {:>7.0} us  max {:>8.0} us  {} errors",
+        sample.per_second(),
+        sample.latencies.percentile_micros(50.0),
+        sample.latencies.percentile_micros(99.0),
+        sample.latencies.percentile_micros(100.0),
+        sample.errors,
+    )
+}
+
+/// Loads a running cluster. For soak tests, prints a progress row at the interval `every`.
+pub async fn run(endpoints: &[String], options: &Options, every: Option<Duration>) -> Result<()> {
+    let client = baton_client::Options::default();
+    for &kind in options.kinds() {
+        let mut generator = options.start(kind, endpoints, &client, Vec::new()).await?;
+        let mut total = Sample::default();
+        let deadlines = std::iter::successors(every, |last| Some(*last + every?));
+        for deadline in deadlines.take_while(|deadline| *deadline <= options.time()) {
+            let sample = generator
+                .sample(deadline.saturating_sub(total.time))
+                .await?;
+            total.merge(&sample);
+            let footprint = scrape::footprint(endpoints).await?;
+            println!(
+                "{:>6} s  {}  {footprint}",
+                total.time.as_secs(),
+                row(&sample)
+            );
         }
+        println!("{}", row(&finish(generator, total, options.time()).await?));
+    }
+    Ok(())
+}
+
+/// The rounds of one kind of workload on one target.
+struct Rounds<'a> {
+    target: &'a Target,
+    samples: Vec<Sample>,
+}
+
+impl Rounds<'_> {
+    async fn run_one(&mut self, kind: Kind, options: &Options) -> Result<()> {
+        let target = self.target;
+        let generator = options
+            .start(kind, &target.urls(), &target.options, target.pids())
+            .await?;
+        let sample = finish(generator, Sample::default(), options.time()).await?;
+        println!(
+            "{:>14}  {}  {:>6.1} us CPU/op  {:>5} MiB RSS",
+            target.name,
+            row(&sample),
+            sample.cpu_per_op(),
+            sample.resident_bytes >> 20,
+        );
+        self.samples.push(sample);
         Ok(())
     }
 
-    /// # Errors
-    /// If nothing succeeds.
-    pub async fn run(&self, connections: &[Raw]) -> Result<Outcome> {
-        self.start(connections).await?.end().await
-    }
-
-    /// # Errors
-    /// If readers need keys, and the servers refuse them.
-    pub async fn start(&self, connections: &[Raw]) -> Result<Running> {
-        if self.readers > 0 {
-            self.fill(&connections[0]).await?;
-        }
-        let own_before = Usage::own()?;
-        let started = Instant::now();
-        let until = started + self.time;
-        for reader in 0..self.readers {
-            let connection = connections[reader % connections.len()].clone();
-            tokio::spawn(read_ranges(connection, until));
-        }
-        let done = Arc::new(Mutex::new(Done::default()));
-        let mut clients = JoinSet::new();
-        for client in 0..self.clients {
-            let connection = connections[client % connections.len()].clone();
-            clients.spawn(run_client(
-                connection,
-                client as u64,
-                self.kind,
-                self.value_bytes,
-                self.keys,
-                until,
-                done.clone(),
-            ));
-        }
-        Ok(Running {
-            started,
-            own_before,
-            clients,
-            done,
-            last_part: started,
-            before: Done::default(),
-        })
+    fn median(&self, of: fn(&Sample) -> f64) -> f64 {
+        median(self.samples.iter().map(of))
     }
 }
 
-impl Running {
-    /// What was done since the last call.
-    pub fn part(&mut self) -> Outcome {
-        let Done { latencies, errors } = std::mem::take(&mut *self.done.lock());
-        self.before.latencies.add_all(&latencies);
-        self.before.errors += errors;
-        let now = Instant::now();
-        Outcome {
-            latencies,
-            errors,
-            time: now - std::mem::replace(&mut self.last_part, now),
-        }
+/// Compares two servers under the workload. With `secure`, also measures the overhead of TLS and authentication.
+pub async fn compare(targets: &Targets, options: &Options, secure: bool) -> Result<()> {
+    let mut all: Vec<Target> = targets.start().await?.into();
+    if secure {
+        all.extend(targets.start_secured().await?);
     }
-
-    /// All that was done, when the time is over.
-    ///
-    /// # Errors
-    /// If nothing succeeded.
-    pub async fn end(mut self) -> Result<Outcome> {
-        while let Some(ended) = self.clients.join_next().await {
-            ended?;
-        }
-        self.part();
-        let Done { latencies, errors } = self.before;
-        if latencies.count() == 0 {
-            bail!("nothing succeeded, {errors} errors");
-        }
-        let time = self.started.elapsed();
-        let used = Usage::own()?.since(&self.own_before).cpu_micros;
-        usage::warn_of_busy_clients("this load", used / 1e6 / time.as_secs_f64());
-        Ok(Outcome {
-            latencies,
-            errors,
-            time,
-        })
-    }
-}
-
-async fn run_client(
-    connection: Raw,
-    client: u64,
-    kind: Kind,
-    value_bytes: usize,
-    keys: u64,
-    until: Instant,
-    done: Arc<Mutex<Done>>,
-) {
-    let value = Bytes::from(vec![b'v'; value_bytes]);
-    // A linear congruential walk over the keys, different for each client.
-    let mut place = client.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let mut n = 0_u64;
-    let mut events = match kind {
-        Kind::PutWatched => Some(watch(&connection, client).await),
-        _ => None,
-    };
-    let mut kv = KvClient::new(connection);
-    while Instant::now() < until {
-        place = place
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        let key = match kind {
-            Kind::PutWatched => watched(client),
-            _ => Bytes::from(format!("bench/{:012}", (place >> 20) % keys)),
-        };
-        let puts = match kind {
-            Kind::Put | Kind::PutWatched => true,
-            Kind::Mixed => n.is_multiple_of(4),
-            Kind::Get | Kind::GetSerializable => false,
-        };
-        n += 1;
-        let sent = Instant::now();
-        let ok = if puts {
-            let value = value.clone();
-            let put = PutRequest {
-                key,
-                value,
-                ..PutRequest::default()
-            };
-            match (kv.put(put).await, &mut events) {
-                (Ok(_), Some(Ok(events))) => matches!(events.message().await, Ok(Some(_))),
-                (put, None) => put.is_ok(),
-                _ => false,
+    for &kind in options.kinds() {
+        println!("{kind:?}");
+        let rounds = all.iter().map(|target| Rounds {
+            target,
+            samples: Vec::new(),
+        });
+        let mut rounds: Vec<Rounds<'_>> = rounds.collect();
+        for _ in 0..targets.rounds {
+            for target in &mut rounds {
+                target.run_one(kind, options).await?;
             }
-        } else {
-            let range = RangeRequest {
-                key,
-                serializable: kind == Kind::GetSerializable,
-                ..RangeRequest::default()
-            };
-            kv.range(range).await.is_ok()
-        };
-        if ok {
-            done.lock().latencies.add(sent.elapsed());
-        } else {
-            done.lock().errors += 1;
+        }
+        println!("medians of {} rounds:", targets.rounds);
+        for [a, b] in rounds.as_chunks::<2>().0 {
+            let ratio = |of: fn(&Sample) -> f64| a.median(of) / b.median(of);
+            println!(
+                "{} / {}: throughput {:.2}, p50 {:.2}, p99 {:.2}, CPU per op {:.2}, RSS {:.2}",
+                a.target.name,
+                b.target.name,
+                ratio(Sample::per_second),
+                ratio(|sample| sample.latencies.percentile_micros(50.0)),
+                ratio(|sample| sample.latencies.percentile_micros(99.0)),
+                ratio(Sample::cpu_per_op),
+                ratio(|sample| sample.resident_bytes as f64),
+            );
+        }
+        // The secured clusters follow the plain ones, in the same order.
+        for (plain, secured) in rounds.iter().zip(rounds.iter().skip(2)) {
+            // Pair the samples of each round, which ran under the most similar conditions.
+            let pairs = plain.samples.iter().zip(&secured.samples);
+            println!(
+                "{}: {:.1} us CPU per op, {:.1} with TLS and users; {:.2} times as much in the middle round",
+                plain.target.name,
+                plain.median(Sample::cpu_per_op),
+                secured.median(Sample::cpu_per_op),
+                median(pairs.map(|(a, b)| b.cpu_per_op() / a.cpu_per_op())),
+            );
         }
     }
-}
-
-fn watched(client: u64) -> Bytes {
-    format!("watched/{client}").into()
-}
-
-/// Watches the key of a client.
-async fn watch(connection: &Raw, client: u64) -> Result<Streaming<WatchResponse>> {
-    let create = WatchCreateRequest {
-        key: watched(client),
-        ..WatchCreateRequest::default()
-    };
-    let create = WatchRequest {
-        request_union: Some(RequestUnion::CreateRequest(create)),
-    };
-    // The stream must not end on this side.
-    let requests = tokio_stream::once(create).chain(tokio_stream::pending());
-    let mut watch = WatchClient::new(connection.clone());
-    let mut events = watch.watch(requests).await?.into_inner();
-    events.message().await?;
-    Ok(events)
-}
-
-async fn read_ranges(connection: Raw, until: Instant) {
-    let mut kv = KvClient::new(connection).max_decoding_message_size(usize::MAX);
-    while Instant::now() < until {
-        let range = RangeRequest {
-            key: "read/".into(),
-            range_end: "read0".into(),
-            ..RangeRequest::default()
-        };
-        let _ = kv.range(range).await;
-    }
+    Ok(())
 }

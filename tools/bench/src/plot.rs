@@ -1,13 +1,13 @@
-//! Points with whiskers on a logarithmic scale, as SVG.
+//! SVG dot plots with whiskers on a logarithmic axis.
 
 use std::fmt::Write as _;
 
-/// A drawing with two points in each row.
+/// A chart with two series.
 pub struct Chart {
     pub title: &'static str,
-    /// What the first and the second point of a row are.
+    /// Legend labels.
     pub series: [String; 2],
-    /// Stands behind the numbers of the scale.
+    /// Suffix of the axis labels.
     pub unit: &'static str,
     pub rows: Vec<Row>,
 }
@@ -17,7 +17,7 @@ pub struct Row {
     pub marks: [Option<Mark>; 2],
 }
 
-/// A point and how far it may be off.
+/// A value and the ends of its whiskers.
 #[derive(Clone, Copy)]
 pub struct Mark {
     pub at: f64,
@@ -51,8 +51,8 @@ impl Chart {
              <text x=\"12\" y=\"24\" font-size=\"16\">{}</text>\n",
             self.title, self.title
         );
-        for (place, (name, color)) in self.series.iter().zip(COLORS).enumerate() {
-            let left = LEFT + place as f64 * 260.0;
+        for (index, (name, color)) in self.series.iter().zip(COLORS).enumerate() {
+            let left = LEFT + index as f64 * 260.0;
             let _ = writeln!(
                 svg,
                 "<circle cx=\"{left}\" cy=\"46\" r=\"5\" fill=\"{color}\"/><text x=\"{}\" y=\"50\">{name}</text>",
@@ -70,7 +70,7 @@ impl Chart {
                 bottom + 18.0,
                 self.unit
             );
-            // Eight numbers at most.
+            // At most eight axis labels.
             power += ((most - least) / 8.0).ceil();
         }
         for (number, row) in self.rows.iter().enumerate() {

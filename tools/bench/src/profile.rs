@@ -1,4 +1,4 @@
-//! Where a server's processor time goes, by what `perf` sees of it.
+//! The `profile` command: attributes server CPU time per operation to subsystems, using `perf` samples.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -7,23 +7,22 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use baton_test_cluster::process::Program;
 use clap::Args;
 
-use crate::generator::Figure;
+use crate::metric::Metric;
 use crate::report;
-use crate::scenarios::{self, Measure};
-use crate::target::{NO_QUOTA, Side};
+use crate::scenarios::{self, Scenario};
+use crate::target::{self, NO_QUOTA, Target};
 
-/// What is between these in a page belongs to this program.
-const MARKS: [&str; 2] = ["<!-- profile -->", "<!-- end of profile -->"];
+/// Delimit the generated section of the Markdown page.
+const MARKERS: [&str; 2] = ["<!-- profile -->", "<!-- end of profile -->"];
 
-/// What is profiled where nothing is named: that which most clients do all day.
-const USUAL: [&str; 5] = ["put-64", "get-64", "watch-500", "keepalive", "handoff-2"];
+/// The most common client workloads.
+const DEFAULT_SCENARIOS: [&str; 5] = ["put-64", "get-64", "watch-500", "keepalive", "handoff-2"];
 
-/// The parts of the work, each with names of functions and modules. Of a stack, the innermost function that is named here
-/// counts; of the names in it, the first.
-const PARTS: &[(&str, &[&str])] = &[
+/// Subsystems and the symbol substrings that identify them. A sample counts for its innermost matching frame, and
+/// within that symbol for the leftmost match.
+const SUBSYSTEMS: &[(&str, &[&str])] = &[
     (
         "Kernel: waking and switching threads",
         &["try_to_wake", "schedule", "futex", "epoll", "eventfd"],
@@ -55,22 +54,15 @@ const PARTS: &[(&str, &[&str])] = &[
     ("Streams between members", &["batond::peer"]),
     (
         "Log and state store",
-        &[
-            "batond::storage",
-            "batond::storage::flusher",
-            "fjall",
-            "lsm_tree",
-        ],
+        &["batond::storage", "fjall", "lsm_tree"],
     ),
     (
         "Keys, watches, leases and lines",
         &[
             "baton_state_machine",
-            "batond::apply::apply_loop",
+            "batond::apply",
             "batond::watch",
-            "batond::apply::lessor",
             "batond::coordination::wait_queue",
-            "batond::apply::pending_proposals",
         ],
     ),
     ("Services and connections", &["batond"]),
@@ -83,12 +75,12 @@ const PARTS: &[(&str, &[&str])] = &[
 const OTHER: &str = "All else";
 
 #[derive(Args)]
-pub struct Choice {
+pub struct Options {
     /// The server. Default: batond beside this executable.
     #[arg(long)]
     server: Option<PathBuf>,
     /// What is done meanwhile, separated by commas: see `compare --list`.
-    #[arg(long, value_delimiter = ',', default_values_t = USUAL.map(str::to_owned))]
+    #[arg(long, value_delimiter = ',', default_values_t = DEFAULT_SCENARIOS.map(str::to_owned))]
     only: Vec<String>,
     /// Members of the cluster.
     #[arg(long, default_value_t = 3)]
@@ -101,50 +93,41 @@ pub struct Choice {
     page: Option<PathBuf>,
 }
 
-/// Puts load on a server, and prints how much processor time an operation takes in each part of it.
-///
-/// # Errors
-/// If the server or `perf` cannot be run, or an answer is wrong.
-pub async fn run(choice: &Choice) -> Result<()> {
-    let server = match &choice.server {
-        Some(path) => path.clone(),
-        None => std::env::current_exe()?.with_file_name("batond"),
-    };
-    let chosen = choice.only.iter().map(|name| {
-        let found = scenarios::ALL.iter().find(|measure| measure.name == name);
-        found.with_context(|| format!("there is no measure {name}: see baton-bench compare --list"))
-    });
-    let chosen: Vec<&Measure> = chosen.collect::<Result<_>>()?;
-    let time = Duration::from_secs(choice.seconds);
+/// Runs the scenarios under `perf` and prints the CPU time per operation of each subsystem.
+pub async fn run(options: &Options) -> Result<()> {
+    let server = target::batond(options.server.as_deref())?.flag(NO_QUOTA);
+    let chosen = options.only.iter().map(|name| scenarios::find(name));
+    let chosen: Vec<&Scenario> = chosen.collect::<Result<_>>()?;
+    let time = Duration::from_secs(options.seconds);
     let mut columns = Vec::new();
-    let mut side = Side::start(&Program::new(server).flag(NO_QUOTA), choice.members).await?;
-    scenarios::prepare(&side).await?;
-    for measure in chosen {
-        println!("{}: {}", measure.name, measure.about);
-        columns.push((measure, profile(measure, &mut side, time).await?));
+    let mut target = Target::start(&server, options.members).await?;
+    scenarios::prepare(&target).await?;
+    for scenario in chosen {
+        println!("{}: {}", scenario.name, scenario.about);
+        columns.push((scenario, profile(scenario, &mut target, time).await?));
     }
     let text = table(&columns);
     println!("{text}");
-    match &choice.page {
-        Some(file) => report::replace(file, MARKS, &text),
+    match &options.page {
+        Some(file) => report::replace(file, MARKERS, &text),
         None => Ok(()),
     }
 }
 
-/// Microseconds of each part for an operation.
+/// CPU microseconds per operation, by subsystem.
 type Micros = BTreeMap<&'static str, f64>;
 
-async fn profile(measure: &Measure, side: &mut Side, time: Duration) -> Result<Micros> {
-    let file = side.cluster.directory().join("perf.data");
-    let mut perf = record(&file, side, time)?;
-    let figures = measure.round(side, time).await?;
+async fn profile(scenario: &Scenario, target: &mut Target, time: Duration) -> Result<Micros> {
+    let file = target.cluster.directory().join("perf.data");
+    let mut perf = record(&file, target, time)?;
+    let metrics = scenario.round(target, time).await?;
     if !perf.wait()?.success() {
         bail!("perf cannot record: as root it can, or with `sysctl kernel.perf_event_paranoid=1`");
     }
-    let cpu = figures
+    let cpu = metrics
         .iter()
-        .find(|(figure, _)| *figure == Figure::CpuMicros);
-    let (_, cpu) = cpu.with_context(|| format!("{} has no operations", measure.name))?;
+        .find(|(metric, _)| *metric == Metric::CpuMicros);
+    let (_, cpu) = cpu.with_context(|| format!("{} has no operations", scenario.name))?;
     let output = Command::new("perf")
         .args(["script", "-F", "comm,ip,sym", "-i"])
         .arg(&file)
@@ -153,7 +136,7 @@ async fn profile(measure: &Measure, side: &mut Side, time: Duration) -> Result<M
     let samples = samples(&String::from_utf8_lossy(&output.stdout));
     let all: f64 = samples.values().sum::<u32>().into();
     if all == 0.0 {
-        bail!("perf saw nothing of {}", side.name);
+        bail!("perf saw nothing of {}", target.name);
     }
     let micros = samples
         .into_iter()
@@ -161,8 +144,8 @@ async fn profile(measure: &Measure, side: &mut Side, time: Duration) -> Result<M
     Ok(micros.collect())
 }
 
-fn record(file: &Path, side: &Side, time: Duration) -> Result<Child> {
-    let pids: Vec<_> = side.pids().map(|pid| pid.to_string()).collect();
+fn record(file: &Path, target: &Target, time: Duration) -> Result<Child> {
+    let pids: Vec<_> = target.pids().iter().map(u32::to_string).collect();
     Command::new("perf")
         .args([
             "record",
@@ -183,7 +166,7 @@ fn record(file: &Path, side: &Side, time: Duration) -> Result<Child> {
         .context("cannot run perf: on Debian it is in the package linux-perf")
 }
 
-/// How many samples each part has. They are stacks, innermost function first, with an empty line behind each.
+/// Counts samples by subsystem. `perf script` prints stacks innermost frame first, separated by blank lines.
 fn samples(script: &str) -> BTreeMap<&'static str, u32> {
     let mut counts = BTreeMap::new();
     for sample in script
@@ -192,29 +175,31 @@ fn samples(script: &str) -> BTreeMap<&'static str, u32> {
     {
         // The first line names the thread.
         let functions = sample.trim_start().lines().skip(1);
-        let part = functions.filter_map(part_of).next().unwrap_or(OTHER);
+        let part = functions.filter_map(subsystem_of).next().unwrap_or(OTHER);
         *counts.entry(part).or_default() += 1;
     }
     counts
 }
 
-fn part_of(function: &str) -> Option<&'static str> {
-    let places = PARTS.iter().flat_map(|(part, names)| {
-        let places = names.iter().filter_map(|name| function.find(name));
-        places.map(move |place| (place, *part))
+fn subsystem_of(function: &str) -> Option<&'static str> {
+    let matches = SUBSYSTEMS.iter().flat_map(|(part, names)| {
+        let matches = names.iter().filter_map(|name| function.find(name));
+        matches.map(move |offset| (offset, *part))
     });
-    // Where two begin at the same place, the part that is listed first is the narrower one.
-    places.min_by_key(|(place, _)| *place).map(|(_, part)| part)
+    // On a tie the subsystem listed first wins, because it is the more specific one.
+    matches
+        .min_by_key(|(offset, _)| *offset)
+        .map(|(_, part)| part)
 }
 
-fn table(columns: &[(&Measure, Micros)]) -> String {
+fn table(columns: &[(&Scenario, Micros)]) -> String {
     let mut text = String::from("| CPU for each, µs |");
-    for (measure, _) in columns {
-        let _ = write!(text, " {}<br>`{}` |", measure.about, measure.name);
+    for (scenario, _) in columns {
+        let _ = write!(text, " {}<br>`{}` |", scenario.about, scenario.name);
     }
     text.push_str("\n| --- |");
     text.push_str(&" ---: |".repeat(columns.len()));
-    for part in PARTS.iter().map(|(part, _)| *part).chain([OTHER]) {
+    for part in SUBSYSTEMS.iter().map(|(part, _)| *part).chain([OTHER]) {
         let _ = write!(text, "\n| {part} |");
         for (_, micros) in columns {
             let _ = write!(

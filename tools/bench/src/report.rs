@@ -1,4 +1,4 @@
-//! The page with the figures: tables, and two drawings beside it.
+//! Renders results as Markdown tables and SVG charts, and splices them into a documentation page.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -6,36 +6,30 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::generator::Figure;
+use crate::metric::Metric;
 use crate::plot::{Chart, Mark, Row};
 use crate::results::{Ratio, Results, Rounds};
-use crate::scenarios::{self, Measure};
+use crate::scenarios::{self, Scenario};
 use crate::stats::median;
 
-/// What is between these belongs to this program.
-const MARKS: [&str; 2] = ["<!-- figures -->", "<!-- end of figures -->"];
+/// Delimit the generated section of the Markdown page.
+const MARKERS: [&str; 2] = ["<!-- figures -->", "<!-- end of figures -->"];
 
-/// Writes `text` into the page, between two marks.
-///
-/// # Errors
-/// If the page has no such marks, or cannot be written.
+/// Replaces the text between two markers in `page`.
 pub fn replace(page: &Path, [begin, end]: [&str; 2], text: &str) -> Result<()> {
     let old =
         std::fs::read_to_string(page).with_context(|| format!("cannot read {}", page.display()))?;
-    let place = old.split_once(begin).and_then(|(before, rest)| {
+    let parts = old.split_once(begin).and_then(|(before, rest)| {
         let (_, after) = rest.split_once(end)?;
         Some((before, after))
     });
     let (before, after) =
-        place.with_context(|| format!("{} lacks {begin} and {end}", page.display()))?;
+        parts.with_context(|| format!("{} lacks {begin} and {end}", page.display()))?;
     std::fs::write(page, format!("{before}{begin}\n\n{text}\n{end}{after}"))?;
     Ok(())
 }
 
-/// Writes tables into the page, and the drawings beside it.
-///
-/// # Errors
-/// If the page has no place for them, or a file cannot be written.
+/// Writes the tables into `page` and the charts next to it.
 pub fn write(page: &Path, results: &Results) -> Result<()> {
     let stem = page.file_stem().unwrap_or_default().to_string_lossy();
     let drawings = [
@@ -48,14 +42,14 @@ pub fn write(page: &Path, results: &Results) -> Result<()> {
         std::fs::write(page.with_file_name(&file), chart.draw())?;
         let _ = writeln!(links, "![{}]({file})\n", chart.title);
     }
-    replace(page, MARKS, &format!("{links}{}", tables(results)))
+    replace(page, MARKERS, &format!("{links}{}", tables(results)))
 }
 
-/// The measures there are, in the usual order.
-fn measured(results: &Results) -> impl Iterator<Item = (&'static Measure, &Rounds)> {
+/// Returns the scenarios that have results, in catalog order.
+fn measured(results: &Results) -> impl Iterator<Item = (&'static Scenario, &Rounds)> {
     scenarios::ALL
         .iter()
-        .filter_map(|measure| Some((measure, results.measures.get(measure.name)?)))
+        .filter_map(|scenario| Some((scenario, results.measures.get(scenario.name)?)))
 }
 
 fn tables(results: &Results) -> String {
@@ -64,59 +58,59 @@ fn tables(results: &Results) -> String {
         results.servers[0],
         results.servers[1],
         results.machine,
-        lengths(results)
+        round_lengths(results)
     );
     let columns = [
-        Figure::PerSecond,
-        Figure::CpuMicros,
-        Figure::P50Micros,
-        Figure::P99Micros,
+        Metric::PerSecond,
+        Metric::CpuMicros,
+        Metric::P50Micros,
+        Metric::P99Micros,
     ];
     text.push_str("| What happens | Per second | CPU, µs | p50, ms | p99, ms |\n| --- | --- | --- | --- | --- |\n");
-    let rows = measured(results).filter(|(_, rounds)| rounds.contains_key(&Figure::PerSecond));
-    for (measure, rounds) in rows {
-        let _ = write!(text, "| {}<br>`{}` ", measure.about, measure.name);
-        for figure in columns {
-            let _ = write!(text, "| {} ", cell(figure, rounds));
+    let rows = measured(results).filter(|(_, rounds)| rounds.contains_key(&Metric::PerSecond));
+    for (scenario, rounds) in rows {
+        let _ = write!(text, "| {}<br>`{}` ", scenario.about, scenario.name);
+        for metric in columns {
+            let _ = write!(text, "| {} ", cell(metric, rounds));
         }
         text.push_str("|\n");
     }
     let [a, b] = &results.servers;
     let _ = writeln!(text, "\n| | {a} | {b} | Ratio |\n| --- | --- | --- | --- |");
-    for (measure, rounds) in measured(results) {
-        for (figure, values) in rounds {
-            if let Some(what) = said_alone(*figure) {
+    for (scenario, rounds) in measured(results) {
+        for (metric, values) in rounds {
+            if let Some(what) = row_label(*metric) {
                 let [a, b] = values.each_ref().map(|v| digits(median(v.iter().copied())));
                 let ratio = Ratio::of(values).median;
                 let _ = writeln!(
                     text,
                     "| {}: {what}<br>`{}` | {a} | {b} | {ratio:.2} |",
-                    measure.about, measure.name
+                    scenario.about, scenario.name
                 );
             }
         }
     }
     for (name, rounds) in &results.noise {
-        let spread = |figure| {
-            let ratio = rounds.get(&figure).map(Ratio::of);
-            ratio.map_or_else(String::new, |r| format!("{:.2} to {:.2}", r.least, r.most))
+        let spread = |metric| {
+            let ratio = rounds.get(&metric).map(Ratio::of);
+            ratio.map_or_else(String::new, |r| format!("{:.2} to {:.2}", r.min, r.max))
         };
         let _ = writeln!(
             text,
             "\n{a} against itself, round by round (`{name}`): {} for the rate, {} for CPU.",
-            spread(Figure::PerSecond),
-            spread(Figure::CpuMicros),
+            spread(Metric::PerSecond),
+            spread(Metric::CpuMicros),
         );
     }
     text
 }
 
-/// Such as `, in 5 rounds of 2 s`. Some measures may have been repeated with others.
-fn lengths(results: &Results) -> String {
-    let length = |(measure, rounds): (&Measure, &Rounds)| {
-        let count = rounds.get(&Figure::PerSecond)?[0].len();
+/// Returns e.g. `, in 5 rounds of 2 s`. Scenarios that were rerun separately may differ.
+fn round_lengths(results: &Results) -> String {
+    let length = |(scenario, rounds): (&Scenario, &Rounds)| {
+        let count = rounds.get(&Metric::PerSecond)?[0].len();
         let plural = if count == 1 { "" } else { "s" };
-        let seconds = results.seconds.get(measure.name);
+        let seconds = results.seconds.get(scenario.name);
         let each = seconds.map_or_else(String::new, |seconds| format!(" of {seconds} s"));
         Some(format!("{count} round{plural}{each}"))
     };
@@ -128,13 +122,13 @@ fn lengths(results: &Results) -> String {
     format!(", in {}", all.join(" or "))
 }
 
-/// Both servers, and how many times as much the first has.
-fn cell(figure: Figure, rounds: &Rounds) -> String {
-    let Some(values) = rounds.get(&figure) else {
+/// Formats the medians of both servers and their ratio.
+fn cell(metric: Metric, rounds: &Rounds) -> String {
+    let Some(values) = rounds.get(&metric) else {
         return String::new();
     };
-    let unit = match figure {
-        Figure::P50Micros | Figure::P99Micros => 1000.0,
+    let unit = match metric {
+        Metric::P50Micros | Metric::P99Micros => 1000.0,
         _ => 1.0,
     };
     let [a, b] = values
@@ -143,27 +137,27 @@ fn cell(figure: Figure, rounds: &Rounds) -> String {
     format!("{a} / {b}<br>**{:.2}**", Ratio::of(values).median)
 }
 
-/// What a figure is called that has no column of its own.
-fn said_alone(figure: Figure) -> Option<&'static str> {
-    Some(match figure {
-        Figure::PerSecond
-        | Figure::CpuMicros
-        | Figure::P50Micros
-        | Figure::P99Micros
-        | Figure::OwnCpuMicros => return None,
-        Figure::MemoryMib => "memory, MiB",
-        Figure::RestartedMemoryMib => "memory after a restart, MiB",
-        Figure::DiskBytes => "disk space for a key, bytes",
-        Figure::StartSeconds => "start, s",
-        Figure::BackupSeconds => "a snapshot, s",
-        Figure::BackupMemoryMib => "memory after a snapshot, MiB",
-        Figure::CatchUpSeconds => "an empty member has them all, s",
-        Figure::IdleMillis => "CPU of all members in a second, ms",
-        Figure::OutageMillis => "longest time without service, ms",
+/// Returns the label of a metric that gets its own row instead of a column.
+fn row_label(metric: Metric) -> Option<&'static str> {
+    Some(match metric {
+        Metric::PerSecond
+        | Metric::CpuMicros
+        | Metric::P50Micros
+        | Metric::P99Micros
+        | Metric::OwnCpuMicros => return None,
+        Metric::MemoryMib => "memory, MiB",
+        Metric::RestartedMemoryMib => "memory after a restart, MiB",
+        Metric::DiskBytes => "disk space for a key, bytes",
+        Metric::StartSeconds => "start, s",
+        Metric::BackupSeconds => "a snapshot, s",
+        Metric::BackupMemoryMib => "memory after a snapshot, MiB",
+        Metric::CatchUpSeconds => "an empty member has them all, s",
+        Metric::IdleMillis => "CPU of all members in a second, ms",
+        Metric::OutageMillis => "longest time without service, ms",
     })
 }
 
-/// As many digits as mean anything.
+/// Formats about three significant digits, with thousands separators.
 pub fn digits(value: f64) -> String {
     if value < 10.0 {
         return format!("{value:.2}");
@@ -173,8 +167,8 @@ pub fn digits(value: f64) -> String {
     }
     let number = format!("{value:.0}");
     let mut text = String::new();
-    for (place, digit) in number.chars().enumerate() {
-        if place > 0 && (number.len() - place).is_multiple_of(3) {
+    for (index, digit) in number.chars().enumerate() {
+        if index > 0 && (number.len() - index).is_multiple_of(3) {
             text.push(',');
         }
         text.push(digit);
@@ -183,11 +177,11 @@ pub fn digits(value: f64) -> String {
 }
 
 fn ratios(results: &Results) -> Chart {
-    let rows = measured(results).filter_map(|(measure, rounds)| {
-        let marks = [(Figure::PerSecond, false), (Figure::CpuMicros, true)].map(
-            |(figure, less_is_better)| {
-                let ratio = Ratio::of(rounds.get(&figure)?);
-                let (at, from, to) = (ratio.median, ratio.least, ratio.most);
+    let rows = measured(results).filter_map(|(scenario, rounds)| {
+        let marks = [(Metric::PerSecond, false), (Metric::CpuMicros, true)].map(
+            |(metric, less_is_better)| {
+                let ratio = Ratio::of(rounds.get(&metric)?);
+                let (at, from, to) = (ratio.median, ratio.min, ratio.max);
                 Some(if less_is_better {
                     Mark {
                         at: 1.0 / at,
@@ -200,7 +194,7 @@ fn ratios(results: &Results) -> Chart {
             },
         );
         let row = Row {
-            label: measure.name,
+            label: scenario.name,
             marks,
         };
         row.marks.iter().any(Option::is_some).then_some(row)
@@ -214,17 +208,17 @@ fn ratios(results: &Results) -> Chart {
 }
 
 fn latencies(results: &Results) -> Chart {
-    let rows = measured(results).filter_map(|(measure, rounds)| {
+    let rows = measured(results).filter_map(|(scenario, rounds)| {
         let (p50, p99) = (
-            rounds.get(&Figure::P50Micros)?,
-            rounds.get(&Figure::P99Micros)?,
+            rounds.get(&Metric::P50Micros)?,
+            rounds.get(&Metric::P99Micros)?,
         );
-        let marks = [0, 1].map(|side| {
-            let [at, to] = [p50, p99].map(|values| median(values[side].iter().copied()) / 1000.0);
+        let marks = [0, 1].map(|target| {
+            let [at, to] = [p50, p99].map(|values| median(values[target].iter().copied()) / 1000.0);
             Some(Mark { at, from: at, to })
         });
         Some(Row {
-            label: measure.name,
+            label: scenario.name,
             marks,
         })
     });
@@ -243,7 +237,7 @@ mod tests {
     #[test]
     fn the_page_says_how_long_each_measure_ran() {
         let rounds =
-            |count| Rounds::from([(Figure::PerSecond, [vec![1.0; count], vec![1.0; count]])]);
+            |count| Rounds::from([(Metric::PerSecond, [vec![1.0; count], vec![1.0; count]])]);
         let results = Results {
             seconds: [("put-1".to_owned(), 2), ("put-64".to_owned(), 5)].into(),
             measures: [

@@ -1,4 +1,4 @@
-//! The raw figures of a comparison, as they are kept in a file, and what follows from them.
+//! Raw results of `compare`: the JSON file format, and the ratios derived from it.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -6,59 +6,56 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use serde::{Deserialize, Serialize};
 
-use crate::generator::{Figure, Figures};
+use crate::metric::{Metric, Metrics};
 use crate::stats::median;
 
-/// Both servers' rounds of one measure, in the order in which they ran.
-pub type Rounds = BTreeMap<Figure, [Vec<f64>; 2]>;
+/// The values of each metric for both servers, in round order.
+pub type Rounds = BTreeMap<Metric, [Vec<f64>; 2]>;
 
-/// Everything that was measured on two servers.
+/// All results for one pair of servers.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Results {
     /// Name and version of each.
     pub servers: [String; 2],
     pub machine: String,
-    /// How long a round of each measure took. Older files don't say.
+    /// Round length by scenario. Missing in older files.
     #[serde(default)]
     pub seconds: BTreeMap<String, u64>,
-    /// The first server against itself.
+    /// A/A test: the first server against itself.
     pub noise: BTreeMap<String, Rounds>,
     pub measures: BTreeMap<String, Rounds>,
 }
 
-/// How many times as much the first server gives as the second.
+/// Ratio of the first server to the second, over all rounds.
 pub struct Ratio {
     pub median: f64,
-    /// Of all rounds.
-    pub least: f64,
-    pub most: f64,
+    pub min: f64,
+    pub max: f64,
 }
 
 impl Ratio {
-    /// Each round of one server is held against that of the other which ran next to it.
+    /// Pairs adjacent rounds, which ran under the most similar conditions.
     pub fn of([a, b]: &[Vec<f64>; 2]) -> Self {
         let ratios = || a.iter().zip(b).map(|(a, b)| a / b);
         Self {
             median: median(ratios()),
-            least: ratios().fold(f64::INFINITY, f64::min),
-            most: ratios().fold(0.0, f64::max),
+            min: ratios().fold(f64::INFINITY, f64::min),
+            max: ratios().fold(0.0, f64::max),
         }
     }
 }
 
-/// Adds a round of a server.
-pub fn add(rounds: &mut Rounds, side: usize, figures: Figures) {
-    for (figure, value) in figures {
-        rounds.entry(figure).or_default()[side].push(value);
+/// Appends one round of one server.
+pub fn add(rounds: &mut Rounds, target: usize, metrics: Metrics) {
+    for (metric, value) in metrics {
+        rounds.entry(metric).or_default()[target].push(value);
     }
 }
 
 impl Results {
-    /// What `file` holds, if it is there and is about the same servers on the same machine; otherwise nothing yet.
+    /// Loads `file` if it describes the same servers and machine; otherwise starts empty.
     ///
-    /// # Errors
-    /// If it holds something else, or figures of other servers that would be lost: `only` these are measured, or all if it
-    /// is empty.
+    /// Fails if rerunning `only` some scenarios would discard other results of different servers.
     pub fn continued(
         file: &Path,
         servers: [String; 2],
@@ -80,7 +77,7 @@ impl Results {
         }
         if !only.is_empty() && old.measures.keys().any(|name| !only.contains(name)) {
             bail!(
-                "{} has figures of {} / {} on {}, and some of them would be lost. Measure everything (without --only), \
+                "{} has figures of {} / {} on {}, and some of them would be lost. Scenario everything (without --only), \
                  or name another file by --json",
                 file.display(),
                 old.servers[0],
@@ -92,8 +89,6 @@ impl Results {
         Ok(new)
     }
 
-    /// # Errors
-    /// If the file cannot be read or holds something else.
     pub fn load(file: &Path) -> Result<Self> {
         let text =
             std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
@@ -101,8 +96,6 @@ impl Results {
             .with_context(|| format!("{} holds no figures", file.display()))
     }
 
-    /// # Errors
-    /// If the file cannot be written.
     pub fn save(&self, file: &Path) -> Result<()> {
         let text = serde_json::to_vec_pretty(self)?;
         std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))
@@ -113,7 +106,7 @@ impl Results {
 mod tests {
     use super::*;
 
-    /// Has figures of two measures continued by those of another build.
+    /// Continues a file that has two scenarios of a different build.
     fn continued_by_another_build(only: &[String]) -> Result<Results> {
         let directory = tempfile::tempdir()?;
         let file = directory.path().join("figures.json");

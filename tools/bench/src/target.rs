@@ -1,6 +1,6 @@
-//! One server of a comparison.
+//! The systems under test: local clusters of `batond` or etcd, optionally with TLS and authentication.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -11,12 +11,12 @@ use clap::Args;
 
 use crate::usage::Usage;
 
-/// Measurements may write as much as a machine can in their time.
+/// Disables the storage quota, which a fast machine would exceed.
 pub const NO_QUOTA: &str = "--quota-backend-bytes=-1";
 
-/// Which two servers are measured in turn.
+/// The two servers to compare.
 #[derive(Args, Clone)]
-pub struct Sides {
+pub struct Targets {
     /// The first server. Default: batond beside this executable.
     #[arg(long)]
     a: Option<PathBuf>,
@@ -31,85 +31,72 @@ pub struct Sides {
     pub rounds: usize,
 }
 
-impl Sides {
+/// Returns the server at `path`, or else the `batond` next to this executable.
+pub fn batond(path: Option<&Path>) -> Result<Program> {
+    Ok(match path {
+        Some(path) => Program::new(path),
+        None => Program::new(std::env::current_exe()?.with_file_name("batond")),
+    })
+}
+
+impl Targets {
     fn programs(&self) -> Result<[Program; 2]> {
-        let a = match &self.a {
-            Some(path) => path.clone(),
-            None => std::env::current_exe()?.with_file_name("batond"),
-        };
+        let a = batond(self.a.as_deref())?;
         let b = match &self.b {
             Some(path) => Program::new(path),
             None => {
                 Program::installed_etcd().context("no etcd is installed; name a server by --b")?
             }
         };
-        Ok([Program::new(a), b].map(|program| program.flag(NO_QUOTA)))
+        Ok([a, b].map(|program| program.flag(NO_QUOTA)))
     }
 
-    /// A running cluster of each.
-    ///
-    /// # Errors
-    /// If one cannot be found or does not start.
-    pub async fn start(&self) -> Result<[Side; 2]> {
+    /// Starts a cluster of each server.
+    pub async fn start(&self) -> Result<[Target; 2]> {
         self.start_with(self.members).await
     }
 
-    /// The same with this many members.
-    ///
-    /// # Errors
-    /// As for [`Sides::start`].
-    pub async fn start_with(&self, members: usize) -> Result<[Side; 2]> {
+    pub async fn start_with(&self, members: usize) -> Result<[Target; 2]> {
         let [a, b] = self.programs()?;
         Ok([
-            Side::start(&a, members).await?,
-            Side::start(&b, members).await?,
+            Target::start(&a, members).await?,
+            Target::start(&b, members).await?,
         ])
     }
 
-    /// Two clusters of the first server.
-    ///
-    /// # Errors
-    /// As for [`Sides::start`].
-    pub async fn start_first_twice(&self, members: usize) -> Result<[Side; 2]> {
+    /// Starts two clusters of the first server, for an A/A test.
+    pub async fn start_first_twice(&self, members: usize) -> Result<[Target; 2]> {
         let [a, _] = self.programs()?;
         Ok([
-            Side::start(&a, members).await?,
-            Side::start(&a, members).await?,
+            Target::start(&a, members).await?,
+            Target::start(&a, members).await?,
         ])
     }
 
-    /// What both call themselves.
-    ///
-    /// # Errors
-    /// If one cannot be run.
     pub fn versions(&self) -> Result<[String; 2]> {
         let [a, b] = self.programs()?;
         Ok([version_of(&a)?, version_of(&b)?])
     }
 
-    /// Another of each, with mutual TLS between members and for clients, and with users.
-    ///
-    /// # Errors
-    /// As for [`Sides::start`].
-    pub async fn start_secured(&self) -> Result<[Side; 2]> {
+    /// Starts a cluster of each server with mutual TLS for peers and clients, and with authentication.
+    pub async fn start_secured(&self) -> Result<[Target; 2]> {
         let [a, b] = self.programs()?;
         Ok([
-            Side::start_secured(&a, self.members).await?,
-            Side::start_secured(&b, self.members).await?,
+            Target::start_secured(&a, self.members).await?,
+            Target::start_secured(&b, self.members).await?,
         ])
     }
 }
 
 /// A running cluster.
-pub struct Side {
-    /// The name of its executable.
+pub struct Target {
+    /// File name of the executable.
     pub name: String,
-    /// How clients connect.
+    /// TLS settings and credentials for clients.
     pub options: Options,
-    /// Its members.
     pub cluster: Cluster,
     scheme: &'static str,
-    /// Its files are read again and again.
+    /// Owns the certificate files, which members keep re-reading.
     _authority: Option<Authority>,
 }
 
@@ -118,7 +105,7 @@ fn name_of(program: &Program) -> String {
     name.map_or_else(String::new, |n| n.to_string_lossy().into_owned())
 }
 
-/// Such as `etcd 3.4.23`, or `Baton 0.1.0 (8de1a7f)`: between two releases, only the commit tells builds apart.
+/// Returns e.g. `etcd 3.4.23` or `Baton 0.1.0 (8de1a7f)`. Only the commit distinguishes unreleased builds.
 fn version_of(program: &Program) -> Result<String> {
     let path = program.path();
     let output = Command::new(path)
@@ -126,7 +113,7 @@ fn version_of(program: &Program) -> Result<String> {
         .output()
         .with_context(|| format!("cannot run {}", path.display()))?;
     let text = String::from_utf8_lossy(&output.stdout);
-    // Baton says first which etcd it is like.
+    // Baton prints the etcd version that it emulates before its own.
     let own = text.lines().find(|line| line.starts_with("Baton"));
     let line = own.or_else(|| text.lines().next());
     let mut version = line.unwrap_or_default().replace(" Version:", "");
@@ -139,11 +126,7 @@ fn version_of(program: &Program) -> Result<String> {
     Ok(version)
 }
 
-impl Side {
-    /// A running cluster of one server.
-    ///
-    /// # Errors
-    /// If it does not start.
+impl Target {
     pub async fn start(program: &Program, members: usize) -> Result<Self> {
         Ok(Self {
             name: name_of(program),
@@ -172,22 +155,22 @@ impl Side {
                 }),
                 ..Tls::default()
             },
-            // It waits for members that start.
+            // Covers the startup of the members.
             request_timeout: std::time::Duration::from_secs(60),
             ..Options::default()
         };
-        let mut side = Self {
+        let mut target = Self {
             name: format!("{} secured", name_of(program)),
             options,
             scheme: "https",
             cluster,
             _authority: Some(authority),
         };
-        side.options.credentials = Some(side.add_users().await?);
-        Ok(side)
+        target.options.credentials = Some(target.add_users().await?);
+        Ok(target)
     }
 
-    /// Has everybody say who they are, and returns a user that may read and write all keys.
+    /// Enables authentication and returns a user with read and write access to all keys.
     async fn add_users(&self) -> Result<Credentials> {
         for url in self.urls() {
             Client::with_options([url], self.options.clone())?
@@ -222,23 +205,13 @@ impl Side {
             .collect()
     }
 
-    /// What its processes used since they were started.
-    ///
-    /// # Errors
-    /// If one is gone.
+    /// Returns the resource usage of all members since they started.
     pub fn usage(&self) -> Result<Usage> {
-        Usage::of(self.pids())
+        Usage::of(&self.pids())
     }
 
-    /// Processor time of its threads, in microseconds.
-    ///
-    /// # Errors
-    /// If a process is gone.
-    pub fn exact_cpu_micros(&self) -> Result<f64> {
-        Usage::exact_cpu_micros(self.pids())
-    }
-
-    pub fn pids(&self) -> impl Iterator<Item = u32> {
-        self.cluster.members.iter().filter_map(|m| m.pid())
+    pub fn pids(&self) -> Vec<u32> {
+        let members = self.cluster.members.iter();
+        members.filter_map(|member| member.pid()).collect()
     }
 }

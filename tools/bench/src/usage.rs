@@ -1,78 +1,103 @@
-//! What processes used, from `/proc`.
+//! CPU time and resident memory of processes, read from `/proc`.
 
 use anyhow::{Context, Result};
 
-/// More than this part of its time, and a thread has none left.
-const FULL: f64 = 0.9;
+/// Utilization above which a thread counts as saturated.
+const SATURATED: f64 = 0.9;
 
-/// All clients share one thread. Says so on the error output if that, and not the server, was what had too much to do. `part`
-/// is how much of the time it ran.
-pub fn warn_of_busy_clients(whose: &str, part: f64) {
-    if part > FULL {
+/// Warns if the single thread that runs all clients was the bottleneck, rather than the server.
+pub fn warn_of_busy_clients(whose: &str, utilization: f64) {
+    if utilization > SATURATED {
         eprintln!(
             "warning: the clients of {whose} used {:.0} % of their one thread. The server may do more: see its CPU, or start several loads at once",
-            part * 100.0
+            utilization * 100.0
         );
     }
 }
 
-/// Processor time and memory of some processes together.
+/// Total resource usage of a set of processes.
+#[derive(Default)]
 pub struct Usage {
     pub cpu_micros: f64,
     pub resident_bytes: u64,
 }
 
 impl Usage {
-    /// # Errors
-    /// If a process is gone.
-    pub fn of(pids: impl Iterator<Item = u32>) -> Result<Self> {
-        let ticks_per_second = rustix::param::clock_ticks_per_second() as f64;
-        let page = rustix::param::page_size() as u64;
-        let mut usage = Self {
-            cpu_micros: 0.0,
-            resident_bytes: 0,
-        };
+    pub fn of(pids: &[u32]) -> Result<Self> {
+        let mut usage = Self::default();
         for pid in pids {
-            let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
-            // The name in parentheses may hold anything; what follows has fixed places.
-            let (_, fields) = stat.rsplit_once(") ").context("no process name")?;
-            let fields: Vec<&str> = fields.split(' ').collect();
-            let ticks: f64 = fields[11].parse::<f64>()? + fields[12].parse::<f64>()?;
-            usage.cpu_micros += ticks / ticks_per_second * 1e6;
-            usage.resident_bytes += fields[21].parse::<u64>()? * page;
+            let stat = Stat::read(*pid)?;
+            usage.cpu_micros += stat.cpu_micros;
+            usage.resident_bytes += stat.resident_bytes;
         }
         Ok(usage)
     }
 
-    /// What this process used.
-    ///
-    /// # Errors
-    /// If `/proc` cannot be read.
     pub fn own() -> Result<Self> {
-        Self::of([std::process::id()].into_iter())
+        Self::of(&[std::process::id()])
     }
 
-    /// The same as `cpu_micros`, but exact to the nanosecond rather than to a tick. Leaves out threads that have ended.
-    ///
-    /// # Errors
-    /// If a process is gone.
-    pub fn exact_cpu_micros(pids: impl Iterator<Item = u32>) -> Result<f64> {
-        let mut nanos = 0.0;
-        for pid in pids {
-            for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-                let stat = std::fs::read_to_string(thread?.path().join("schedstat"))?;
-                let running = stat.split(' ').next().context("an empty schedstat")?;
-                nanos += running.parse::<f64>()?;
-            }
-        }
-        Ok(nanos / 1000.0)
+    pub fn resident_mib(&self) -> f64 {
+        self.resident_bytes as f64 / f64::from(1 << 20)
     }
+}
 
-    /// What was used since `before`; memory is as it is now.
-    pub fn since(&self, before: &Self) -> Self {
-        Self {
-            cpu_micros: self.cpu_micros - before.cpu_micros,
-            resident_bytes: self.resident_bytes,
+/// Returns CPU time with nanosecond rather than clock tick resolution. Excludes threads that have exited.
+pub fn precise_cpu_micros(pids: &[u32]) -> Result<f64> {
+    let mut nanos = 0.0;
+    for pid in pids {
+        for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+            let stat = std::fs::read_to_string(thread?.path().join("schedstat"))?;
+            let running = stat.split(' ').next().context("an empty schedstat")?;
+            nanos += running.parse::<f64>()?;
         }
+    }
+    Ok(nanos / 1000.0)
+}
+
+/// Returns the CPU time of `servers` and their children, including children that have exited.
+pub fn tree_cpu_micros(servers: &[u32]) -> Result<f64> {
+    let mut micros = 0.0;
+    for pid in servers {
+        let stat = Stat::read(*pid).context("a server ended")?;
+        micros += stat.cpu_micros + stat.reaped_cpu_micros;
+    }
+    for entry in std::fs::read_dir("/proc")? {
+        // Any process may exit during the scan.
+        if let Ok(pid) = entry?.file_name().to_string_lossy().parse()
+            && let Ok(stat) = Stat::read(pid)
+            && servers.contains(&stat.parent)
+        {
+            micros += stat.cpu_micros + stat.reaped_cpu_micros;
+        }
+    }
+    Ok(micros)
+}
+
+/// Fields of `/proc/<pid>/stat`.
+struct Stat {
+    parent: u32,
+    cpu_micros: f64,
+    /// CPU time of the children that the process has waited for.
+    reaped_cpu_micros: f64,
+    resident_bytes: u64,
+}
+
+impl Stat {
+    fn read(pid: u32) -> Result<Self> {
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
+        // The command name may contain spaces and parentheses, so count fields from its end.
+        let (_, fields) = stat.rsplit_once(") ").context("no process name")?;
+        let fields: Vec<&str> = fields.split(' ').collect();
+        let micros = |index: usize| {
+            let ticks: f64 = fields[index].parse()?;
+            anyhow::Ok(ticks * 1e6 / rustix::param::clock_ticks_per_second() as f64)
+        };
+        Ok(Self {
+            parent: fields[1].parse()?,
+            cpu_micros: micros(11)? + micros(12)?,
+            reaped_cpu_micros: micros(13)? + micros(14)?,
+            resident_bytes: fields[21].parse::<u64>()? * rustix::param::page_size() as u64,
+        })
     }
 }

@@ -1,4 +1,4 @@
-//! What is left when somebody ends a measurement.
+//! Tests that a benchmark stopped by a signal leaves no servers or directories behind.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -7,11 +7,11 @@ use std::process::{Command, Stdio};
 use baton_test_cluster::process::Program;
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Sends a signal to a comparison when its servers run. Returns which servers and directories are there afterwards.
+/// Signals a running comparison, and returns the server processes and directories that remain.
 fn left_after(signal: Signal) -> Vec<PathBuf> {
     let server = Program::built_baton();
     let directory = tempfile::tempdir().unwrap();
-    // The compiler is run by a shell, which drops variables with a hyphen. The test isn't.
+    // Read at run time: rustc runs under a shell wrapper, which drops variables whose names contain a hyphen.
     let program = std::env::var_os("CARGO_BIN_EXE_baton-bench").expect("cargo runs this");
     let mut bench = Command::new(program)
         .args(["compare", "--members=1", "--only=put-1", "--a"])
@@ -23,7 +23,7 @@ fn left_after(signal: Signal) -> Vec<PathBuf> {
         .spawn()
         .unwrap();
     let mut lines = BufReader::new(bench.stdout.take().unwrap()).lines();
-    // It says so when the first servers run.
+    // Printed once the first servers are running.
     assert!(lines.any(|line| line.unwrap().starts_with("Noise")));
     let pid = bench.id();
     let servers = std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();

@@ -1,2 +1,2 @@
-//! No code: the manifest asks for what is asked of common libraries anywhere in the workspace. With it, every program and
-//! every test takes the same build of them, whichever packages are selected.
+//! Workspace feature unification. This crate has no code: its manifest enables every feature that the workspace needs of
+//! common dependencies, so that all package selections share one build of them.

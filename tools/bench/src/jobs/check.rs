@@ -1,4 +1,4 @@
-//! What the store has to say in the end. Each job wrote one result together with its acknowledgement.
+//! Verifies the outcome of the stress test. Each job wrote one result key atomically with its acknowledgement.
 
 use std::time::{Duration, Instant};
 
@@ -6,18 +6,17 @@ use anyhow::{Context, Result, bail};
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Client, Get, prefix_end};
 
-use super::plan::{Plan, Planned, RESULTS};
+use super::plan::{Plan, PlannedJob, RESULTS};
 
-/// Results that are read at a time.
+/// Page size for reading results.
 const PAGE: i64 = 10_000;
-/// What workers held that were killed last goes with their sessions.
+/// Time for the sessions of the last killed workers to expire.
 const GONE_WITHIN: Duration = Duration::from_secs(30);
 
-/// # Errors
-/// If a job was lost, done twice, or begun before the one before it in its group was done.
+/// Checks that no job was lost, acknowledged twice, or claimed before its predecessor in the group completed.
 pub async fn all(client: &Client, plan: &Plan) -> Result<()> {
     let mut planned = plan.sorted();
-    let mut before: Option<(Planned, i64)> = None;
+    let mut before: Option<(PlannedJob, i64)> = None;
     let mut start = RESULTS.to_owned().into_bytes();
     loop {
         let get = Get::range(&start, prefix_end(RESULTS)).limit(PAGE);
@@ -49,8 +48,8 @@ pub async fn all(client: &Client, plan: &Plan) -> Result<()> {
     }
 }
 
-/// The fencing token of the worker that did it: the revision at which that began.
-fn once(job: Planned, result: &KeyValue) -> Result<i64> {
+/// Checks that the job was acknowledged once, and returns its fencing token: the revision of the claim.
+fn once(job: PlannedJob, result: &KeyValue) -> Result<i64> {
     if result.version != 1 {
         bail!("the job {job} was acknowledged {} times", result.version);
     }
@@ -58,8 +57,7 @@ fn once(job: Planned, result: &KeyValue) -> Result<i64> {
     token.with_context(|| format!("the result of {job} is no token"))
 }
 
-/// # Errors
-/// If jobs, claims or places of workers stay in the queue.
+/// Checks that no job, claim or waiter key remains in the queue.
 pub async fn nothing_is_left(client: &Client, queue: &str) -> Result<()> {
     let all = Get::prefix(format!("baton.recipes/queue/{queue}/"));
     let started = Instant::now();

@@ -1,10 +1,5 @@
-//! Many jobs, and workers that are killed: does each job get done, once, and in the order of its group?
-//!
-//! | File | What it does |
-//! | --- | --- |
-//! | `plan.rs` | Which jobs there are |
-//! | `worker.rs` | A worker: a process, so that it can die |
-//! | `check.rs` | What the store has to say in the end |
+//! The `jobs` command: a stress test that kills workers at random, then checks that every job was acknowledged exactly
+//! once and in the order of its group.
 
 mod check;
 mod plan;
@@ -19,25 +14,25 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use baton_client::Client;
 use baton_recipes::{NewJob, Queue, Session};
-use baton_test_cluster::process::{Cluster, Program};
 use clap::Args;
 
+use crate::target::{self, Target};
 use crate::usage::Usage;
-use plan::{Plan, Planned};
+use plan::{Plan, PlannedJob};
 pub use worker::{Worker, work};
 
 const QUEUE: &str = "trial";
-/// Programs that push at the same time.
+/// Concurrent producers.
 const PUSHERS: usize = 8;
 const PUSHED_AT_ONCE: usize = 60;
-/// What it went like is told this often.
+/// Interval between progress rows.
 const PROGRESS: Duration = Duration::from_secs(10);
-/// If no job is done for so long, something hangs.
-const PATIENCE: Duration = Duration::from_secs(300);
+/// The test fails if no job completes for this long.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// How many jobs, and who does them.
+/// The size of the test.
 #[derive(Args, Clone)]
-pub struct Trial {
+pub struct Options {
     /// The server. Default: batond beside this executable.
     #[arg(long)]
     server: Option<PathBuf>,
@@ -60,28 +55,20 @@ pub struct Trial {
     kill_every: u64,
 }
 
-/// Below `end`.
-fn chance(end: u64) -> u64 {
+fn random_below(end: u64) -> u64 {
     RandomState::new().build_hasher().finish() % end.max(1)
 }
 
-/// Pushes all jobs, has them done by workers of whom one after another is killed, and checks what came out.
-///
-/// # Errors
-/// If a job was lost, done twice or out of turn, or anything is left in the queue.
-pub async fn run(trial: &Trial) -> Result<()> {
-    let server = match &trial.server {
-        Some(path) => path.clone(),
-        None => std::env::current_exe()?.with_file_name("batond"),
-    };
-    let program = Program::new(server)
+/// Pushes all jobs, drains the queue while killing workers, and verifies the results.
+pub async fn run(options: &Options) -> Result<()> {
+    let program = target::batond(options.server.as_deref())?
         .flag("--auto-compaction-mode=periodic")
         .flag("--auto-compaction-retention=1m");
-    let cluster = Cluster::start(&program, trial.members).await?;
+    let cluster = Target::start(&program, options.members).await?;
     let client = Client::new(cluster.urls())?;
-    let session = Session::builder(&client).ttl(PATIENCE).open().await?;
+    let session = Session::builder(&client).ttl(TIMEOUT).open().await?;
     let queue = session.queue(QUEUE)?;
-    let plan = Plan::new(trial.jobs, trial.groups);
+    let plan = Plan::new(options.jobs, options.groups);
 
     let mut progress = Progress::new("pushed", &cluster)?;
     push(&queue, &plan, &mut progress).await?;
@@ -90,21 +77,21 @@ pub async fn run(trial: &Trial) -> Result<()> {
     }
 
     let mut progress = Progress::new("done", &cluster)?;
-    let mut workers = Workers::start(trial, &cluster.urls())?;
+    let mut workers = Workers::start(options, &cluster.urls())?;
     let (mut left, mut last_done) = (plan.count() as u64, Instant::now());
     while left > 0 {
-        tokio::time::sleep(Duration::from_millis(chance(2 * trial.kill_every))).await;
+        tokio::time::sleep(Duration::from_millis(random_below(2 * options.kill_every))).await;
         workers.kill_one()?;
-        // On a busy machine, an answer may be late.
+        // The request may time out on a busy machine.
         if let Ok(now) = queue.len().await
             && now < left
         {
             (left, last_done) = (now, Instant::now());
         }
-        if last_done.elapsed() > PATIENCE {
-            bail!("{left} jobs are left, and none was done for {PATIENCE:?}");
+        if last_done.elapsed() > TIMEOUT {
+            bail!("{left} jobs are left, and none was done for {TIMEOUT:?}");
         }
-        progress.tell(plan.count() - usize::try_from(left)?)?;
+        progress.report(plan.count() - usize::try_from(left)?)?;
     }
     progress.end(plan.count())?;
     println!("{} workers were killed", workers.killed);
@@ -118,15 +105,15 @@ pub async fn run(trial: &Trial) -> Result<()> {
 
 async fn push(queue: &Queue, plan: &Plan, progress: &mut Progress<'_>) -> Result<()> {
     let mut pushing = tokio::task::JoinSet::new();
-    let (told, mut pushed) = tokio::sync::mpsc::unbounded_channel();
+    let (counts, mut pushed) = tokio::sync::mpsc::unbounded_channel();
     for pusher in 0..PUSHERS {
-        let (queue, told) = (queue.clone(), told.clone());
-        // Each group has one pusher: those that push at the same time are in no order.
-        let is_own = |job: &Planned| match plan.is_in_order(*job) {
+        let (queue, counts) = (queue.clone(), counts.clone());
+        // Each group has one producer, because concurrent pushes have no defined order.
+        let is_own = |job: &PlannedJob| match plan.is_in_order(*job) {
             true => job.group % PUSHERS == pusher,
             false => job.number % PUSHERS == pusher,
         };
-        let new = |job: Planned| match plan.is_in_order(job) {
+        let new = |job: PlannedJob| match plan.is_in_order(job) {
             true => NewJob::new(job.to_string()).group(job.group.to_string()),
             false => NewJob::new(job.to_string()),
         };
@@ -134,16 +121,16 @@ async fn push(queue: &Queue, plan: &Plan, progress: &mut Progress<'_>) -> Result
         pushing.spawn(async move {
             for some in jobs.chunks(PUSHED_AT_ONCE) {
                 let count = queue.push_all(some.to_vec()).await?.len();
-                let _ = told.send(count);
+                let _ = counts.send(count);
             }
             anyhow::Ok(())
         });
     }
-    drop(told);
+    drop(counts);
     let mut all = 0;
     while let Some(count) = pushed.recv().await {
         all += count;
-        progress.tell(all)?;
+        progress.report(all)?;
     }
     while let Some(ended) = pushing.join_next().await {
         ended??;
@@ -151,7 +138,7 @@ async fn push(queue: &Queue, plan: &Plan, progress: &mut Progress<'_>) -> Result
     progress.end(all)
 }
 
-/// Processes that do jobs, until this is dropped.
+/// Worker processes, killed on drop.
 struct Workers {
     program: PathBuf,
     arguments: Vec<String>,
@@ -160,12 +147,12 @@ struct Workers {
 }
 
 impl Workers {
-    fn start(trial: &Trial, urls: &[String]) -> Result<Self> {
+    fn start(options: &Options, urls: &[String]) -> Result<Self> {
         let arguments = [
             "worker".to_owned(),
             format!("--endpoints={}", urls.join(",")),
             format!("--queue={QUEUE}"),
-            format!("--batch={}", trial.batch),
+            format!("--batch={}", options.batch),
         ];
         let mut workers = Self {
             program: std::env::current_exe()?,
@@ -173,7 +160,7 @@ impl Workers {
             running: Vec::new(),
             killed: 0,
         };
-        for _ in 0..trial.workers {
+        for _ in 0..options.workers {
             workers.start_one()?;
         }
         Ok(workers)
@@ -186,9 +173,9 @@ impl Workers {
         Ok(())
     }
 
-    /// Another one takes its place.
+    /// Kills a random worker and starts a replacement.
     fn kill_one(&mut self) -> Result<()> {
-        let index = usize::try_from(chance(self.running.len() as u64))?;
+        let index = usize::try_from(random_below(self.running.len() as u64))?;
         let mut worker = self.running.swap_remove(index);
         if let Some(status) = worker.try_wait()? {
             bail!("a worker ended by itself: {status}");
@@ -209,41 +196,41 @@ impl Drop for Workers {
     }
 }
 
-/// Tells how fast it goes, and what it costs the servers: neither may depend on how many jobs there are.
+/// Prints throughput and server CPU per job. Neither should depend on the length of the queue.
 struct Progress<'a> {
     what: &'static str,
-    cluster: &'a Cluster,
+    cluster: &'a Target,
     started: Instant,
     last: (Instant, usize, Usage),
 }
 
 impl<'a> Progress<'a> {
-    fn new(what: &'static str, cluster: &'a Cluster) -> Result<Self> {
+    fn new(what: &'static str, cluster: &'a Target) -> Result<Self> {
         Ok(Self {
             what,
             cluster,
             started: Instant::now(),
-            last: (Instant::now(), 0, usage(cluster)?),
+            last: (Instant::now(), 0, cluster.usage()?),
         })
     }
 
-    /// If it is time to.
-    fn tell(&mut self, count: usize) -> Result<()> {
+    /// Prints a row if one is due.
+    fn report(&mut self, count: usize) -> Result<()> {
         if self.last.0.elapsed() >= PROGRESS {
-            self.tell_now(count)?;
+            self.report_now(count)?;
         }
         Ok(())
     }
 
-    fn tell_now(&mut self, count: usize) -> Result<()> {
-        let now = usage(self.cluster)?;
+    fn report_now(&mut self, count: usize) -> Result<()> {
+        let now = self.cluster.usage().context("a server ended")?;
         let (at, before, used) = &self.last;
         let more = count.saturating_sub(*before).max(1) as f64;
         println!(
             "{count:>9} {}  {:>7.0}/s  {:>6.0} us CPU each  {:>5} MiB RSS",
             self.what,
             more / at.elapsed().as_secs_f64(),
-            now.since(used).cpu_micros / more,
+            (now.cpu_micros - used.cpu_micros) / more,
             now.resident_bytes >> 20,
         );
         self.last = (Instant::now(), count, now);
@@ -251,14 +238,10 @@ impl<'a> Progress<'a> {
     }
 
     fn end(&mut self, count: usize) -> Result<()> {
-        self.tell_now(count)?;
+        self.report_now(count)?;
         let took = self.started.elapsed();
         let rate = count as f64 / took.as_secs_f64();
         println!("{count} {} in {took:.1?}: {rate:.0}/s", self.what);
         Ok(())
     }
-}
-
-fn usage(cluster: &Cluster) -> Result<Usage> {
-    Usage::of(cluster.members.iter().filter_map(|member| member.pid())).context("a server ended")
 }

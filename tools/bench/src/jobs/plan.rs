@@ -1,25 +1,25 @@
-//! Which jobs there are: half of them belong to groups.
+//! The deterministic job set of the stress test. Half of the jobs belong to ordered groups.
 
 use std::fmt;
 
-/// Where the results are: each under this and the job's text.
+/// Prefix of the result keys, which end in the job's payload.
 pub const RESULTS: &str = "trial/done/";
 
-/// How many jobs and groups.
+/// Number of jobs and groups.
 pub struct Plan {
     jobs: usize,
     groups: usize,
 }
 
-/// A job. Its text is its payload, too.
+/// A job, whose `Display` form is its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Planned {
+pub struct PlannedJob {
     pub group: usize,
     /// Its number in the group.
     pub number: usize,
 }
 
-impl fmt::Display for Planned {
+impl fmt::Display for PlannedJob {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:05}/{:07}", self.group, self.number)
     }
@@ -35,14 +35,14 @@ impl Plan {
         self.jobs
     }
 
-    /// In the order in which they are pushed.
-    pub fn jobs(&self) -> impl Iterator<Item = Planned> {
+    /// Returns the jobs in push order.
+    pub fn jobs(&self) -> impl Iterator<Item = PlannedJob> {
         let job = |job: usize| match job.is_multiple_of(2) {
-            true => Planned {
+            true => PlannedJob {
                 group: job / 2 % self.groups,
                 number: job / 2 / self.groups,
             },
-            false => Planned {
+            false => PlannedJob {
                 group: self.groups,
                 number: job / 2,
             },
@@ -50,20 +50,21 @@ impl Plan {
         (0..self.jobs).map(job)
     }
 
-    /// The jobs behind the last group have none: they are done in any order.
-    pub fn is_in_order(&self, job: Planned) -> bool {
+    /// Returns whether the job is in a group. The group number after the last stands for none.
+    pub fn is_in_order(&self, job: PlannedJob) -> bool {
         job.group < self.groups
     }
 
-    /// In the order of their texts.
-    pub fn sorted(&self) -> impl Iterator<Item = Planned> {
+    /// Returns the jobs sorted by payload.
+    pub fn sorted(&self) -> impl Iterator<Item = PlannedJob> {
         let in_groups = self.jobs.div_ceil(2);
         let length = move |group| match group == self.groups {
             true => self.jobs / 2,
             false => (in_groups + self.groups - 1 - group) / self.groups,
         };
-        (0..=self.groups)
-            .flat_map(move |group| (0..length(group)).map(move |number| Planned { group, number }))
+        (0..=self.groups).flat_map(move |group| {
+            (0..length(group)).map(move |number| PlannedJob { group, number })
+        })
     }
 }
 

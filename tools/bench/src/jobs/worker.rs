@@ -1,4 +1,4 @@
-//! A worker that does jobs until it is killed.
+//! The worker process of the stress test, which claims and acknowledges jobs until it is killed.
 
 use std::time::Duration;
 
@@ -10,11 +10,11 @@ use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::plan::RESULTS;
 
-/// After that, the jobs of a worker that was killed are free again.
+/// Session TTL, after which a killed worker's jobs are redelivered.
 const TTL: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Where the jobs are.
+/// Options of the hidden `worker` command.
 #[derive(Args)]
 pub struct Worker {
     #[arg(long, value_delimiter = ',')]
@@ -25,14 +25,12 @@ pub struct Worker {
     batch: usize,
 }
 
-/// # Errors
-/// If it cannot begin.
 pub async fn work(worker: &Worker) -> Result<()> {
-    // Whoever starts workers may die, too.
+    // Do not outlive the parent.
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let client = Client::new(&worker.endpoints)?;
     loop {
-        // On a busy machine, one may miss its renewals, or the answer to a request.
+        // On a busy machine the session may expire or a request may time out.
         if let Err(error) = work_in_a_session(&client, worker).await {
             println!("a worker begins anew: {error}");
             tokio::time::sleep(PAUSE).await;
@@ -45,13 +43,13 @@ async fn work_in_a_session(client: &Client, worker: &Worker) -> Result<(), Error
     let queue = session.queue(&worker.queue)?;
     loop {
         let jobs = queue.pop_many(worker.batch).await?;
-        // What a job results in: with which token it was done.
+        // The result of a job is its fencing token.
         let done = jobs.into_iter().map(|job| {
             let key = [RESULTS.as_bytes(), job.payload()].concat();
             let token = job.token().revision().to_string();
             (job, [Put::new(key, token)])
         });
-        // Those that it had lost by then are another's.
+        // Jobs whose claim was lost in the meantime belong to another worker.
         queue.ack_all_with(done).await?;
     }
 }

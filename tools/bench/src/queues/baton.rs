@@ -1,32 +1,16 @@
-//! Baton's queues, by its calls and by the library for Rust.
-
-use std::path::PathBuf;
+//! Baton's job queue, through the `baton.v1` API and through the Rust library.
 
 use anyhow::{Context, Result, bail};
 use baton_proto::v1 as pb;
 use baton_proto::v1::{job, push_job_request};
 use baton_recipes::{Job, Queue, Session};
-use baton_test_cluster::process::{Cluster, Program};
 
-use super::{Client, TIME_LIMIT};
+use super::client::{Client, VISIBILITY_TIMEOUT};
 use crate::grpc::Connection;
 
 const QUEUE: &str = "jobs";
 
-pub async fn start(server: Option<&PathBuf>, members: usize) -> Result<Cluster> {
-    let server = match server {
-        Some(path) => path.clone(),
-        None => std::env::current_exe()?.with_file_name("batond"),
-    };
-    Cluster::start(&Program::new(server), members).await
-}
-
-pub fn pids(cluster: &Cluster) -> Vec<u32> {
-    let members = cluster.members.iter();
-    members.filter_map(|member| member.pid()).collect()
-}
-
-/// Calls `baton.v1`.
+/// A client of `baton.v1`.
 pub struct Calls {
     connection: Connection,
     session: i64,
@@ -60,7 +44,7 @@ impl Client for Calls {
     async fn take(&mut self) -> Result<Option<(String, pb::Job)>> {
         let request = pb::TakeJobsRequest {
             queue: QUEUE.to_owned(),
-            time_limit_ms: u32::try_from(TIME_LIMIT.as_millis())?,
+            time_limit_ms: u32::try_from(VISIBILITY_TIMEOUT.as_millis())?,
             session: self.session,
             ..pb::TakeJobsRequest::default()
         };
@@ -89,7 +73,7 @@ impl Client for Calls {
     }
 }
 
-/// The recipes.
+/// A client of `baton-recipes`.
 pub struct Library {
     queue: Queue,
     _session: Session,
@@ -100,7 +84,7 @@ impl Library {
         let mut all = Vec::new();
         for _ in 0..count {
             let client = baton_client::Client::new(urls)?;
-            let session = Session::open(&client, TIME_LIMIT).await?;
+            let session = Session::open(&client, VISIBILITY_TIMEOUT).await?;
             all.push(Self {
                 queue: session.queue(QUEUE)?,
                 _session: session,

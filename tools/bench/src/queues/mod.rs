@@ -1,14 +1,10 @@
-//! A queue of jobs on Baton, on Redis and on PostgreSQL, doing the same work in turn.
+//! The `queues` command: compares job queues on Baton, Redis and PostgreSQL.
 //!
-//! Each promises the same: a job that was added is on disk, a worker has it for a limited time and then another one gets it, and
-//! only whoever has a job can finish it.
-//!
-//! | File | What it does |
-//! | --- | --- |
-//! | `baton.rs`, `redis.rs`, `postgres.rs` | A queue each: its servers, and a client |
-//! | `process.rs` | A server that isn't Baton: its directory, its process, and what that used |
+//! All give the same guarantees: a push is durable, a claimed job is redelivered after a visibility timeout, and only the
+//! current claim can acknowledge a job.
 
 mod baton;
+mod client;
 mod postgres;
 mod process;
 mod redis;
@@ -16,7 +12,7 @@ mod redis;
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail};
 use clap::{Args, ValueEnum};
@@ -25,16 +21,16 @@ use tokio::task::JoinSet;
 use crate::host;
 use crate::report;
 use crate::stats::median;
-use process::cpu_micros;
+use crate::target::{self, Target};
+use crate::usage::tree_cpu_micros;
+use client::Client;
 
-/// What is between these in the page belongs to this command.
-const MARKS: [&str; 2] = ["<!-- queues -->", "<!-- end of queues -->"];
-/// A worker has a job for so long.
-const TIME_LIMIT: Duration = Duration::from_secs(30);
+/// Delimit the generated section of the Markdown page.
+const MARKERS: [&str; 2] = ["<!-- queues -->", "<!-- end of queues -->"];
 
-/// How many jobs, and on what.
+/// Selects the queues and the amount of work.
 #[derive(Args)]
-pub struct Choice {
+pub struct Options {
     /// The server of Baton. Default: batond beside this executable.
     #[arg(long)]
     server: Option<PathBuf>,
@@ -68,42 +64,25 @@ enum Kind {
     Postgres,
 }
 
-/// What a queue was given to do, and what it took.
+/// Throughput and CPU cost of one phase.
 #[derive(Clone, Copy)]
 struct Cost {
     per_second: f64,
-    /// Of all its servers, for each job.
+    /// CPU time of all server processes per job.
     cpu_micros: f64,
 }
 
-/// Adds jobs and does them, one at a time.
-trait Client: Send + 'static {
-    /// A job that it has.
-    type Job: Send;
-
-    fn add(&mut self, content: &str) -> impl Future<Output = Result<()>> + Send;
-
-    /// The next job and its content; none if all are taken.
-    fn take(&mut self) -> impl Future<Output = Result<Option<(String, Self::Job)>>> + Send;
-
-    /// Fails if it has the job no more.
-    fn finish(&mut self, job: Self::Job) -> impl Future<Output = Result<()>> + Send;
-}
-
-/// Has all queues do the same work, and prints what each took.
-///
-/// # Errors
-/// If a server cannot be started, or a job is lost or done twice.
-pub async fn run(choice: &Choice) -> Result<()> {
+/// Runs the same work on each queue and prints a table. Fails if a job is lost or delivered twice.
+pub async fn run(options: &Options) -> Result<()> {
     let machine = host::describe();
     let all = Kind::value_variants().iter().copied();
     let chosen: Vec<Kind> = all
-        .filter(|kind| choice.only.is_empty() || choice.only.contains(kind))
+        .filter(|kind| options.only.is_empty() || options.only.contains(kind))
         .collect();
     let mut costs: Vec<Vec<[Cost; 2]>> = vec![Vec::new(); chosen.len()];
-    for _ in 0..choice.rounds {
+    for _ in 0..options.rounds {
         for (kind, costs) in chosen.iter().zip(&mut costs) {
-            let [added, done] = kind.round(choice).await?;
+            let [added, done] = kind.round(options).await?;
             println!(
                 "{:<48} {:>7.0} added/s {:>6.0} us CPU {:>7.0} done/s {:>6.0} us CPU",
                 kind.name()?,
@@ -118,7 +97,7 @@ pub async fn run(choice: &Choice) -> Result<()> {
     let mut text = format!(
         "{} jobs, {} workers, {machine}\n\n\
          | | Added, per second | CPU, µs | Done, per second | CPU, µs |\n| --- | ---: | ---: | ---: | ---: |\n",
-        choice.jobs, choice.workers,
+        options.jobs, options.workers,
     );
     for (kind, rounds) in chosen.iter().zip(&costs) {
         let _ = write!(text, "| {} |", kind.name()?);
@@ -130,8 +109,8 @@ pub async fn run(choice: &Choice) -> Result<()> {
         text.push('\n');
     }
     println!("\n{text}");
-    match &choice.page {
-        Some(file) => report::replace(file, MARKS, &text),
+    match &options.page {
+        Some(file) => report::replace(file, MARKERS, &text),
         None => Ok(()),
     }
 }
@@ -148,43 +127,45 @@ impl Kind {
         })
     }
 
-    async fn round(self, choice: &Choice) -> Result<[Cost; 2]> {
+    async fn round(self, options: &Options) -> Result<[Cost; 2]> {
         let members = match self {
             Self::Calls3 | Self::Library3 => 3,
             _ => 1,
         };
-        let count = choice.workers;
+        let count = options.workers;
         match self {
             Self::Calls1 | Self::Calls3 => {
-                let cluster = baton::start(choice.server.as_ref(), members).await?;
+                let cluster =
+                    Target::start(&target::batond(options.server.as_deref())?, members).await?;
                 let clients = baton::Calls::open_many(&cluster.urls(), count).await?;
-                do_all(clients, &baton::pids(&cluster), choice.jobs).await
+                do_all(clients, &cluster.pids(), options.jobs).await
             }
             Self::Library1 | Self::Library3 => {
-                let cluster = baton::start(choice.server.as_ref(), members).await?;
+                let cluster =
+                    Target::start(&target::batond(options.server.as_deref())?, members).await?;
                 let clients = baton::Library::open_many(&cluster.urls(), count).await?;
-                do_all(clients, &baton::pids(&cluster), choice.jobs).await
+                do_all(clients, &cluster.pids(), options.jobs).await
             }
             Self::Redis => {
                 let server = redis::start().await?;
                 let clients = redis::Redis::open_many(&server, count).await?;
-                do_all(clients, &[server.pid()], choice.jobs).await
+                do_all(clients, &[server.pid()], options.jobs).await
             }
             Self::Postgres => {
                 let server = postgres::start(count).await?;
                 let clients = postgres::Postgres::open_many(&server, count).await?;
-                do_all(clients, &[server.pid()], choice.jobs).await
+                do_all(clients, &[server.pid()], options.jobs).await
             }
         }
     }
 }
 
-/// A hundred bytes.
+/// Returns a unique payload of 100 bytes.
 fn content(job: usize) -> String {
     format!("{job:0100}")
 }
 
-/// Clients add all jobs together, and then do them.
+/// Pushes all jobs, then drains the queue. Returns the cost of both phases.
 async fn do_all<C: Client>(clients: Vec<C>, servers: &[u32], jobs: usize) -> Result<[Cost; 2]> {
     let count = clients.len();
     let adding = clients
@@ -223,14 +204,14 @@ async fn measure<T: Send + 'static>(
     jobs: usize,
     mut work: JoinSet<Result<T>>,
 ) -> Result<(Cost, Vec<T>)> {
-    let (before, started) = (cpu_micros(servers)?, Instant::now());
+    let (before, started) = (tree_cpu_micros(servers)?, Instant::now());
     let mut results = Vec::new();
     while let Some(ended) = work.join_next().await {
         results.push(ended?.context("a client failed")?);
     }
     let cost = Cost {
         per_second: jobs as f64 / started.elapsed().as_secs_f64(),
-        cpu_micros: (cpu_micros(servers)? - before) / jobs as f64,
+        cpu_micros: (tree_cpu_micros(servers)? - before) / jobs as f64,
     };
     Ok((cost, results))
 }

@@ -1,17 +1,17 @@
-//! A queue on Redis: a list of jobs, and a sorted set of those that workers have, by the time at which others get them.
+//! A job queue on Redis: a list of available jobs, and a sorted set of claimed jobs scored by deadline.
 
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
+use anyhow::{Result, ensure};
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, RedisConnectionInfo, cmd};
 
+use super::client::{Client, VISIBILITY_TIMEOUT};
 use super::process::{self, Server};
-use super::{Client, TIME_LIMIT};
 
 const PROGRAM: &str = "redis-server";
-/// What takes too long goes first. Returns the job and when its time is over.
+/// Claims an expired job, or else the next available one. Returns the job and its new deadline.
 const TAKE: &str = "
     local time = redis.call('TIME')
     local now = time[1] * 1000 + math.floor(time[2] / 1000)
@@ -20,7 +20,7 @@ const TAKE: &str = "
     local over = string.format('%d', now + ARGV[1])
     redis.call('ZADD', KEYS[2], over, job)
     return {job, over}";
-/// Whoever has a job has it with another time than those before.
+/// The deadline identifies the claim, because each claim of a job has a later one.
 const FINISH: &str = "
     if redis.call('ZSCORE', KEYS[1], ARGV[1]) ~= ARGV[2] then return 0 end
     return redis.call('ZREM', KEYS[1], ARGV[1])";
@@ -31,7 +31,7 @@ pub fn version() -> Result<String> {
     Ok(format!("Redis {}", version.unwrap_or_default()))
 }
 
-/// With everything on disk before it is answered.
+/// Starts a server that syncs every write before it replies.
 pub async fn start() -> Result<Server> {
     let directory = tempfile::tempdir()?;
     let path = directory.path().to_owned();
@@ -47,9 +47,9 @@ pub async fn start() -> Result<Server> {
     .await
 }
 
-/// A connection.
+/// A connection, and the SHA-1 digests of the loaded scripts.
 pub struct Redis {
-    socket: BufReader<TcpStream>,
+    connection: MultiplexedConnection,
     take: String,
     finish: String,
 }
@@ -58,79 +58,56 @@ impl Redis {
     pub async fn open_many(server: &Server, count: usize) -> Result<Vec<Self>> {
         let mut all = Vec::new();
         for _ in 0..count {
-            let mut client = Self {
-                socket: BufReader::new(server.connect().await?),
-                take: String::new(),
-                finish: String::new(),
-            };
-            client.take = client.load(TAKE).await?;
-            client.finish = client.load(FINISH).await?;
-            all.push(client);
+            // An fsync may take longer than the default timeout.
+            let config = AsyncConnectionConfig::new().set_response_timeout(None);
+            let (info, socket) = (RedisConnectionInfo::default(), server.connect().await?);
+            let (mut connection, driver) =
+                MultiplexedConnection::new_with_config(&info, socket, config).await?;
+            tokio::spawn(driver);
+            let take = cmd("SCRIPT")
+                .arg("LOAD")
+                .arg(TAKE)
+                .query_async(&mut connection)
+                .await?;
+            let finish = cmd("SCRIPT")
+                .arg("LOAD")
+                .arg(FINISH)
+                .query_async(&mut connection)
+                .await?;
+            all.push(Self {
+                connection,
+                take,
+                finish,
+            });
         }
         Ok(all)
-    }
-
-    async fn load(&mut self, script: &str) -> Result<String> {
-        let name = self.call(&["SCRIPT", "LOAD", script]).await?.pop();
-        name.context("a script has no name")
-    }
-
-    /// Whatever the answer holds, one after the other.
-    async fn call(&mut self, words: &[&str]) -> Result<Vec<String>> {
-        let mut request = format!("*{}\r\n", words.len());
-        for word in words {
-            request += &format!("${}\r\n{word}\r\n", word.len());
-        }
-        self.socket.write_all(request.as_bytes()).await?;
-        let (mut values, mut left) = (Vec::new(), 1);
-        while left > 0 {
-            left -= 1;
-            let mut line = String::new();
-            self.socket.read_line(&mut line).await?;
-            let line = line.trim_end();
-            let (kind, rest) = line.split_at_checked(1).context("Redis hung up")?;
-            match kind {
-                "*" => left += rest.parse::<usize>()?,
-                "$" => {
-                    let mut value = vec![0; rest.parse::<usize>()? + 2];
-                    self.socket.read_exact(&mut value).await?;
-                    value.truncate(value.len() - 2);
-                    values.push(String::from_utf8(value)?);
-                }
-                "-" => bail!("Redis refused {}: {rest}", words[0]),
-                _ => values.push(rest.to_owned()),
-            }
-        }
-        Ok(values)
     }
 }
 
 impl Client for Redis {
-    /// Its content, and when its time is over.
+    /// Payload and deadline.
     type Job = [String; 2];
 
     async fn add(&mut self, content: &str) -> Result<()> {
-        self.call(&["RPUSH", "jobs", content]).await?;
-        Ok(())
+        let mut push = cmd("RPUSH");
+        push.arg("jobs").arg(content);
+        Ok(push.exec_async(&mut self.connection).await?)
     }
 
     async fn take(&mut self) -> Result<Option<(String, Self::Job)>> {
-        let (script, limit) = (self.take.clone(), TIME_LIMIT.as_millis().to_string());
-        let taken = self
-            .call(&["EVALSHA", &script, "2", "jobs", "taken", &limit])
-            .await?;
+        let timeout = VISIBILITY_TIMEOUT.as_millis().to_string();
+        let mut take = cmd("EVALSHA");
+        take.arg(&[self.take.as_str(), "2", "jobs", "taken", &timeout]);
+        let taken: Vec<String> = take.query_async(&mut self.connection).await?;
         let taken = <[String; 2]>::try_from(taken).ok();
         Ok(taken.map(|job| (job[0].clone(), job)))
     }
 
-    async fn finish(&mut self, [content, over]: Self::Job) -> Result<()> {
-        let script = self.finish.clone();
-        let finished = self
-            .call(&["EVALSHA", &script, "1", "taken", &content, &over])
-            .await?;
-        match finished[..] == ["1"] {
-            true => Ok(()),
-            false => bail!("another worker has the job {content}"),
-        }
+    async fn finish(&mut self, [content, deadline]: Self::Job) -> Result<()> {
+        let mut finish = cmd("EVALSHA");
+        finish.arg(&[self.finish.as_str(), "1", "taken", &content, &deadline]);
+        let removed: u64 = finish.query_async(&mut self.connection).await?;
+        ensure!(removed == 1, "another worker has the job {content}");
+        Ok(())
     }
 }

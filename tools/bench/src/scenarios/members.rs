@@ -1,4 +1,4 @@
-//! What members cost that nobody asks anything, and what becomes of clients and data when members go, come back or are new.
+//! Member scenarios: idle CPU, memory and disk footprint, restart, snapshot, catch-up and leader failover.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,40 +9,37 @@ use baton_proto::etcdserverpb as pb;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use super::requests::{self, Client, Crowd, Kind, Shared};
-use crate::generator::{Figure, Figures};
+use super::requests::{self, Concurrency, Kind, Workload};
 use crate::grpc::Connection;
-use crate::target::Side;
+use crate::metric::{Metric, Metrics};
+use crate::target::Target;
+use crate::{rpc, usage};
 
-/// Clients are served if this is all that they have waited, on a machine that does much else, too.
+/// Service counts as restored if the last put succeeded this recently, even on a busy machine.
 const SERVED_WITHIN: Duration = Duration::from_millis(300);
-const MIB: f64 = (1 << 20) as f64;
 
-/// Processor time without any client.
-///
-/// # Errors
-/// If a member is gone.
-pub async fn idle(side: &Side, time: Duration) -> Result<Figures> {
-    let before = side.exact_cpu_micros()?;
+/// Measures CPU time without clients.
+pub async fn idle(target: &Target, time: Duration) -> Result<Metrics> {
+    let before = usage::precise_cpu_micros(&target.pids())?;
     let started = Instant::now();
     tokio::time::sleep(time).await;
-    let used = side.exact_cpu_micros()? - before;
+    let used = usage::precise_cpu_micros(&target.pids())? - before;
     let millis = used / 1000.0 / started.elapsed().as_secs_f64();
-    Ok(vec![(Figure::IdleMillis, millis)])
+    Ok(vec![(Metric::IdleMillis, millis)])
 }
 
-/// Memory after so many puts to few keys: what history, logs and caches take.
-///
-/// # Errors
-/// If a server refuses.
-pub async fn memory_after_puts(side: &Side, puts: usize, crowd: Crowd) -> Result<Figures> {
-    let shared = Shared::open(side, crowd).await?;
+/// Measures the memory that history, logs and caches take after many puts to few keys.
+pub async fn memory_after_puts(
+    target: &Target,
+    puts: usize,
+    concurrency: Concurrency,
+) -> Result<Metrics> {
+    let workload = Workload::open(target, Kind::Put, concurrency).await?;
     let mut clients = JoinSet::new();
-    for number in 0..crowd.clients {
-        let mut client = Client::new(Kind::Put, number, crowd.clients, shared.clone());
+    for mut client in workload.clients() {
         clients.spawn(async move {
-            for _ in 0..puts / crowd.clients {
-                client.act().await?;
+            for _ in 0..puts / concurrency.clients {
+                client.step().await?;
             }
             anyhow::Ok(())
         });
@@ -50,19 +47,16 @@ pub async fn memory_after_puts(side: &Side, puts: usize, crowd: Crowd) -> Result
     while let Some(ended) = clients.join_next().await {
         ended??;
     }
-    let memory = side.usage()?.resident_bytes as f64 / MIB;
-    Ok(vec![(Figure::MemoryMib, memory)])
+    let memory = target.usage()?.resident_mib();
+    Ok(vec![(Metric::MemoryMib, memory)])
 }
 
-/// One member with many keys: its memory and disk, its next start, and how long a second, empty member takes to get them all.
-///
-/// # Errors
-/// If a server refuses or does not start.
-pub async fn many_keys(side: &mut Side, keys: u64) -> Result<Figures> {
-    // Servers keep the last entries of their logs in memory, and read them at a start: so these have to be of a usual size.
-    requests::fill(side, "many", keys, 10).await?;
-    let memory = side.usage()?.resident_bytes as f64 / MIB;
-    let cluster = &mut side.cluster;
+/// Fills one member with `keys` keys, then measures its footprint, a restart, a snapshot and the catch-up of a new member.
+pub async fn many_keys(target: &mut Target, keys: u64) -> Result<Metrics> {
+    // Small transactions, because servers cache the tail of the Raft log and replay it at startup.
+    requests::fill(target, "many", keys, 10).await?;
+    let memory = target.usage()?.resident_mib();
+    let cluster = &mut target.cluster;
     let member = &mut cluster.members[0];
     member.terminate().await?;
     let disk = disk_bytes(&member.data_directory())? as f64 / keys as f64;
@@ -70,19 +64,19 @@ pub async fn many_keys(side: &mut Side, keys: u64) -> Result<Figures> {
     member.start()?;
     cluster.ready().await?;
     let start = started.elapsed().as_secs_f64();
-    let restarted_memory = side.usage()?.resident_bytes as f64 / MIB;
+    let restarted_memory = target.usage()?.resident_mib();
 
-    let urls = side.urls();
+    let urls = target.urls();
     let backup = back_up(&urls[0]).await?;
-    let backup_memory = side.usage()?.resident_bytes as f64 / MIB;
-    let cluster = &mut side.cluster;
+    let backup_memory = target.usage()?.resident_mib();
+    let cluster = &mut target.cluster;
     let added = cluster.another();
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec![added.peer_url()],
         is_learner: false,
     };
     let connection = Connection::open(&urls[0]).await?;
-    let all = requests::revision(&connection).await?;
+    let all = local_revision(&connection).await?;
     let _: pb::MemberAddResponse = connection
         .call("/etcdserverpb.Cluster/MemberAdd", &add)
         .await?;
@@ -99,23 +93,23 @@ pub async fn many_keys(side: &mut Side, keys: u64) -> Result<Figures> {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     Ok(vec![
-        (Figure::MemoryMib, memory),
-        (Figure::RestartedMemoryMib, restarted_memory),
-        (Figure::DiskBytes, disk),
-        (Figure::StartSeconds, start),
-        (Figure::BackupSeconds, backup.as_secs_f64()),
-        (Figure::BackupMemoryMib, backup_memory),
-        (Figure::CatchUpSeconds, started.elapsed().as_secs_f64()),
+        (Metric::MemoryMib, memory),
+        (Metric::RestartedMemoryMib, restarted_memory),
+        (Metric::DiskBytes, disk),
+        (Metric::StartSeconds, start),
+        (Metric::BackupSeconds, backup.as_secs_f64()),
+        (Metric::BackupMemoryMib, backup_memory),
+        (Metric::CatchUpSeconds, started.elapsed().as_secs_f64()),
     ])
 }
 
-/// How long a snapshot takes to arrive.
+/// Times the download of a snapshot.
 async fn back_up(url: &str) -> Result<Duration> {
     let connection = Connection::open(url).await?;
     let started = Instant::now();
     let request = pb::SnapshotRequest::default();
     let snapshot = connection
-        .ask("/etcdserverpb.Maintenance/Snapshot", &request)
+        .server_stream("/etcdserverpb.Maintenance/Snapshot", &request)
         .await?;
     loop {
         let piece: pb::SnapshotResponse = snapshot.next().await?;
@@ -125,15 +119,26 @@ async fn back_up(url: &str) -> Result<Duration> {
     }
 }
 
-/// 0 if it does not answer.
+/// Returns the revision that one member has applied.
+async fn local_revision(connection: &Connection) -> Result<i64> {
+    let get = pb::RangeRequest {
+        key: "any".into(),
+        serializable: true,
+        ..pb::RangeRequest::default()
+    };
+    let response: pb::RangeResponse = connection.call(rpc::RANGE, &get).await?;
+    rpc::revision(response.header)
+}
+
+/// Returns 0 while the member does not respond.
 async fn revision_at(url: &str) -> i64 {
     let Ok(connection) = Connection::open(url).await else {
         return 0;
     };
-    requests::revision(&connection).await.unwrap_or(0)
+    local_revision(&connection).await.unwrap_or(0)
 }
 
-/// What the files of a directory take on the disk.
+/// Returns the allocated size of a directory tree.
 fn disk_bytes(directory: &Path) -> Result<u64> {
     use std::os::unix::fs::MetadataExt;
     let mut sum = 0;
@@ -149,37 +154,34 @@ fn disk_bytes(directory: &Path) -> Result<u64> {
     Ok(sum)
 }
 
-/// How the leader goes.
+/// How the leader is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
+pub enum Shutdown {
     Killed,
     /// With SIGTERM.
-    Asked,
+    Graceful,
 }
 
-/// The longest time in which no member answers a put, when the leader goes. It is started again afterwards.
-///
-/// # Errors
-/// If there is no leader, or nobody serves half a minute later.
-pub async fn outage(side: &mut Side, exit: Exit) -> Result<Figures> {
-    let leader = side.cluster.leader().await?;
-    let mut urls = side.urls();
+/// Stops the leader and measures the longest gap between successful puts. Restarts the member afterwards.
+pub async fn outage(target: &mut Target, shutdown: Shutdown) -> Result<Metrics> {
+    let leader = target.cluster.leader().await?;
+    let mut urls = target.urls();
     urls.remove(leader);
     let connections = Connection::open_many(&urls, urls.len()).await?;
     let answered = Arc::new(Mutex::new(vec![Instant::now()]));
     let puts = tokio::spawn(put_steadily(connections, answered.clone()));
     tokio::time::sleep(Duration::from_millis(500)).await;
     let gone = Instant::now();
-    let member = &mut side.cluster.members[leader];
-    match exit {
-        Exit::Killed => member.kill(),
-        Exit::Asked => drop(member.terminate().await?),
+    let member = &mut target.cluster.members[leader];
+    match shutdown {
+        Shutdown::Killed => member.kill(),
+        Shutdown::Graceful => drop(member.terminate().await?),
     }
     loop {
         tokio::time::sleep(Duration::from_millis(100)).await;
         let last = answered.lock().last().copied();
         let is_served = last.is_some_and(|last| last > gone && last.elapsed() < SERVED_WITHIN);
-        // Long enough for an election that the others begin late.
+        // Wait long enough to include a late election.
         if is_served && gone.elapsed() > Duration::from_secs(2) {
             break;
         }
@@ -188,22 +190,27 @@ pub async fn outage(side: &mut Side, exit: Exit) -> Result<Figures> {
         }
     }
     puts.abort();
-    side.cluster.members[leader].start()?;
-    side.cluster.ready().await?;
+    target.cluster.members[leader].start()?;
+    target.cluster.ready().await?;
     let mut answered = std::mem::take(&mut *answered.lock());
     answered.sort_unstable();
     let gaps = answered.windows(2).map(|pair| pair[1] - pair[0]);
     let longest = gaps.max().context("no put was answered")?;
-    Ok(vec![(Figure::OutageMillis, longest.as_secs_f64() * 1000.0)])
+    Ok(vec![(Metric::OutageMillis, longest.as_secs_f64() * 1000.0)])
 }
 
-/// A put every few milliseconds, through each member in turn, whether or not those before were answered.
+/// Sends a put every 5 ms, round-robin and open loop, and records when each succeeds.
 async fn put_steadily(connections: Vec<Connection>, answered: Arc<Mutex<Vec<Instant>>>) {
     let mut calls = JoinSet::new();
     for connection in connections.iter().cycle() {
         let (connection, answered) = (connection.clone(), answered.clone());
         calls.spawn(async move {
-            if requests::put_once(&connection, "alive").await.is_ok() {
+            let put = requests::put_request("alive".into(), 0);
+            if connection
+                .call::<pb::PutResponse>(rpc::PUT, &put)
+                .await
+                .is_ok()
+            {
                 answered.lock().push(Instant::now());
             }
         });

@@ -1,10 +1,10 @@
-//! Clients that read and write keys, and check what they are told.
+//! Key-value workloads, closed loop or at a fixed rate, whose clients verify every response.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use pb::compare::{CompareResult, CompareTarget, TargetUnion};
@@ -13,76 +13,139 @@ use pb::response_op::Response;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use super::leases;
-use crate::generator::{Figures, Measured, Meter};
+use crate::generator::{Generator, Recorder, Sample};
 use crate::grpc::Connection;
-use crate::target::Side;
+use crate::metric::Metrics;
+use crate::rpc::{self, DELETE, PUT, RANGE, TXN, Transport, Watch};
+use crate::target::Target;
 
-pub const PUT: &str = "/etcdserverpb.KV/Put";
-const RANGE: &str = "/etcdserverpb.KV/Range";
-const DELETE: &str = "/etcdserverpb.KV/DeleteRange";
-const TXN: &str = "/etcdserverpb.KV/Txn";
-
-/// Keys that are there before anything is measured.
+/// Keys that are written before any scenario runs.
 pub const KEYS: u64 = 10_000;
-const VALUE: usize = 256;
-/// Keys of a range.
-const RANGE_KEYS: u64 = 1_000;
-/// Keys that are there to be deleted, until more are put.
+const VALUE_BYTES: usize = 256;
+/// Keys per range request.
+pub const RANGE_KEYS: u64 = 1_000;
+/// Keys written before each batch of deletes.
 const DELETED: u64 = 64_000;
-/// Operations of a transaction, at most, unless a server is told otherwise.
+/// The servers' default limit on operations per transaction.
 pub const TXN_OPS: u64 = 128;
 
-/// What is asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The operation that clients repeat.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
+    /// Puts.
     Put,
+    /// Linearizable reads of one key.
     Get,
+    /// Serializable reads of one key.
     GetSerializable,
-    /// Nine linearizable reads to one put.
+    /// One put to three linearizable reads.
     Mixed,
+    /// Puts, each followed by its event on a watch.
+    PutWatched,
+    #[value(skip)]
     Range,
+    #[value(skip)]
     Delete,
-    /// Adds one to a number that all clients add to.
+    /// Increments one shared key by compare-and-swap.
+    #[value(skip)]
     Add,
 }
 
-/// Clients and the connections they share.
+/// Number of clients, and of the connections that they share.
 #[derive(Clone, Copy)]
-pub struct Crowd {
+pub struct Concurrency {
     pub clients: usize,
     pub connections: usize,
 }
 
-fn key(prefix: &str, number: u64) -> Bytes {
+/// The parameters and shared state of one round's clients.
+pub struct Workload {
+    pub kind: Kind,
+    pub clients: usize,
+    pub connections: Vec<Transport>,
+    pub keys: u64,
+    pub value_bytes: usize,
+    /// Every n-th operation of [`Kind::Mixed`] is a put.
+    pub put_every: u64,
+    pub mode: Mode,
+}
+
+/// How much clients assume about the cluster.
+pub enum Mode {
+    /// The cluster is healthy and its keys are prefilled. Clients use the connections round-robin, as etcd's do, and any
+    /// error or wrong response fails the round.
+    Verified {
+        /// Highest revision that any client has seen of each key. A later linearizable read must not be older.
+        newest: Vec<AtomicI64>,
+    },
+    /// The cluster may hold anything and its members may fail. Each client keeps its connection and counts errors.
+    Unverified,
+}
+
+impl Workload {
+    /// Connects a verified workload to `target`.
+    pub async fn open(target: &Target, kind: Kind, concurrency: Concurrency) -> Result<Arc<Self>> {
+        let connections = Connection::open_many(&target.urls(), concurrency.connections).await?;
+        Ok(Arc::new(Self {
+            kind,
+            clients: concurrency.clients,
+            connections: connections.into_iter().map(Transport::Minimal).collect(),
+            keys: KEYS,
+            value_bytes: VALUE_BYTES,
+            put_every: 10,
+            mode: Mode::Verified {
+                newest: (0..KEYS).map(|_| AtomicI64::default()).collect(),
+            },
+        }))
+    }
+
+    pub fn clients(self: &Arc<Self>) -> impl Iterator<Item = Client> {
+        (0..self.clients).map(|number| Client {
+            workload: self.clone(),
+            number,
+            turn: 0,
+            random: (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            revision: 0,
+            sum: (0, 0),
+            watch: None,
+        })
+    }
+
+    /// Starts closed-loop clients, which send a request as soon as the previous one completes.
+    pub fn start(self: &Arc<Self>, servers: Vec<u32>) -> Result<Generator> {
+        let mut generator = Generator::new(servers)?;
+        for client in self.clients() {
+            generator.spawn(|recorder| client.run(recorder));
+        }
+        Ok(generator)
+    }
+}
+
+pub fn key(prefix: &str, number: u64) -> Bytes {
     format!("{prefix}/{number:012}").into()
 }
 
-/// Begins with its key, so that readers know whose it is.
-fn value(key: &[u8]) -> Bytes {
+/// Returns a put whose value starts with its key, so that readers can verify it.
+pub fn put_request(key: Bytes, value_bytes: usize) -> pb::PutRequest {
     let mut value = key.to_vec();
-    value.resize(VALUE, b'v');
-    value.into()
+    value.resize(value_bytes, b'v');
+    pb::PutRequest {
+        key,
+        value: value.into(),
+        ..pb::PutRequest::default()
+    }
 }
 
-/// Puts so many keys, `at_once` in each transaction.
-///
-/// # Errors
-/// If a server refuses.
-pub async fn fill(side: &Side, prefix: &'static str, count: u64, at_once: u64) -> Result<()> {
-    let connections = Connection::open_many(&side.urls(), 8).await?;
+/// Writes `count` keys, `batch` per transaction.
+pub async fn fill(target: &Target, prefix: &'static str, count: u64, batch: u64) -> Result<()> {
+    let connections = Connection::open_many(&target.urls(), 8).await?;
     let mut tasks = JoinSet::new();
     for (worker, connection) in connections.into_iter().enumerate() {
         tasks.spawn(async move {
-            let mut from = worker as u64 * at_once;
+            let mut from = worker as u64 * batch;
             while from < count {
-                let puts = (from..count.min(from + at_once)).map(|number| {
-                    let key = key(prefix, number);
-                    Request::RequestPut(pb::PutRequest {
-                        value: value(&key),
-                        key,
-                        ..pb::PutRequest::default()
-                    })
+                let puts = (from..count.min(from + batch)).map(|number| {
+                    Request::RequestPut(put_request(key(prefix, number), VALUE_BYTES))
                 });
                 let txn = pb::TxnRequest {
                     success: puts
@@ -90,9 +153,12 @@ pub async fn fill(side: &Side, prefix: &'static str, count: u64, at_once: u64) -
                         .collect(),
                     ..pb::TxnRequest::default()
                 };
-                let answer: pb::TxnResponse = connection.call(TXN, &txn).await?;
-                ensure!(answer.succeeded, "a transaction without conditions failed");
-                from += 8 * at_once;
+                let response: pb::TxnResponse = connection.call(TXN, &txn).await?;
+                ensure!(
+                    response.succeeded,
+                    "a transaction without conditions failed"
+                );
+                from += 8 * batch;
             }
             anyhow::Ok(())
         });
@@ -103,232 +169,153 @@ pub async fn fill(side: &Side, prefix: &'static str, count: u64, at_once: u64) -
     Ok(())
 }
 
-/// Puts a key.
-///
-/// # Errors
-/// If the server refuses or is gone.
-pub async fn put_once(connection: &Connection, key: &'static str) -> Result<()> {
-    let put = pb::PutRequest {
-        key: key.into(),
-        ..pb::PutRequest::default()
-    };
-    let _: pb::PutResponse = connection.call(PUT, &put).await?;
-    Ok(())
-}
-
-/// The revision that this member itself is at.
-///
-/// # Errors
-/// If the server refuses or is gone.
-pub async fn revision(connection: &Connection) -> Result<i64> {
-    let get = pb::RangeRequest {
-        key: "any".into(),
-        serializable: true,
-        ..pb::RangeRequest::default()
-    };
-    let answer: pb::RangeResponse = connection.call(RANGE, &get).await?;
-    Ok(answer.header.map_or(0, |header| header.revision))
-}
-
-/// Has clients do one thing after another.
-///
-/// # Errors
-/// If a server refuses, or an answer is wrong.
-pub async fn closed_loop(side: &Side, kind: Kind, crowd: Crowd, time: Duration) -> Result<Figures> {
-    if matches!(kind, Kind::Get | Kind::GetSerializable | Kind::Range) {
-        settle(side).await?;
-    }
-    let shared = Shared::open(side, crowd).await?;
-    if kind == Kind::Delete {
-        return deletes(side, crowd, &shared, time).await;
-    }
-    let meter = Arc::new(Meter::default());
-    let clients = start(kind, crowd, &shared, &meter);
-    meter.measure(side, clients, time).await
-}
-
-/// Has clients delete keys. Whenever one has none left, all are put anew, which doesn't count.
-async fn deletes(
-    side: &Side,
-    crowd: Crowd,
-    shared: &Arc<Shared>,
+/// Measures closed-loop clients.
+pub async fn closed_loop(
+    target: &Target,
+    kind: Kind,
+    concurrency: Concurrency,
     time: Duration,
-) -> Result<Figures> {
-    let some = async |time| {
-        fill(side, "delete", DELETED, TXN_OPS).await?;
-        let meter = Arc::new(Meter::default());
-        let mut clients = start(Kind::Delete, crowd, shared, &meter);
-        let measured = meter.stretch(side, &mut clients, time).await?;
-        meter.stop(clients).await?;
-        anyhow::Ok(measured)
+) -> Result<Metrics> {
+    if matches!(kind, Kind::Get | Kind::GetSerializable | Kind::Range) {
+        settle(target).await?;
+    }
+    let workload = Workload::open(target, kind, concurrency).await?;
+    if kind == Kind::Delete {
+        return deletes(target, &workload, time).await;
+    }
+    workload.start(target.pids())?.measure(time).await
+}
+
+/// Measures deletes. When a client runs out of keys, the clock stops while they are written again.
+async fn deletes(target: &Target, workload: &Arc<Workload>, time: Duration) -> Result<Metrics> {
+    let batch = async |time| {
+        fill(target, "delete", DELETED, TXN_OPS).await?;
+        let mut generator = workload.start(target.pids())?;
+        let sample = generator.sample(time).await?;
+        generator.stop().await?;
+        anyhow::Ok(sample)
     };
-    // Everything gets going.
-    some(time / 4).await?;
-    let mut all = Measured::default();
-    while all.time < time {
-        all.add(&some(time - all.time).await?);
+    // Warm-up.
+    batch(time / 4).await?;
+    let mut total = Sample::default();
+    while total.time < time {
+        total.merge(&batch(time - total.time).await?);
     }
-    all.figures()
+    total.metrics()
 }
 
-/// Clients that act until the meter is stopped, or there is nothing left to do.
-fn start(
-    kind: Kind,
-    crowd: Crowd,
-    shared: &Arc<Shared>,
-    meter: &Arc<Meter>,
-) -> JoinSet<Result<()>> {
-    let mut clients = JoinSet::new();
-    for number in 0..crowd.clients {
-        let mut client = Client::new(kind, number, crowd.clients, shared.clone());
-        let meter = meter.clone();
-        clients.spawn(async move {
-            while !meter.is_stopped() {
-                let sent = Instant::now();
-                if !client.act().await? {
-                    break;
-                }
-                meter.done(sent);
-            }
-            Ok(())
-        });
-    }
-    clients
-}
-
-/// Has clients do `rate` things a second, whether or not the servers keep up. Latencies count from when each was due, and
-/// what is unanswered in the end counts, too.
-///
-/// # Errors
-/// As for [`closed_loop`].
+/// Sends `rate` requests per second whether or not the servers keep up. Latency counts from the scheduled time, which
+/// avoids coordinated omission.
 pub async fn open_loop(
-    side: &Side,
+    target: &Target,
     kind: Kind,
-    crowd: Crowd,
+    concurrency: Concurrency,
     rate: u32,
     time: Duration,
-) -> Result<Figures> {
-    let shared = Shared::open(side, crowd).await?;
-    let meter = Arc::new(Meter::default());
-    let mut clients = JoinSet::new();
-    let mut orders = Vec::new();
-    for number in 0..crowd.clients {
-        let mut client = Client::new(kind, number, crowd.clients, shared.clone());
-        let meter = meter.clone();
-        let (order, mut due) = mpsc::unbounded_channel();
-        orders.push(order);
-        clients.spawn(async move {
-            while let Some(due) = due.recv().await {
-                client.act().await?;
-                meter.done(due);
-                if meter.is_stopped() {
+) -> Result<Metrics> {
+    let workload = Workload::open(target, kind, concurrency).await?;
+    let mut generator = Generator::new(target.pids())?;
+    let mut queues = Vec::new();
+    for mut client in workload.clients() {
+        let (queue, mut scheduled) = mpsc::unbounded_channel();
+        queues.push(queue);
+        generator.spawn(|recorder| async move {
+            while let Some(due) = scheduled.recv().await {
+                client.step().await?;
+                recorder.complete(due);
+                if recorder.is_stopped() {
                     break;
                 }
             }
             Ok(())
         });
     }
-    let noting = meter.clone();
-    // A thread sleeps more precisely than a runtime, which counts in milliseconds.
+    let recorder = generator.recorder();
+    // Tokio's timers have millisecond resolution, so a thread does the pacing.
     std::thread::spawn(move || {
-        let began = Instant::now();
-        for (turn, order) in (0..).zip(orders.iter().cycle()) {
-            let due = began + Duration::from_secs(1) * turn / rate;
+        let started = Instant::now();
+        for (turn, queue) in (0..).zip(queues.iter().cycle()) {
+            let due = started + Duration::from_secs(1) * turn / rate;
             std::thread::sleep(due.saturating_duration_since(Instant::now()));
-            noting.due(due);
-            if order.send(due).is_err() {
+            recorder.schedule(due);
+            if queue.send(due).is_err() {
                 break;
             }
         }
     });
-    meter.measure(side, clients, time).await
+    generator.measure(time).await
 }
 
-/// Has the last burst of writes forgotten before reads are measured. Until it has committed something else than keys, etcd
-/// 3.4 copies the whole buffer of that burst for every read.
-async fn settle(side: &Side) -> Result<()> {
-    /// Longer than etcd waits with a commit.
+/// Grants and revokes a lease before reads are measured. Until etcd 3.4 commits something other than keys, it copies the
+/// buffer of its last write burst for every read.
+async fn settle(target: &Target) -> Result<()> {
+    /// Longer than etcd's backend commit interval.
     const COMMITTED: Duration = Duration::from_millis(150);
-    let connection = Connection::open(&side.urls()[0]).await?;
+    let connection = Connection::open(&target.urls()[0]).await?;
     tokio::time::sleep(COMMITTED).await;
-    let lease = leases::grant(&connection).await?;
+    let lease = rpc::grant(&connection, rpc::LONG_TTL).await?;
     tokio::time::sleep(COMMITTED).await;
-    leases::revoke(&connection, lease).await
+    rpc::revoke(&connection, lease).await
 }
 
-/// What the clients of a round share.
-pub struct Shared {
-    connections: Vec<Connection>,
-    /// The last revision of each key that anybody was told of. No linearizable read that begins later may be older.
-    newest: Vec<AtomicI64>,
-}
-
-impl Shared {
-    /// # Errors
-    /// If nobody listens.
-    pub async fn open(side: &Side, crowd: Crowd) -> Result<Arc<Self>> {
-        Ok(Arc::new(Self {
-            connections: Connection::open_many(&side.urls(), crowd.connections).await?,
-            newest: (0..KEYS).map(|_| AtomicI64::default()).collect(),
-        }))
-    }
-}
-
-/// One of many that do the same.
+/// One client of a [`Workload`].
 pub struct Client {
-    kind: Kind,
-    shared: Arc<Shared>,
+    workload: Arc<Workload>,
     number: usize,
-    /// How many clients there are.
-    of: usize,
     turn: u64,
-    /// A walk over the keys, different for each client.
-    place: u64,
-    /// The revision it knows of. No answer may be older.
+    /// State of the linear congruential generator that picks keys.
+    random: u64,
+    /// Highest revision seen in a linearizable response.
     revision: i64,
-    /// The sum that it knows of, and its revision.
+    /// Last known value and revision of the shared counter.
     sum: (u64, i64),
+    /// For [`Kind::PutWatched`].
+    watch: Option<Watch>,
 }
 
 impl Client {
-    /// The client with this number, `of` so many.
-    pub fn new(kind: Kind, number: usize, of: usize, shared: Arc<Shared>) -> Self {
-        Self {
-            kind,
-            shared,
-            number,
-            of,
-            turn: 0,
-            place: (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15),
-            revision: 0,
-            sum: (0, 0),
+    async fn run(mut self, recorder: Arc<Recorder>) -> Result<()> {
+        if self.workload.kind == Kind::PutWatched {
+            // Without a watch, every operation counts as an error.
+            self.watch = self.connection().watch(self.watched_key()).await.ok();
         }
+        while !recorder.is_stopped() {
+            let sent = Instant::now();
+            match self.step().await {
+                Ok(true) => recorder.complete(sent),
+                Ok(false) => break,
+                Err(_) if matches!(self.workload.mode, Mode::Unverified) => recorder.fail().await,
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
-    /// As etcd's clients do: each request goes to the next member.
-    fn connection(&self) -> &Connection {
-        let next = self.number + self.turn as usize;
-        let connections = &self.shared.connections;
-        &connections[next % connections.len()]
+    fn connection(&self) -> &Transport {
+        let index = match self.workload.mode {
+            Mode::Verified { .. } => self.number + self.turn as usize,
+            Mode::Unverified => self.number,
+        };
+        let connections = &self.workload.connections;
+        &connections[index % connections.len()]
     }
 
-    /// Does one thing. `false` if there is nothing left to do.
-    ///
-    /// # Errors
-    /// If a server refuses, or the answer is wrong.
-    pub async fn act(&mut self) -> Result<bool> {
+    /// Performs one operation. Returns `false` if the client has run out of work.
+    pub async fn step(&mut self) -> Result<bool> {
         self.turn += 1;
-        self.place = self
-            .place
+        self.random = self
+            .random
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1_442_695_040_888_963_407);
-        let number = (self.place >> 20) % KEYS;
-        match self.kind {
+        let number = (self.random >> 20) % self.workload.keys;
+        match self.workload.kind {
             Kind::Put => self.put(number).await?,
-            Kind::Get => self.get(number, false).await?,
+            Kind::Mixed if self.turn.is_multiple_of(self.workload.put_every) => {
+                self.put(number).await?
+            }
+            Kind::Get | Kind::Mixed => self.get(number, false).await?,
             Kind::GetSerializable => self.get(number, true).await?,
-            Kind::Mixed if self.turn.is_multiple_of(10) => self.put(number).await?,
-            Kind::Mixed => self.get(number, false).await?,
+            Kind::PutWatched => self.put_watched().await?,
             Kind::Range => self.range(number.min(KEYS - RANGE_KEYS)).await?,
             Kind::Delete => return self.delete().await,
             Kind::Add => self.add().await?,
@@ -336,7 +323,7 @@ impl Client {
         Ok(true)
     }
 
-    /// Every answer of a linearizable request is at least as new as the one before.
+    /// Checks that the revisions of linearizable responses never go back.
     fn advance(&mut self, header: Option<pb::ResponseHeader>) -> Result<()> {
         let revision = header.map_or(0, |header| header.revision);
         ensure!(
@@ -348,23 +335,30 @@ impl Client {
         Ok(())
     }
 
-    fn newest(&self, number: u64) -> &AtomicI64 {
-        &self.shared.newest[number as usize]
+    async fn put(&mut self, number: u64) -> Result<()> {
+        let put = put_request(key("bench", number), self.workload.value_bytes);
+        let response: pb::PutResponse = self.connection().call(PUT, &put).await?;
+        let Mode::Verified { newest } = &self.workload.mode else {
+            return Ok(());
+        };
+        let revision = rpc::revision(response.header)?;
+        ensure!(revision != self.revision, "a put made no revision");
+        newest[number as usize].fetch_max(revision, Ordering::Relaxed);
+        self.advance(response.header)
     }
 
-    async fn put(&mut self, number: u64) -> Result<()> {
-        let key = key("bench", number);
-        let put = pb::PutRequest {
-            value: value(&key),
-            key,
-            ..pb::PutRequest::default()
-        };
-        let answer: pb::PutResponse = self.connection().call(PUT, &put).await?;
-        let before = self.revision;
-        self.advance(answer.header)?;
-        ensure!(self.revision > before, "a put made no revision");
-        self.newest(number)
-            .fetch_max(self.revision, Ordering::Relaxed);
+    fn watched_key(&self) -> Bytes {
+        format!("watched/{}", self.number).into()
+    }
+
+    async fn put_watched(&mut self) -> Result<()> {
+        let put = put_request(self.watched_key(), self.workload.value_bytes);
+        let _: pb::PutResponse = self.connection().call(PUT, &put).await?;
+        self.watch
+            .as_mut()
+            .context("no watch was made")?
+            .next()
+            .await?;
         Ok(())
     }
 
@@ -374,23 +368,30 @@ impl Client {
             serializable,
             ..pb::RangeRequest::default()
         };
-        let newest = self.newest(number).load(Ordering::Relaxed);
-        let answer: pb::RangeResponse = self.connection().call(RANGE, &get).await?;
-        let [found] = &answer.kvs[..] else {
-            anyhow::bail!("{} keys instead of one", answer.kvs.len());
+        let newest = match &self.workload.mode {
+            Mode::Verified { newest } => Some(&newest[number as usize]),
+            Mode::Unverified => None,
+        };
+        let before = newest.map_or(0, |newest| newest.load(Ordering::Relaxed));
+        let response: pb::RangeResponse = self.connection().call(RANGE, &get).await?;
+        let Some(newest) = newest else { return Ok(()) };
+        let [found] = &response.kvs[..] else {
+            anyhow::bail!("{} keys instead of one", response.kvs.len());
         };
         ensure!(
-            found.key == get.key && found.value.len() == VALUE && found.value.starts_with(&get.key),
+            found.key == get.key
+                && found.value.len() == VALUE_BYTES
+                && found.value.starts_with(&get.key),
             "another key's value"
         );
         if !serializable {
             let revision = found.mod_revision;
             ensure!(
-                revision >= newest,
-                "a value of revision {revision} after one of {newest}"
+                revision >= before,
+                "a value of revision {revision} after one of {before}"
             );
-            self.newest(number).fetch_max(revision, Ordering::Relaxed);
-            self.advance(answer.header)?;
+            newest.fetch_max(revision, Ordering::Relaxed);
+            self.advance(response.header)?;
         }
         Ok(())
     }
@@ -401,18 +402,18 @@ impl Client {
             range_end: key("bench", first + RANGE_KEYS),
             ..pb::RangeRequest::default()
         };
-        let answer: pb::RangeResponse = self.connection().call(RANGE, &range).await?;
+        let response: pb::RangeResponse = self.connection().call(RANGE, &range).await?;
         ensure!(
-            answer.kvs.len() as u64 == RANGE_KEYS
-                && answer.kvs.iter().all(|kv| kv.value.starts_with(&kv.key))
-                && answer.kvs.is_sorted_by(|a, b| a.key < b.key),
+            response.kvs.len() as u64 == RANGE_KEYS
+                && response.kvs.iter().all(|kv| kv.value.starts_with(&kv.key))
+                && response.kvs.is_sorted_by(|a, b| a.key < b.key),
             "not the keys that were put"
         );
-        self.advance(answer.header)
+        self.advance(response.header)
     }
 
     async fn delete(&mut self) -> Result<bool> {
-        let number = (self.turn - 1) * self.of as u64 + self.number as u64;
+        let number = (self.turn - 1) * self.workload.clients as u64 + self.number as u64;
         if number >= DELETED {
             return Ok(false);
         }
@@ -420,9 +421,12 @@ impl Client {
             key: key("delete", number),
             ..pb::DeleteRangeRequest::default()
         };
-        let answer: pb::DeleteRangeResponse = self.connection().call(DELETE, &delete).await?;
-        ensure!(answer.deleted == 1, "a key was gone before it was deleted");
-        self.advance(answer.header)?;
+        let response: pb::DeleteRangeResponse = self.connection().call(DELETE, &delete).await?;
+        ensure!(
+            response.deleted == 1,
+            "a key was gone before it was deleted"
+        );
+        self.advance(response.header)?;
         Ok(true)
     }
 
@@ -451,13 +455,17 @@ impl Client {
                 success: vec![pb::RequestOp { request: Some(put) }],
                 failure: vec![pb::RequestOp { request: Some(get) }],
             };
-            let answer: pb::TxnResponse = self.connection().call(TXN, &txn).await?;
-            self.advance(answer.header)?;
-            if answer.succeeded {
+            let response: pb::TxnResponse = self.connection().call(TXN, &txn).await?;
+            self.advance(response.header)?;
+            if response.succeeded {
                 self.sum = (sum + 1, self.revision);
                 return Ok(());
             }
-            let found = answer.responses.into_iter().next().and_then(|r| r.response);
+            let found = response
+                .responses
+                .into_iter()
+                .next()
+                .and_then(|r| r.response);
             let Some(Response::ResponseRange(found)) = found else {
                 anyhow::bail!("no answer to the get of a transaction");
             };
