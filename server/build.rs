@@ -1,5 +1,5 @@
-//! Tells the program which commit it is built from, and how. Of a checkout it only names the file that says so: the one
-//! module that includes it (`built.rs`) is compiled again after a commit, and the library is not.
+//! Build script: records the commit and build settings for `--version`. For a checkout it passes only the reflog's path, so
+//! that a new commit recompiles the binary (`built.rs`) but not the library.
 
 #![allow(clippy::print_stdout, reason = "cargo reads it")]
 
@@ -30,7 +30,7 @@ fn main() {
     );
 }
 
-/// Where git notes each commit that is checked out: the second word of the last line.
+/// Returns the path of HEAD's reflog, whose last line has the current commit as its second word.
 fn log_of_checkout(root: &Path) -> Option<PathBuf> {
     let git = root.join(".git");
     let (directory, stays) = match fs::read_to_string(&git) {
@@ -40,13 +40,13 @@ fn log_of_checkout(root: &Path) -> Option<PathBuf> {
     let log = directory.join("logs/HEAD");
     let is_there = log.is_file();
     if is_there {
-        // Goes with the checkout, whose target directory may serve another one.
+        // Rerun if this checkout disappears, because another one may share the target directory.
         println!("cargo::rerun-if-changed={}", stays.display());
     }
     is_there.then_some(log)
 }
 
-/// What `cargo package` notes.
+/// Returns the commit that `cargo package` recorded.
 fn commit_of_package(package: &Path) -> Option<String> {
     let noted = fs::read_to_string(package.join(".cargo_vcs_info.json")).ok()?;
     let (_, commit) = noted.split_once("\"sha1\": \"")?;

@@ -1,9 +1,8 @@
-//! The commands, and how a command line becomes one.
+//! The command tree: parses the command line, dispatches to a command, and words usage errors like etcdctl.
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
 
-use baton_client::Client;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -15,21 +14,12 @@ use crate::commands::{
     history, kv, latch, lease, lock, maintenance, man, member, mirror, once, queue, rate, run,
     semaphore, service, snapshot, txn, version, watch, why,
 };
+pub use crate::context::Context; // TEMP-ALIAS
 use crate::error::{BAD_ARGUMENTS, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::help;
-use crate::output::{self, Output, complain};
-
-/// What a command works with.
-#[derive(Clone, Debug)]
-pub struct Context {
-    /// The cluster.
-    pub client: Client,
-    /// The flags that every command takes.
-    pub flags: Flags,
-    /// Where answers go.
-    pub output: Output,
-}
+pub use crate::help::is_typo as is_slip; // TEMP-ALIAS
+use crate::output::{self, complain};
 
 /// Command-line client for Baton: locks, leader election, job queues and every etcdctl command.
 #[derive(Debug, Parser)]
@@ -126,7 +116,7 @@ pub async fn run() -> Result<()> {
     let Some(Cli { flags, command }) = parse(arguments)? else {
         return Ok(());
     };
-    // Says what is wrong with the flags before it connects, but not where it needs no connection.
+    // These commands need no connection, so they ignore invalid connection flags.
     match command {
         Command::Completion(completion) => return completion.run(command_tree()),
         Command::Man(man) => return man.run(command_tree()),
@@ -184,7 +174,7 @@ pub async fn run() -> Result<()> {
     }
 }
 
-/// What the client and the recipes have to say.
+/// Enables the debug logs of the client and recipe libraries.
 fn log_to_standard_error() {
     let ours = Targets::new()
         .with_target("baton_client", LevelFilter::DEBUG)
@@ -193,8 +183,8 @@ fn log_to_standard_error() {
     tracing_subscriber::registry().with(lines).with(ours).init();
 }
 
-/// For people alone: scripts know the errors of etcdctl as they are.
-pub fn say_where_help_is(failure: &Failure) {
+/// Points to `--help`, but only on a terminal: scripts match etcdctl's error output exactly.
+pub fn print_usage_hint(failure: &Failure) {
     if failure.code == BAD_ARGUMENTS && std::io::stderr().is_terminal() {
         let arguments: Vec<OsString> = std::env::args_os().collect();
         let path = path(&command_tree(), &arguments);
@@ -207,7 +197,7 @@ pub fn command_tree() -> clap::Command {
     help::with_grouped_commands(flags::as_in_go(Cli::command()))
 }
 
-/// `None` if all that was asked for was help, which is printed.
+/// Returns `None` after printing help.
 fn parse(arguments: Vec<OsString>) -> Result<Option<Cli>> {
     let mut command = command_tree();
     let typed = match command.try_get_matches_from_mut(&arguments) {
@@ -234,7 +224,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Option<Cli>> {
     Ok(Some(cli))
 }
 
-/// Prints help, or says what is wrong with a command line in the words scripts and people know.
+/// Prints help, or converts a clap error to etcdctl's wording.
 fn explain(
     error: &clap::Error,
     command: &clap::Command,
@@ -258,7 +248,7 @@ fn explain(
         ErrorKind::UnknownArgument if name.starts_with("--") => {
             let suggested = context(ContextKind::SuggestedArg);
             let suggested = suggested.split(['[', '=', ' ']).next().unwrap_or_default();
-            format!("unknown flag: {name}{}", meant(suggested))
+            format!("unknown flag: {name}{}", did_you_mean(suggested))
         }
         ErrorKind::UnknownArgument if name.starts_with('-') => {
             let letter = &name[1..];
@@ -277,7 +267,7 @@ fn explain(
         ErrorKind::InvalidSubcommand => {
             let unknown = context(ContextKind::InvalidSubcommand);
             let path = path(command, arguments);
-            // Short names are suggested as well, and help nobody.
+            // clap also suggests short names, which are rarely what was meant.
             let suggested = match error.get(ContextKind::SuggestedSubcommand) {
                 Some(ContextValue::Strings(names)) => names.iter().max_by_key(|name| name.len()),
                 _ => None,
@@ -287,7 +277,7 @@ fn explain(
             let cron = unknown == "cron" && path == command.get_name();
             let cron = cron.then(|| "run --singleton --cron".to_owned());
             let suggested = cron.or(near).or_else(|| suggested.cloned());
-            let suggested = suggested.map_or_else(String::new, |name| meant(&name));
+            let suggested = suggested.map_or_else(String::new, |name| did_you_mean(&name));
             format!("unknown command {unknown:?} for {path:?}{suggested}")
         }
         _ => {
@@ -320,23 +310,18 @@ fn explain(
     )))
 }
 
-/// The command that was meant where two letters changed places, or one is wrong, missing or too many.
+/// Returns the subcommand that is one typo away from `unknown`.
 fn nearest(command: &clap::Command, arguments: &[OsString], unknown: &str) -> Option<String> {
     let mut command = command;
     for argument in arguments.iter().skip(1) {
         command = command.find_subcommand(argument).unwrap_or(command);
     }
     let names = command.get_subcommands().map(clap::Command::get_name);
-    let mut near = names.filter(|name| is_slip(unknown, name));
+    let mut near = names.filter(|name| help::is_typo(unknown, name));
     near.next().map(str::to_owned)
 }
 
-/// Whether `typed` is `name` but for one slip of the finger.
-pub fn is_slip(typed: &str, name: &str) -> bool {
-    typed.len() > 2 && strsim::osa_distance(typed, name) == 1
-}
-
-fn meant(suggested: &str) -> String {
+fn did_you_mean(suggested: &str) -> String {
     if suggested.is_empty() {
         String::new()
     } else {
@@ -344,7 +329,7 @@ fn meant(suggested: &str) -> String {
     }
 }
 
-/// The command a command line means, as far as it names one.
+/// Returns the subcommand path that the arguments name, such as `batonctl lease grant`.
 fn path(command: &clap::Command, arguments: &[OsString]) -> String {
     let mut path = command.get_name().to_owned();
     let mut command = command;
@@ -357,7 +342,7 @@ fn path(command: &clap::Command, arguments: &[OsString]) -> String {
     path
 }
 
-/// Prints the flags that every command takes, those too that help leaves out.
+/// Prints all global flags, including those hidden from `--help`.
 fn options() -> Result<()> {
     let mut command = command_tree()
         .mut_args(|arg| arg.hide(false))

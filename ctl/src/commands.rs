@@ -1,4 +1,4 @@
-//! One module per group of commands: what it takes, and what it does with it.
+//! One module per command group, with its arguments and implementation, plus shared argument parsers.
 
 pub mod alarm;
 pub mod auth;
@@ -37,8 +37,6 @@ pub mod version;
 pub mod watch;
 pub mod why;
 
-pub use fence::OTHER_KEYS;
-
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 
@@ -47,24 +45,23 @@ use bytes::Bytes;
 use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
 
-/// An argument's bytes, which need not be text.
+/// Returns the bytes of an argument, which need not be UTF-8.
 fn bytes(argument: &OsStr) -> Bytes {
     Bytes::copy_from_slice(argument.as_bytes())
 }
 
-/// An argument made of bytes.
 fn argument(bytes: Vec<u8>) -> OsString {
     OsString::from_vec(bytes)
 }
 
-/// An argument that has to be text.
+/// Returns an argument that must be UTF-8.
 fn text(argument: &OsStr) -> Result<&str> {
     argument.to_str().ok_or_else(|| {
         Failure::arguments(format!("{} is not UTF-8", go::quote(argument.as_bytes())))
     })
 }
 
-/// The start of a range: the wire has no empty key.
+/// Replaces an empty range start with `\0`, because the API rejects empty keys.
 fn range_start(key: Bytes) -> Bytes {
     if key.is_empty() {
         Bytes::from_static(b"\0")
@@ -73,7 +70,7 @@ fn range_start(key: Bytes) -> Bytes {
     }
 }
 
-/// Whether reads may come from what one member has applied.
+/// Parses `--consistency`.
 fn is_serializable(consistency: &str) -> Result<bool> {
     match consistency {
         "s" => Ok(true),
@@ -85,17 +82,14 @@ fn is_serializable(consistency: &str) -> Result<bool> {
     }
 }
 
-/// A lease's id, in hexadecimal.
+/// Parses a hexadecimal lease ID.
 fn lease_id(argument: &OsStr) -> Result<i64> {
     go::parse_int(text(argument)?, 16).map_err(|error| {
         Failure::arguments(format!("bad lease ID arg ({error}), expecting ID in Hex"))
     })
 }
 
-/// Words of a line: plain, in single quotes, or in double quotes with escapes.
-///
-/// # Errors
-/// If a word in double quotes has an escape that is none.
+/// Splits a line into plain, single-quoted and double-quoted words. Fails on an invalid escape in double quotes.
 fn words(line: &str) -> std::result::Result<Vec<OsString>, String> {
     let mut words = Vec::new();
     let mut rest = line.trim_start();
@@ -111,7 +105,7 @@ fn words(line: &str) -> std::result::Result<Vec<OsString>, String> {
                 words.push(word.into());
                 rest = after;
             }
-            // A quote that nothing closes is no word.
+            // Skip an unmatched quote.
             '"' | '\'' => rest = &rest[1..],
             _ => {
                 let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
@@ -124,7 +118,7 @@ fn words(line: &str) -> std::result::Result<Vec<OsString>, String> {
     Ok(words)
 }
 
-/// Where the double quote that opens `text` is closed.
+/// Returns the offset of the double quote that closes the one at the start of `text`.
 fn closing_quote(text: &str) -> Option<usize> {
     let mut escaped = false;
     for (at, byte) in text.bytes().enumerate().skip(1) {

@@ -1,25 +1,25 @@
-//! How a command fails: a text for people on standard error, and an exit code for scripts.
+//! The error type of all commands: a message for standard error and an exit code, both compatible with etcdctl.
 
 use tonic::{Code, Status};
 
-/// Any failure.
+/// General error.
 pub const ERROR: u8 = 1;
 /// No connection, or a lease command that was refused.
 pub const BAD_CONNECTION: u8 = 2;
-/// A transaction or a watch that cannot be read.
+/// Malformed input to `txn` or `watch`.
 pub const INVALID_INPUT: u8 = 3;
-/// A flag is known, its value is not.
+/// Unsupported value of a flag.
 pub const BAD_FEATURE: u8 = 4;
-/// A watch or a transfer ended before its time.
+/// A watch or a transfer was interrupted.
 pub const INTERRUPTED: u8 = 5;
-/// A lock, a lead or a job was not obtained.
+/// A lock, leadership or job was not acquired.
 pub const NOT_OBTAINED: u8 = 75;
-/// A lock, a lead or a job was lost, or a fenced write came too late.
+/// A lock, leadership or job was lost, or a fenced write was rejected.
 pub const LOST: u8 = 76;
-/// Arguments that make no sense.
+/// Invalid arguments.
 pub const BAD_ARGUMENTS: u8 = 128;
 
-/// What [`std::result::Result`] is here.
+/// The result of a command.
 pub type Result<T> = std::result::Result<T, Failure>;
 
 /// Why a command failed.
@@ -27,14 +27,13 @@ pub type Result<T> = std::result::Result<T, Failure>;
 pub struct Failure {
     /// The exit code.
     pub code: u8,
-    /// What is printed behind `Error: `; nothing is printed if it is empty.
+    /// The message after `Error: `. Nothing is printed if it is empty.
     pub text: String,
-    /// The cluster did not answer, or a session ended meanwhile: trying again may help.
+    /// Whether the error is transient: the cluster was unavailable or the session expired.
     pub is_passing: bool,
 }
 
 impl Failure {
-    /// With this exit code and text.
     pub fn new(code: u8, text: impl Into<String>) -> Self {
         Self {
             code,
@@ -43,22 +42,22 @@ impl Failure {
         }
     }
 
-    /// Any failure.
+    /// Returns a general error.
     pub fn error(text: impl Into<String>) -> Self {
         Self::new(ERROR, text)
     }
 
-    /// Arguments that make no sense.
+    /// Returns a usage error.
     pub fn arguments(text: impl Into<String>) -> Self {
         Self::new(BAD_ARGUMENTS, text)
     }
 
-    /// An exit code alone: all was said already.
+    /// Returns an exit code without a message.
     pub fn silent(code: u8) -> Self {
         Self::new(code, "")
     }
 
-    /// With what failed in front, as `what (why)`. Advice, which begins with the second line, stays behind.
+    /// Rewrites the first line as `what (message)`. Later lines hold advice and stay as they are.
     #[must_use]
     pub fn about(mut self, what: &str) -> Self {
         let end = self.text.find('\n').unwrap_or(self.text.len());
@@ -67,14 +66,14 @@ impl Failure {
         self
     }
 
-    /// One that trying again may help against.
+    /// Marks the error as transient.
     #[must_use]
     pub fn passing(mut self) -> Self {
         self.is_passing = true;
         self
     }
 
-    /// With another exit code.
+    /// Replaces the exit code.
     #[must_use]
     pub fn with_code(mut self, code: u8) -> Self {
         self.code = code;
@@ -93,7 +92,7 @@ impl From<baton_client::Error> for Failure {
         use baton_client::Error::{Refused, Unavailable, Unknown};
         match error {
             Refused(refusal) => {
-                // Without a token there is no connection.
+                // etcdctl reports a failed login as a connection error.
                 let is_login = refusal.message
                     == "etcdserver: authentication failed, invalid user ID or password";
                 let failure = Self::from(Status::new(refusal.code, refusal.message));
@@ -104,7 +103,7 @@ impl From<baton_client::Error> for Failure {
             }
             Unavailable { waited, last } => Self::error(format!(
                 "context deadline exceeded: no endpoint could be reached within {}: {last}\n{}",
-                crate::go::duration(crate::supervisor::rounded(waited)),
+                crate::go::duration(crate::go::rounded(waited)),
                 if last.contains("etcdserver: no leader") {
                     START_MAJORITY
                 } else if last.contains("client certificate") {
@@ -156,7 +155,7 @@ impl From<std::io::Error> for Failure {
     }
 }
 
-/// A refusal in the words of Go's client: errors of etcd by their text alone, which scripts look for.
+/// Formats a status like etcd's Go client, which prints etcd's own errors without the gRPC prefix.
 pub fn status_text(status: &Status) -> String {
     let text = status.message();
     match status.code() {

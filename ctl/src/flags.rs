@@ -1,4 +1,4 @@
-//! Flags every command takes, and the environment that stands in for them.
+//! Global flags, their environment variables, and the client that they configure.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;

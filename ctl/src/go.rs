@@ -1,24 +1,30 @@
-//! Go's way to read and to write numbers, durations and strings, which scripts around `etcdctl` rely on.
+//! Go's formats and error texts for numbers, durations and quoted strings, which scripts written for etcdctl rely on.
+
+// An explicit path, because a fuzz target includes this file from another crate.
+#[path = "go_syntax.rs"]
+mod syntax;
 
 use std::fmt::Write as _;
+use std::num::IntErrorKind;
 use std::time::Duration;
 
-/// Reads an integer as `strconv.ParseInt` does, and fails in its words.
+use syntax::DurationError;
+
+/// Parses an integer, with the error texts of `strconv.ParseInt`.
 pub fn parse_int(text: &str, base: u32) -> Result<i64, String> {
-    i64::from_str_radix(text, base).map_err(|error| number_error("ParseInt", text, &error))
+    i64::from_str_radix(text, base).map_err(|error| number_error("ParseInt", text, *error.kind()))
 }
 
-/// Reads an integer as `strconv.ParseUint` does, and fails in its words.
+/// Parses an integer, with the error texts of `strconv.ParseUint`.
 pub fn parse_uint(text: &str, base: u32) -> Result<u64, String> {
     let plain = !text.starts_with('+');
     u64::from_str_radix(if plain { text } else { "" }, base)
-        .map_err(|error| number_error("ParseUint", text, &error))
+        .map_err(|error| number_error("ParseUint", text, *error.kind()))
 }
 
-fn number_error(function: &str, text: &str, error: &std::num::ParseIntError) -> String {
-    use std::num::IntErrorKind::{NegOverflow, PosOverflow};
-    let why = match error.kind() {
-        PosOverflow | NegOverflow => "value out of range",
+fn number_error(function: &str, text: &str, kind: IntErrorKind) -> String {
+    let why = match kind {
+        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",
         _ => "invalid syntax",
     };
     format!(
@@ -27,136 +33,72 @@ fn number_error(function: &str, text: &str, error: &std::num::ParseIntError) -> 
     )
 }
 
-/// A number of a flag, which says its base itself: `12`, `0xc`, `0o14`, `014`, `0b1100`.
+/// Parses an integer flag, whose prefix gives the base: `12`, `0xc`, `0o14`, `014`, `0b1100`.
 pub fn int_flag(text: &str) -> Result<i64, String> {
-    let (sign, digits) = match text.strip_prefix(['-', '+']) {
-        Some(digits) => (&text[..1], digits),
-        None => ("", text),
-    };
-    let lower = digits.to_ascii_lowercase();
-    let (base, digits) = match lower.as_bytes() {
-        [b'0', b'x', ..] => (16, &lower[2..]),
-        [b'0', b'o', ..] => (8, &lower[2..]),
-        [b'0', b'b', ..] => (2, &lower[2..]),
-        [b'0', _, ..] => (8, &lower[1..]),
-        _ => return parse_int(text, 10),
-    };
-    let unsigned = !digits.starts_with(['-', '+']);
-    let number = if unsigned {
-        format!("{sign}{digits}")
-    } else {
-        String::new()
-    };
-    i64::from_str_radix(&number, base).map_err(|error| number_error("ParseInt", text, &error))
+    syntax::parse_int(text, 8)
+        .and_then(|number| i64::try_from(number).map_err(|_| IntErrorKind::PosOverflow))
+        .map_err(|kind| number_error("ParseInt", text, kind))
 }
 
-/// A number of bytes or operations of a flag; not negative.
+/// Parses a flag that is a size or a count.
 pub fn size_flag(text: &str) -> Result<usize, String> {
     let number = parse_uint(text, 10)?;
     usize::try_from(number).map_err(|error| error.to_string())
 }
 
-/// Reads a truth value as `strconv.ParseBool` does.
+/// Parses a boolean, with the error text of `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(format!(
-            "strconv.ParseBool: parsing {}: invalid syntax",
-            quote(text.as_bytes())
-        )),
-    }
+    syntax::parse_bool(text)
+        .ok_or_else(|| number_error("ParseBool", text, IntErrorKind::InvalidDigit))
 }
 
-/// Go counts nanoseconds in 63 bits.
-const DURATION_MAX: Duration = Duration::from_nanos(i64::MAX.unsigned_abs());
-
-/// Reads a duration as Go writes it: `5s`, `1m30s`, `250ms`, `1.5h`. Not negative.
+/// Parses a non-negative duration such as `1m30s`, with the error texts of `time.ParseDuration`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let invalid = || format!("time: invalid duration {}", quote(text.as_bytes()));
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    if rest.is_empty() {
-        return Err(invalid());
-    }
-    let mut total = Duration::ZERO;
-    while !rest.is_empty() {
-        let digits = rest
-            .find(|c: char| c != '.' && !c.is_ascii_digit())
-            .ok_or_else(|| format!("time: missing unit in duration {}", quote(text.as_bytes())))?;
-        let number: f64 = rest[..digits].parse().map_err(|_| invalid())?;
-        rest = &rest[digits..];
-        let end = rest
-            .find(|c: char| c == '.' || c.is_ascii_digit())
-            .unwrap_or(rest.len());
-        let seconds = match &rest[..end] {
-            "ns" => 1e-9,
-            "us" | "µs" | "μs" => 1e-6,
-            "ms" => 1e-3,
-            "s" => 1.0,
-            "m" => 60.0,
-            "h" => 3600.0,
-            unit => {
-                return Err(format!(
-                    "time: unknown unit {} in duration {}",
-                    quote(unit.as_bytes()),
-                    quote(text.as_bytes())
-                ));
+    syntax::parse_duration(text).map_err(|error| {
+        let text = quote(text.as_bytes());
+        match error {
+            DurationError::Invalid => format!("time: invalid duration {text}"),
+            DurationError::MissingUnit => format!("time: missing unit in duration {text}"),
+            DurationError::UnknownUnit(unit) => {
+                format!(
+                    "time: unknown unit {} in duration {text}",
+                    quote(unit.as_bytes())
+                )
             }
-        };
-        let part = Duration::try_from_secs_f64(number * seconds).map_err(|_| invalid())?;
-        let sum = total.checked_add(part);
-        total = sum.filter(|sum| *sum <= DURATION_MAX).ok_or_else(invalid)?;
-        rest = &rest[end..];
-    }
-    Ok(total)
+        }
+    })
 }
 
-/// Writes a duration as Go does: `1.059569ms`, `2m0.5s`.
+/// Formats a duration like Go's `Duration.String`: `1.059569ms`, `2m0.5s`.
 pub fn duration(time: Duration) -> String {
-    let nanos = time.as_nanos();
-    let fraction = |unit: u128| {
-        let mut text = (nanos / unit).to_string();
-        let rest = nanos % unit;
-        if rest > 0 {
-            let width = unit.ilog10() as usize;
-            let digits = format!("{rest:0width$}");
-            text = format!("{text}.{}", digits.trim_end_matches('0'));
-        }
-        text
+    const SECOND: u128 = 1_000_000_000;
+    let decimal = |nanos: u128, unit: u128| {
+        let width = unit.ilog10() as usize;
+        let text = format!("{}.{:0width$}", nanos / unit, nanos % unit);
+        text.trim_end_matches('0').trim_end_matches('.').to_owned()
     };
-    match nanos {
+    match time.as_nanos() {
         0 => "0s".to_owned(),
-        1..1_000 => format!("{nanos}ns"),
-        1_000..1_000_000 => format!("{}µs", fraction(1_000)),
-        1_000_000..1_000_000_000 => format!("{}ms", fraction(1_000_000)),
-        _ => {
-            let seconds = time.as_secs();
-            let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
-            let below_a_minute = Duration::new(seconds % 60, time.subsec_nanos());
-            let mut text = String::new();
-            if hours > 0 {
-                let _ = write!(text, "{hours}h");
+        nanos @ 1..1_000 => format!("{nanos}ns"),
+        nanos @ 1_000..1_000_000 => format!("{}µs", decimal(nanos, 1_000)),
+        nanos @ 1_000_000..SECOND => format!("{}ms", decimal(nanos, 1_000_000)),
+        nanos => {
+            let seconds = decimal(nanos % (60 * SECOND), SECOND);
+            match (time.as_secs() / 3600, time.as_secs() / 60 % 60) {
+                (0, 0) => format!("{seconds}s"),
+                (0, minutes) => format!("{minutes}m{seconds}s"),
+                (hours, minutes) => format!("{hours}h{minutes}m{seconds}s"),
             }
-            if seconds >= 60 {
-                let _ = write!(text, "{minutes}m");
-            }
-            let rest = below_a_minute.as_nanos();
-            let (whole, part) = (rest / 1_000_000_000, rest % 1_000_000_000);
-            if part == 0 {
-                let _ = write!(text, "{whole}s");
-            } else {
-                let digits = format!("{part:09}");
-                let _ = write!(text, "{whole}.{}s", digits.trim_end_matches('0'));
-            }
-            text
         }
     }
 }
 
-/// A number of bytes for people: `20 kB`, `2.1 GB`; units of a thousand.
+/// Rounds down to 100 ms, for durations in messages.
+pub fn rounded(time: Duration) -> Duration {
+    Duration::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX) / 100 * 100)
+}
+
+/// Formats a size in SI units: `20 kB`, `2.1 GB`.
 #[expect(
     clippy::cast_precision_loss,
     reason = "two digits are shown, of far more that are right"
@@ -180,7 +122,7 @@ pub fn bytes(count: u64) -> String {
     }
 }
 
-/// Writes bytes as `%q` does: in double quotes, unprintable ones escaped.
+/// Quotes and escapes bytes like Go's `%q`.
 pub fn quote(bytes: &[u8]) -> String {
     let mut quoted = String::with_capacity(bytes.len() + 2);
     quoted.push('"');
@@ -216,15 +158,14 @@ pub fn quote(bytes: &[u8]) -> String {
     quoted
 }
 
-/// Whether Rust prints it as it is in a string, which is what Go prints as well. Behind another letter, so that
-/// marks that combine with one count as printable.
+/// Returns whether `c` needs no escape; Rust and Go agree on this. The leading letter makes combining marks printable.
 fn is_printable(c: char) -> bool {
     let mut text = String::from("a");
     text.push(c);
     c == '\'' || text.escape_debug().skip(1).eq([c])
 }
 
-/// Reads a double-quoted string at the start of `text`; returns its bytes and what follows.
+/// Parses a double-quoted string at the start of `text`. Returns its bytes and the remaining text.
 pub fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
     let mut rest = text.strip_prefix('"')?;
     let mut unquoted = Vec::new();
@@ -237,48 +178,16 @@ pub fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
             '\\' => {
                 let escape = rest.chars().next()?;
                 rest = &rest[escape.len_utf8()..];
+                if let Some(index) = "abfnrtv\\\"".find(escape) {
+                    unquoted.push(b"\x07\x08\x0c\n\r\t\x0b\\\""[index]);
+                    continue;
+                }
                 let digits = match escape {
-                    'a' => {
-                        unquoted.push(0x07);
-                        continue;
-                    }
-                    'b' => {
-                        unquoted.push(0x08);
-                        continue;
-                    }
-                    'f' => {
-                        unquoted.push(0x0c);
-                        continue;
-                    }
-                    'n' => {
-                        unquoted.push(b'\n');
-                        continue;
-                    }
-                    'r' => {
-                        unquoted.push(b'\r');
-                        continue;
-                    }
-                    't' => {
-                        unquoted.push(b'\t');
-                        continue;
-                    }
-                    'v' => {
-                        unquoted.push(0x0b);
-                        continue;
-                    }
-                    '\\' => {
-                        unquoted.push(b'\\');
-                        continue;
-                    }
-                    '"' => {
-                        unquoted.push(b'"');
-                        continue;
-                    }
                     'x' => 2,
                     'u' => 4,
                     'U' => 8,
                     '0'..='7' => {
-                        let octal = text_before(rest, 2)?;
+                        let octal = hex_prefix(rest, 2)?;
                         let value = u32::from_str_radix(&format!("{escape}{octal}"), 8).ok()?;
                         unquoted.push(u8::try_from(value).ok()?);
                         rest = &rest[2..];
@@ -286,7 +195,7 @@ pub fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
                     }
                     _ => return None,
                 };
-                let hex = text_before(rest, digits)?;
+                let hex = hex_prefix(rest, digits)?;
                 let value = u32::from_str_radix(hex, 16).ok()?;
                 rest = &rest[digits..];
                 if digits == 2 {
@@ -301,8 +210,8 @@ pub fn unquote(text: &str) -> Option<(Vec<u8>, &str)> {
     }
 }
 
-/// The first `count` characters, if they are digits of some base.
-fn text_before(text: &str, count: usize) -> Option<&str> {
+/// Returns the first `count` characters if they are all hex digits.
+fn hex_prefix(text: &str, count: usize) -> Option<&str> {
     let digits = text.get(..count)?;
     digits
         .bytes()
@@ -310,7 +219,7 @@ fn text_before(text: &str, count: usize) -> Option<&str> {
         .then_some(digits)
 }
 
-/// What holds of any text and bytes. Tests call it with some inputs, and a target in `tools/fuzz/` with many.
+/// Checks round-trip properties of arbitrary input. Called by a test and by a target in `tools/fuzz/`.
 #[cfg(any(test, fuzzing))]
 pub fn fuzz(input: &[u8]) {
     assert_eq!(unquote(&quote(input)), Some((input.to_vec(), "")));
@@ -319,7 +228,7 @@ pub fn fuzz(input: &[u8]) {
         assert!(read.len() + rest.len() + 2 <= text.len());
     }
     if let Ok(time) = parse_duration(&text) {
-        assert!(time <= DURATION_MAX);
+        assert!(i64::try_from(time.as_nanos()).is_ok());
         assert_eq!(parse_duration(&duration(time)), Ok(time));
     }
     if let Ok(number) = int_flag(&text) {

@@ -58,6 +58,11 @@ pub fn with_grouped_commands(root: Command) -> Command {
     ))
 }
 
+/// Returns whether `typed` differs from `name` by one wrong, missing, extra or transposed letter.
+pub fn is_typo(typed: &str, name: &str) -> bool {
+    typed.len() > 2 && strsim::osa_distance(typed, name) == 1
+}
+
 fn grouped_names() -> impl Iterator<Item = &'static str> {
     GROUPS.iter().flat_map(|(_, names)| names.iter().copied())
 }

@@ -4,6 +4,7 @@
 mod built;
 mod cli;
 mod commands;
+mod context;
 mod error;
 mod flags;
 mod go;
@@ -36,19 +37,19 @@ fn main() -> ExitCode {
     let outcome = match runtime {
         Ok(runtime) => {
             let outcome = runtime.block_on(cli::run());
-            // A thread that reads standard input would hold the process back.
+            // Do not wait for a thread that is blocked on standard input.
             runtime.shutdown_background();
             outcome
         }
         Err(error) => Err(error::Failure::from(error)),
     };
-    output::wait_until_told();
+    output::flush_stderr();
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if !failure.text.is_empty() {
                 output::complain(format_args!("Error: {}", failure.text));
-                cli::say_where_help_is(&failure);
+                cli::print_usage_hint(&failure);
             }
             ExitCode::from(failure.code)
         }

@@ -1,7 +1,6 @@
-//! Answers, and the formats they are printed in.
+//! Output formats (`--write-out`), byte-compatible with etcdctl, and writing to standard output and standard error.
 //!
-//! Each format is one module with one exhaustive `match` over [`Answer`], so that a new answer cannot be forgotten
-//! by a format. The bytes are those of `etcdctl`: scripts read them.
+//! Each format is a module with one exhaustive `match` over [`Reply`], so that no format can miss a new variant.
 
 mod fields;
 mod json;
@@ -17,14 +16,15 @@ use baton_proto::etcdserverpb as pb;
 use baton_snapshot::Summary;
 use prost::Message;
 
+pub use Reply as Answer; // TEMP-ALIAS
 pub use json::{Object, Value};
 
 use crate::error::{BAD_FEATURE, Failure, Result};
 
-/// How answers are printed.
+/// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// For people.
+    /// Human-readable text.
     Simple,
     /// One line, in the shape of Go's structs: numbers are numbers, bytes are base64, zero fields are left out.
     Json,
@@ -32,27 +32,26 @@ pub enum Format {
     Fields,
     /// A drawn table, for members and endpoints only.
     Table,
-    /// The message of the wire.
+    /// The encoded response message.
     Protobuf,
 }
 
 /// The health of one endpoint.
 #[derive(Debug)]
 pub struct Health {
-    /// Where it was asked.
     pub endpoint: String,
-    /// How long it took.
+    /// Latency of the probe.
     pub took: Duration,
     /// Why it is not healthy.
     pub error: Option<String>,
 }
 
-/// What there is to print.
+/// A result to print.
 #[derive(Debug)]
-pub enum Answer<'a> {
-    /// A change whose answer is only that it was made: its header, and the sentence for people.
+pub enum Reply<'a> {
+    /// A change without a result: its response header and a human-readable message.
     Done(Option<&'a pb::ResponseHeader>, String),
-    /// Pairs.
+    /// Key-value pairs.
     Get(&'a pb::RangeResponse),
     /// A pair was written.
     Put(&'a pb::PutResponse),
@@ -66,7 +65,7 @@ pub enum Answer<'a> {
     Grant(&'a pb::LeaseGrantResponse),
     /// A renewed lease.
     KeepAlive(&'a pb::LeaseKeepAliveResponse),
-    /// What is left of a lease, with its keys where they were asked for.
+    /// The remaining TTL of a lease, and whether to print its keys.
     TimeToLive(&'a pb::LeaseTimeToLiveResponse, bool),
     /// All leases.
     Leases(&'a pb::LeaseLeasesResponse),
@@ -100,18 +99,17 @@ pub enum Answer<'a> {
     Snapshot(&'a Summary),
 }
 
-/// Where answers go, and how.
+/// A printer for one output format.
 #[derive(Clone, Copy, Debug)]
 pub struct Output {
     format: Format,
     /// Bytes and ids in hexadecimal.
     hex: bool,
-    /// Values without keys; only [`Format::Simple`] knows it.
+    /// Omits keys. Only [`Format::Simple`] supports this.
     value_only: bool,
 }
 
 impl Output {
-    /// In this format.
     pub fn new(format: Format, hex: bool) -> Self {
         Self {
             format,
@@ -120,17 +118,14 @@ impl Output {
         }
     }
 
-    /// In JSON.
     pub fn is_json(&self) -> bool {
         self.format == Format::Json
     }
 
-    /// For people.
     pub fn is_simple(&self) -> bool {
         self.format == Format::Simple
     }
 
-    /// In which format.
     pub fn format(&self) -> Format {
         self.format
     }
@@ -142,8 +137,8 @@ impl Output {
         self
     }
 
-    /// Prints an answer at once.
-    pub fn print(&self, answer: &Answer<'_>) -> Result<()> {
+    /// Prints and flushes a result.
+    pub fn print(&self, answer: &Reply<'_>) -> Result<()> {
         let mut out = Vec::new();
         match self.format {
             Format::Simple => simple::write(&mut out, answer, self.hex, self.value_only),
@@ -156,12 +151,12 @@ impl Output {
     }
 }
 
-/// A column, and which side its cells are on.
+/// A column title and alignment.
 #[derive(Clone, Copy, Debug)]
 pub enum Column {
-    /// At the left.
+    /// Left-aligned.
     Text(&'static str),
-    /// At the right.
+    /// Right-aligned.
     Number(&'static str),
 }
 
@@ -173,7 +168,7 @@ impl Column {
     }
 }
 
-/// Prints what etcdctl does not know: a drawn table, or columns for people.
+/// Prints the rows of one of Baton's own commands as a table or as plain columns.
 pub fn table_or_columns(output: &Output, columns: &[Column], rows: Vec<Vec<String>>) -> Result<()> {
     let mut out = Vec::new();
     let rows: Vec<Vec<String>> = rows
@@ -193,7 +188,7 @@ pub fn table_or_columns(output: &Output, columns: &[Column], rows: Vec<Vec<Strin
     print(&out)
 }
 
-/// Text of others, with its control characters written out: it must neither break a line nor steer a terminal.
+/// Escapes control characters, so that untrusted text cannot break a line or control the terminal.
 pub fn on_one_line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
@@ -206,7 +201,7 @@ pub fn on_one_line(text: &str) -> String {
     line
 }
 
-/// Text as one word of a shell, for commands that people copy.
+/// Quotes text as one shell word, for commands that users copy.
 pub fn word(text: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-:@%+=,".contains(&byte);
     if !text.is_empty() && text.bytes().all(is_plain) {
@@ -223,10 +218,7 @@ pub fn json_line(write: impl FnOnce(Value<'_>)) -> Result<()> {
     print(&out)
 }
 
-/// Writes to standard output at once.
-///
-/// # Errors
-/// If that fails; silently where nobody reads any more.
+/// Writes to standard output and flushes. A broken pipe fails without a message.
 pub fn print(bytes: impl AsRef<[u8]>) -> Result<()> {
     let mut stdout = std::io::stdout().lock();
     let written = stdout
@@ -238,27 +230,27 @@ pub fn print(bytes: impl AsRef<[u8]>) -> Result<()> {
     })
 }
 
-/// Writes a line to standard error. A closed one is nobody's concern.
+/// Writes a line to standard error, ignoring errors.
 pub fn complain(text: impl std::fmt::Display) {
     let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
 
-/// What a thread of its own does to standard error, in order.
+/// Queue of the background thread that writes to standard error.
 static WRITES: OnceLock<SyncSender<Box<dyn FnOnce() + Send>>> = OnceLock::new();
 
-/// What is told while so many lines wait is dropped.
+/// Capacity of the queue. Further lines are dropped.
 const LINES_MAX: usize = 1000;
 
-/// For what was told last, before the process ends.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+/// Longest wait for queued lines at exit.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Has a line written to standard error, and does not wait for that. Nobody may read there: a pipe is full, or a terminal
-/// is stopped with Ctrl-S. Whoever holds something, or guards who does, has to go on.
+/// Queues a line for standard error without blocking. Holders and supervisors must keep running even if a pipe is full or the
+/// terminal is paused with Ctrl-S.
 #[allow(clippy::disallowed_methods)] // Writing blocks when the reader does; no one waits for it.
 pub fn tell(text: impl std::fmt::Display) {
     let writes = WRITES.get_or_init(|| {
         let (writes, waiting) = mpsc::sync_channel::<Box<dyn FnOnce() + Send>>(LINES_MAX);
-        // Where there can be no thread nothing is told.
+        // If the thread cannot start, the lines are dropped.
         let _ = std::thread::Builder::new().spawn(move || {
             for write in waiting {
                 write();
@@ -270,14 +262,14 @@ pub fn tell(text: impl std::fmt::Display) {
     let _ = writes.try_send(Box::new(move || complain(text)));
 }
 
-/// Waits until all that was told is written, but not for long.
-pub fn wait_until_told() {
+/// Waits briefly for the queued lines to be written.
+pub fn flush_stderr() {
     let Some(writes) = WRITES.get() else {
         return;
     };
     let (written, is_written) = mpsc::channel::<()>();
     let _ = writes.try_send(Box::new(move || drop(written)));
-    let _ = is_written.recv_timeout(LAST_WORDS);
+    let _ = is_written.recv_timeout(FLUSH_TIMEOUT);
 }
 
 fn unsupported(format: &str) -> Failure {
@@ -287,49 +279,49 @@ fn unsupported(format: &str) -> Failure {
     )
 }
 
-fn protobuf(out: &mut Vec<u8>, answer: &Answer<'_>) -> Result<()> {
+fn protobuf(out: &mut Vec<u8>, answer: &Reply<'_>) -> Result<()> {
     *out = match answer {
         // Any message that has nothing but a header.
-        Answer::Done(header, _) => pb::LeaseRevokeResponse {
+        Reply::Done(header, _) => pb::LeaseRevokeResponse {
             header: header.copied(),
         }
         .encode_to_vec(),
-        Answer::Get(answer) => answer.encode_to_vec(),
-        Answer::Put(answer) => answer.encode_to_vec(),
-        Answer::Delete(answer) => answer.encode_to_vec(),
-        Answer::Txn(answer) => answer.encode_to_vec(),
-        Answer::Watch(answer) => answer.encode_to_vec(),
-        Answer::Grant(answer) => answer.encode_to_vec(),
-        Answer::KeepAlive(answer) => answer.encode_to_vec(),
-        Answer::TimeToLive(answer, _) => answer.encode_to_vec(),
-        Answer::Leases(answer) => answer.encode_to_vec(),
-        Answer::MemberAdd(answer, _) => answer.encode_to_vec(),
-        Answer::MembersChanged(answer, _) => answer.encode_to_vec(),
-        Answer::MemberList(answer) => answer.encode_to_vec(),
-        Answer::Alarm(answer) => answer.encode_to_vec(),
-        Answer::Downgrade(_, answer) => answer.encode_to_vec(),
-        Answer::Role(_, answer) => answer.encode_to_vec(),
-        Answer::RoleList(answer) => answer.encode_to_vec(),
-        Answer::User(_, answer) => answer.encode_to_vec(),
-        Answer::UserList(answer) => answer.encode_to_vec(),
-        Answer::AuthStatus(answer) => answer.encode_to_vec(),
-        Answer::Health(_) | Answer::Status(_) | Answer::HashKv(_) | Answer::Snapshot(_) => {
+        Reply::Get(answer) => answer.encode_to_vec(),
+        Reply::Put(answer) => answer.encode_to_vec(),
+        Reply::Delete(answer) => answer.encode_to_vec(),
+        Reply::Txn(answer) => answer.encode_to_vec(),
+        Reply::Watch(answer) => answer.encode_to_vec(),
+        Reply::Grant(answer) => answer.encode_to_vec(),
+        Reply::KeepAlive(answer) => answer.encode_to_vec(),
+        Reply::TimeToLive(answer, _) => answer.encode_to_vec(),
+        Reply::Leases(answer) => answer.encode_to_vec(),
+        Reply::MemberAdd(answer, _) => answer.encode_to_vec(),
+        Reply::MembersChanged(answer, _) => answer.encode_to_vec(),
+        Reply::MemberList(answer) => answer.encode_to_vec(),
+        Reply::Alarm(answer) => answer.encode_to_vec(),
+        Reply::Downgrade(_, answer) => answer.encode_to_vec(),
+        Reply::Role(_, answer) => answer.encode_to_vec(),
+        Reply::RoleList(answer) => answer.encode_to_vec(),
+        Reply::User(_, answer) => answer.encode_to_vec(),
+        Reply::UserList(answer) => answer.encode_to_vec(),
+        Reply::AuthStatus(answer) => answer.encode_to_vec(),
+        Reply::Health(_) | Reply::Status(_) | Reply::HashKv(_) | Reply::Snapshot(_) => {
             return Err(unsupported("protobuf"));
         }
     };
     Ok(())
 }
 
-/// Adds formatted text to bytes.
+/// Appends formatted text to a byte vector.
 macro_rules! put {
     ($out:expr, $($text:tt)*) => {{
         use std::io::Write as _;
-        // Memory takes everything.
+        // Writing to a `Vec` cannot fail.
         let _ = write!($out, $($text)*);
     }};
 }
 
-/// Adds formatted text and a line's end to bytes.
+/// Appends formatted text and a newline to a byte vector.
 macro_rules! put_line {
     ($out:expr) => { $out.push(b'\n') };
     ($out:expr, $($text:tt)*) => {{

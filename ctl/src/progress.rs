@@ -1,32 +1,32 @@
-//! Signs of life for a person at a terminal, on a line that is gone when the work is done.
+//! A progress line on standard error, shown only on a terminal and erased when the work is done.
 
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Commands that are over before say nothing of their progress.
+/// Refresh interval. Faster commands show no progress.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A line that is written anew every second.
+/// A status line that is redrawn in place.
 struct Line {
-    told: Instant,
+    updated: Instant,
     is_shown: bool,
 }
 
 impl Line {
     fn new() -> Self {
         Self {
-            told: Instant::now(),
+            updated: Instant::now(),
             is_shown: false,
         }
     }
 
     fn show(&mut self, text: impl FnOnce() -> String) {
-        if self.told.elapsed() < INTERVAL {
+        if self.updated.elapsed() < INTERVAL {
             return;
         }
-        self.told = Instant::now();
+        self.updated = Instant::now();
         let mut terminal = io::stderr().lock();
         if terminal.is_terminal() {
             let _ = write!(terminal, "\r{}\x1b[K", text());
@@ -43,7 +43,7 @@ impl Drop for Line {
     }
 }
 
-/// How far work is whose size is known.
+/// A percentage of a known total.
 pub struct Progress {
     what: &'static str,
     total: u64,
@@ -52,7 +52,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// `what` is what will have been done: `saved`.
+    /// `what` is a past participle, such as `saved`.
     pub fn new(what: &'static str, total: u64) -> Self {
         Self {
             what,
@@ -62,7 +62,7 @@ impl Progress {
         }
     }
 
-    /// So much more is done.
+    /// Advances the progress.
     pub fn add(&mut self, more: u64) {
         self.done += more;
         let Self {
@@ -73,7 +73,7 @@ impl Progress {
     }
 }
 
-/// Waits for an answer that may rightly take long, and shows for how long it does.
+/// Awaits a request that may legitimately take long, and shows the elapsed time.
 pub async fn waiting<T>(what: &str, answer: impl Future<Output = T>) -> T {
     let started = Instant::now();
     let mut line = Line::new();

@@ -1,10 +1,10 @@
-//! Signals that mean the command, and those that mean nobody.
+//! Signal handling: receives the signals that are forwarded to a command or that terminate `batonctl`.
 
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
-/// Signals that are passed on.
+/// Signals that are forwarded to a command.
 const ALL: [Signal; 7] = [
     Signal::INT,
     Signal::TERM,
@@ -15,23 +15,19 @@ const ALL: [Signal; 7] = [
     Signal::WINCH,
 ];
 
-/// Signals by which a person or a script ends a process.
+/// Signals that users and scripts send to terminate a process.
 const ENDS: [Signal; 2] = [Signal::INT, Signal::TERM];
 
-/// Signals that this process was sent. They do not end it any more.
+/// A stream of received signals, whose default actions no longer apply.
 pub struct Signals {
     received: mpsc::UnboundedReceiver<Signal>,
-    /// The last of those that ask this process to end.
+    /// The last termination signal received.
     end: Option<Signal>,
 }
 
 impl Signals {
-    /// Listens from now on. Who started this process may have it ignore some, as `nohup` does, and as shells do with
-    /// SIGINT for what a script runs in the background: for a command's sake they stay ignored. Where there is no command,
-    /// SIGINT and SIGTERM always end the process, as with etcdctl.
-    ///
-    /// # Errors
-    /// If the system refuses a handler.
+    /// Installs the handlers. Signals that the parent set to ignored (`nohup`, or SIGINT for a background job of a script) stay
+    /// ignored for the sake of the command. Without a command, SIGINT and SIGTERM always terminate, as in etcdctl.
     pub fn new(has_command: bool) -> std::io::Result<Self> {
         let ignored = ignored();
         let always_ends = |kind| !has_command && ENDS.contains(&kind);
@@ -41,10 +37,7 @@ impl Signals {
         )
     }
 
-    /// SIGINT and SIGTERM where they would be ignored; where not, they end the process by themselves.
-    ///
-    /// # Errors
-    /// If the system refuses a handler.
+    /// Handles SIGINT and SIGTERM only if they are ignored; otherwise their default action suffices.
     pub fn ignored_ends() -> std::io::Result<Self> {
         Self::of(ignored().into_iter().filter(|kind| ENDS.contains(kind)))
     }
@@ -75,12 +68,12 @@ impl Signals {
         signal
     }
 
-    /// The signal that asked this process to end, if one did, whoever was told.
+    /// Returns the last termination signal, even if it was forwarded to a command.
     pub fn asked_to_end(&self) -> Option<Signal> {
         self.end
     }
 
-    /// The next signal that asks this process to end. Cancel safe.
+    /// Waits for a termination signal. Cancel safe.
     pub async fn end(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
@@ -98,7 +91,7 @@ fn is_end(signal: Signal) -> bool {
     )
 }
 
-/// Those of [`ALL`] that this process ignores. None where the system does not tell.
+/// Returns the signals of [`ALL`] that this process ignores, or none if `/proc` is unavailable.
 fn ignored() -> Vec<Signal> {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));

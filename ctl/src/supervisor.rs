@@ -1,25 +1,25 @@
-//! The process between `batonctl` and a command that runs under a lock. It ends the command before the lock can be
-//! lost, whatever happens to `batonctl`.
+//! The supervisor process between `batonctl` and a command that runs under a lock. It stops the command before the lock can
+//! be lost, whatever happens to `batonctl`.
 //!
 //! ```text
-//!   batonctl                     keeps the session alive, and says for how long the lock is certainly held
-//!      |  socket: deadlines, signals to pass on          ^ the command's process, how it ended
-//!   guard                        a process group of its own: a stopped terminal job does not stop it
-//!      |  runs itself as `__exec`, which sets a parent death signal and becomes the command
-//!   command                      a process group of its own, which is what signals are sent to
+//!   batonctl                     renews the session, and reports until when the lock is guaranteed
+//!      |  socket: deadlines, signals to forward           ^ the command's PID and exit status
+//!   supervisor                   own process group, so that terminal job control does not stop it
+//!      |  re-executes itself as `__exec`, which sets a parent death signal and execs the command
+//!   command                      own process group, which receives the signals
 //! ```
 //!
-//! With `--foreground` the command stays in the group of `batonctl` instead, so that it can read from the terminal;
-//! signals are sent to its own process only then.
+//! With `--foreground` the command stays in the group of `batonctl` so that it can read from the terminal, and signals go
+//! only to its own process.
 //!
-//! | What happens | What becomes of the command |
+//! | Failure | Effect on the command |
 //! | --- | --- |
-//! | renewals are not answered | SIGTERM, then SIGKILL, both before the server can give the lock to another |
-//! | `batonctl` is stopped (SIGSTOP) | the same: deadlines do not come any more |
-//! | `batonctl` is killed | SIGTERM at once, SIGKILL at the last deadline: the socket is closed |
-//! | the guard is killed | SIGKILL from the kernel, as its parent is dead; `batonctl` kills its whole group |
-//! | the guard is stopped | SIGKILL from `batonctl`, which wakes the guard, when the lock is lost |
-//! | the whole machine, or `batonctl` and the guard both, are stopped | SIGKILL as soon as the guard goes on. What the command does before that only fencing can refuse |
+//! | Renewals fail | SIGTERM, then SIGKILL, both before the server can grant the lock to another client |
+//! | `batonctl` is stopped (SIGSTOP) | The same, because the deadline is no longer extended |
+//! | `batonctl` is killed | The socket closes: SIGTERM at once, SIGKILL at the last deadline |
+//! | The supervisor is killed | SIGKILL from the kernel; `batonctl` kills the rest of its group |
+//! | The supervisor is stopped | When the lock is lost, SIGKILL from `batonctl`, which also resumes the supervisor |
+//! | The machine, or both processes, are stopped | SIGKILL once the supervisor resumes. Only fencing rejects its writes until then |
 
 use std::ffi::{OsStr, OsString};
 use std::io::{IoSlice, IoSliceMut};
@@ -40,22 +40,25 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
 
-use crate::output::{complain, tell, wait_until_told};
+pub use crate::go::rounded; // TEMP-ALIAS
+use crate::output::{complain, flush_stderr, tell};
 use crate::signals::Signals;
 
-/// First argument of a guard; the command follows.
+pub use HoldKind as Under; // TEMP-ALIAS
+
+/// First argument of a supervisor process. Its options and the command follow.
 pub const GUARD: &str = "__guard";
-/// First argument of what becomes the command.
+/// First argument of the process that execs the command.
 const EXEC: &str = "__exec";
 
-/// How often to look whether what the command left has ended.
-const REST_LOOK: Duration = Duration::from_millis(20);
+/// Poll interval for the exit of the command's leftover processes.
+const LEFTOVER_POLL: Duration = Duration::from_millis(20);
 
-/// The command was not found, or cannot be executed, as shells say it.
+/// The shell's exit codes for a command that is missing or not executable.
 const NOT_FOUND: u8 = 127;
 const NOT_EXECUTABLE: u8 = 126;
 
-/// Instants of a clock that all processes of this machine share and that goes on in suspend.
+/// Reads a clock that all local processes share and that keeps running during suspend.
 pub fn now() -> Duration {
     #[cfg(target_os = "linux")]
     let clock = rustix::time::ClockId::Boottime;
@@ -68,25 +71,24 @@ pub fn now() -> Duration {
     )
 }
 
-/// Until when the command may run.
+/// The time until which the command may run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deadline {
-    /// When it is asked to end.
+    /// When to send SIGTERM.
     pub terminate: Duration,
-    /// When it is made to.
+    /// When to send SIGKILL.
     pub kill: Duration,
-    /// Why.
     pub cause: Cause,
 }
 
-/// Why a guard ends a command.
+/// The reason for a deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// What is held is lost, or can be from then on.
+    /// The hold is lost, or may be lost after the deadline.
     Loss,
-    /// The command takes too long.
+    /// The command timed out.
     TimeLimit,
-    /// Somebody else is to have what is held.
+    /// Another client has requested the hold.
     Asked,
 }
 
@@ -106,9 +108,9 @@ impl Cause {
     }
 }
 
-/// What a command runs under.
+/// The kind of hold that a command runs under.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Under {
+pub enum HoldKind {
     Lock,
     Permits,
     Lead,
@@ -117,7 +119,7 @@ pub enum Under {
     Turn,
 }
 
-impl Under {
+impl HoldKind {
     const ALL: [Self; 6] = [
         Self::Lock,
         Self::Permits,
@@ -139,34 +141,34 @@ impl Under {
     }
 }
 
-/// What a guard is told.
+/// A message from `batonctl` to the supervisor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
-    /// The lock is certainly held until then.
+pub enum Directive {
+    /// Sets a new deadline.
     Until(Deadline),
-    /// Pass this signal on.
+    /// Forwards a signal to the command.
     Signal(i32),
-    /// The lock is gone already.
+    /// Kills the command, because the lock is already lost.
     Kill,
 }
 
-/// What a guard tells.
+/// A message from the supervisor to `batonctl`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Report {
-    /// The command runs, as this process and group.
+    /// The command started with this process ID and process group.
     Started(Pid),
-    /// It was stopped, as by Ctrl-Z.
+    /// The command was suspended, e.g. by Ctrl-Z.
     Suspended,
-    /// It ended with this exit code.
+    /// The command exited.
     Ended {
-        /// 128 and the signal's number where a signal ended it.
+        /// The exit code, or 128 plus the signal number.
         code: u8,
-        /// Why the guard ended it, if it did.
-        by_guard: Option<Cause>,
+        /// Set if the supervisor stopped the command.
+        stopped_for: Option<Cause>,
     },
 }
 
-/// Frames have one size: a kind and two numbers.
+/// Size of a frame: a type byte and two 64-bit numbers.
 const FRAME: usize = 17;
 
 fn frame(kind: u8, first: u64, second: u64) -> [u8; FRAME] {
@@ -189,7 +191,7 @@ fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-impl Order {
+impl Directive {
     fn encode(self) -> [u8; FRAME] {
         match self {
             Self::Until(until) => {
@@ -219,9 +221,11 @@ impl Report {
         match self {
             Self::Started(pid) => frame(b'p', pid.as_raw_nonzero().get().unsigned_abs().into(), 0),
             Self::Suspended => frame(b'z', 0, 0),
-            Self::Ended { code, by_guard } => {
-                frame(b'e', code.into(), by_guard.map_or(0, Cause::letter).into())
-            }
+            Self::Ended { code, stopped_for } => frame(
+                b'e',
+                code.into(),
+                stopped_for.map_or(0, Cause::letter).into(),
+            ),
         }
     }
 
@@ -229,38 +233,37 @@ impl Report {
         match parts(bytes) {
             (b'p', pid, _) => Pid::from_raw(i32::try_from(pid).ok()?).map(Self::Started),
             (b'z', ..) => Some(Self::Suspended),
-            (b'e', code, by_guard) => Some(Self::Ended {
+            (b'e', code, stopped_for) => Some(Self::Ended {
                 code: u8::try_from(code).ok()?,
-                by_guard: Cause::of(u8::try_from(by_guard).ok()?),
+                stopped_for: Cause::of(u8::try_from(stopped_for).ok()?),
             }),
             _ => None,
         }
     }
 }
 
-/// A guard, from the side of `batonctl`.
-pub struct Guard {
+/// `batonctl`'s handle to a supervisor process.
+pub struct Supervisor {
     child: Child,
     orders: OwnedWriteHalf,
-    /// The rest of an order that was taken in part.
+    /// The unsent tail of a partly written frame.
     rest: Vec<u8>,
     reports: Frames,
 }
 
-/// What a guard is started with.
+/// The supervisor's command-line options.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Manner {
-    /// Says nothing but failures.
+pub struct SupervisorOptions {
+    /// Prints only errors.
     pub quiet: bool,
     /// The command stays in the caller's process group.
     pub foreground: bool,
-    /// What the command leaves running goes on.
+    /// Processes that outlive the command keep running.
     pub leave: bool,
-    /// What is held meanwhile.
-    pub under: Under,
+    pub under: HoldKind,
 }
 
-impl Manner {
+impl SupervisorOptions {
     fn argument(self) -> String {
         let words = [
             (self.quiet, "quiet"),
@@ -279,17 +282,17 @@ impl Manner {
     fn parse(argument: &OsStr) -> Self {
         let argument = argument.to_string_lossy();
         let has = |word| argument.split(',').any(|given| given == word);
-        let under = Under::ALL.into_iter().find(|under| has(under.name()));
+        let under = HoldKind::ALL.into_iter().find(|under| has(under.name()));
         Self {
             quiet: has("quiet"),
             foreground: has("foreground"),
             leave: has("leave"),
-            under: under.unwrap_or(Under::Lock),
+            under: under.unwrap_or(HoldKind::Lock),
         }
     }
 }
 
-/// Frames that come out of a socket.
+/// A frame reader.
 struct Frames {
     socket: OwnedReadHalf,
     bytes: [u8; FRAME],
@@ -305,7 +308,7 @@ impl Frames {
         }
     }
 
-    /// The next one; `None` at the end. Cancel safe.
+    /// Returns the next frame, or `None` at the end of the stream. Cancel safe.
     async fn next(&mut self) -> Option<[u8; FRAME]> {
         while self.filled < FRAME {
             match self.socket.read(&mut self.bytes[self.filled..]).await {
@@ -318,24 +321,21 @@ impl Frames {
     }
 }
 
-impl Guard {
-    /// Starts a guard, which starts the command at once, with this standard input and output or those of this process.
-    ///
-    /// # Errors
-    /// If no process can be started.
+impl Supervisor {
+    /// Starts a supervisor, which starts the command immediately. Standard input and output default to those of this process.
     pub fn start(
         command: &[OsString],
         environment: Vec<(&'static str, String)>,
         stdin: Option<OwnedFd>,
         stdout: Option<OwnedFd>,
         until: Deadline,
-        manner: Manner,
+        options: SupervisorOptions,
     ) -> std::io::Result<Self> {
         let (ours, theirs) = Socket::pair()?;
         let child = Command::new(this_program())
             .arg0("batonctl")
             .arg(GUARD)
-            .arg(manner.argument())
+            .arg(options.argument())
             .args(command)
             .envs(environment)
             .stdin(Stdio::from(OwnedFd::from(theirs)))
@@ -344,7 +344,7 @@ impl Guard {
             .spawn()?;
         let own = std::io::stdin();
         let stdin = stdin.as_ref().map_or_else(|| own.as_fd(), OwnedFd::as_fd);
-        send_with_standard_input(&ours, stdin, &Order::Until(until).encode())?;
+        send_with_standard_input(&ours, stdin, &Directive::Until(until).encode())?;
         ours.set_nonblocking(true)?;
         let (reports, orders) = UnixStream::from_std(ours)?.into_split();
         Ok(Self {
@@ -355,38 +355,38 @@ impl Guard {
         })
     }
 
-    /// Gives an order, and does not wait for a guard that is stopped: where there is no room for it, it is dropped. By
-    /// then the guard is long past its deadline, and ends the command when it goes on.
-    pub fn order(&mut self, order: Order) {
+    /// Sends without blocking, and drops the message if the socket is full. A supervisor that was stopped for that long is past
+    /// its deadline and kills the command when it resumes.
+    pub fn order(&mut self, order: Directive) {
         self.rest.extend(order.encode());
         let socket: &UnixStream = self.orders.as_ref();
-        // One that a guard does not get any more is one it does not need.
+        // A supervisor that has exited needs no more messages.
         let taken = send(socket, &self.rest, SendFlags::empty()).unwrap_or(0);
         self.rest.drain(..taken);
         self.rest.truncate(self.rest.len() % FRAME);
     }
 
-    /// What it has to tell; `None` if it is gone without a word. Cancel safe.
+    /// Returns the next report, or `None` if the supervisor died. Cancel safe.
     pub async fn report(&mut self) -> Option<Report> {
         Report::decode(&self.reports.next().await?)
     }
 
-    /// Lets it go on if it is stopped.
+    /// Resumes the supervisor if it is stopped.
     pub fn wake(&self) {
         let pid = self.child.id();
         if let Some(pid) = pid.and_then(|pid| Pid::from_raw(pid.cast_signed())) {
-            // It may have left.
+            // It may have exited.
             let _ = kill_process(pid, Signal::CONT);
         }
     }
 
-    /// Waits until the guard's process has left.
-    pub async fn left(mut self) {
+    /// Waits for the supervisor to exit.
+    pub async fn wait(mut self) {
         let _ = self.child.wait().await;
     }
 }
 
-/// The program that runs, even if its file was replaced meanwhile.
+/// Returns a path to the running executable that works even after its file was replaced.
 fn this_program() -> OsString {
     if cfg!(target_os = "linux") {
         "/proc/self/exe".into()
@@ -395,7 +395,7 @@ fn this_program() -> OsString {
     }
 }
 
-/// The guard's own standard input is the socket, so the command's goes through it.
+/// Passes the command's standard input over the socket, because the socket is the supervisor's own standard input.
 fn send_with_standard_input(
     socket: &Socket,
     stdin: BorrowedFd<'_>,
@@ -431,14 +431,14 @@ fn receive_with_standard_input(
     Ok((bytes, received))
 }
 
-/// Runs as a guard or as what becomes a command, if that is what this process is started as.
+/// Runs the hidden `__guard` or `__exec` role if the first argument names one, and returns its exit code.
 pub fn run_if_asked() -> Option<u8> {
     let mut arguments = std::env::args_os().skip(1);
     let role = arguments.next()?;
     if role == GUARD {
-        let manner = Manner::parse(&arguments.next()?);
+        let options = SupervisorOptions::parse(&arguments.next()?);
         let command: Vec<OsString> = arguments.collect();
-        Some(guard(&command, manner))
+        Some(supervise(&command, options))
     } else if role == EXEC {
         let command: Vec<OsString> = arguments.collect();
         Some(become_command(&command))
@@ -447,7 +447,7 @@ pub fn run_if_asked() -> Option<u8> {
     }
 }
 
-/// Dies with its parent, and becomes the command.
+/// Sets a parent death signal and execs the command.
 fn become_command(command: &[OsString]) -> u8 {
     let [parent, program, arguments @ ..] = command else {
         return NOT_EXECUTABLE;
@@ -464,7 +464,7 @@ fn become_command(command: &[OsString]) -> u8 {
     become_program(program, arguments)
 }
 
-/// Returns an exit code if that fails, and says why.
+/// Execs `program`. On failure, prints the error and returns an exit code.
 pub fn become_program(program: &OsStr, arguments: &[OsString]) -> u8 {
     let error = std::process::Command::new(program).args(arguments).exec();
     complain(format_args!("batonctl: cannot run {program:?}: {error}"));
@@ -475,29 +475,32 @@ pub fn become_program(program: &OsStr, arguments: &[OsString]) -> u8 {
     }
 }
 
-fn guard(command: &[OsString], manner: Manner) -> u8 {
+fn supervise(command: &[OsString], options: SupervisorOptions) -> u8 {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let guarded = runtime.and_then(|runtime| runtime.block_on(guard_command(command, manner)));
+    let guarded = runtime.and_then(|runtime| runtime.block_on(supervise_command(command, options)));
     let code = guarded.unwrap_or_else(|error| {
         tell(format_args!("batonctl: cannot guard the command: {error}"));
         NOT_EXECUTABLE
     });
-    wait_until_told();
+    flush_stderr();
     code
 }
 
-async fn guard_command(command: &[OsString], manner: Manner) -> std::io::Result<u8> {
+async fn supervise_command(
+    command: &[OsString],
+    options: SupervisorOptions,
+) -> std::io::Result<u8> {
     let (first, stdin) = receive_with_standard_input(std::io::stdin())?;
-    let Some(Order::Until(until)) = Order::decode(&first) else {
+    let Some(Directive::Until(until)) = Directive::decode(&first) else {
         return Err(std::io::Error::other("no deadline came"));
     };
     let socket = Socket::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
     let (orders, mut reports) = UnixStream::from_std(socket)?.into_split();
     let group = match rustix::process::getppid() {
-        Some(owner) if manner.foreground => rustix::process::getpgid(Some(owner))?
+        Some(owner) if options.foreground => rustix::process::getpgid(Some(owner))?
             .as_raw_nonzero()
             .get(),
         _ => 0,
@@ -515,30 +518,30 @@ async fn guard_command(command: &[OsString], manner: Manner) -> std::io::Result<
         .and_then(|id| Pid::from_raw(id.cast_signed()))
         .ok_or_else(|| std::io::Error::other("the command has no process"))?;
     let _ = reports.write_all(&Report::Started(pid).encode()).await;
-    let mut watch = Watch {
+    let mut watch = Monitor {
         command: pid,
         until,
         stopping: Stopping::No,
-        manner,
+        options,
     };
     let mut orders = Frames::new(orders);
     let status = watch.until_ended(child, &mut orders, &mut reports).await?;
     if watch.stopping == Stopping::No {
-        watch.end_rest(&mut orders).await;
+        watch.stop_leftovers(&mut orders).await;
     }
-    let by_guard = (watch.stopping != Stopping::No).then_some(watch.until.cause);
-    if by_guard.is_some() && !manner.foreground {
-        // What the command leaves behind must not go on either.
-        watch.pass_on(Signal::KILL);
+    let stopped_for = (watch.stopping != Stopping::No).then_some(watch.until.cause);
+    if stopped_for.is_some() && !options.foreground {
+        // Kill the rest of the process group too.
+        watch.signal_command(Signal::KILL);
     }
     let code = code_of(status);
     let _ = reports
-        .write_all(&Report::Ended { code, by_guard }.encode())
+        .write_all(&Report::Ended { code, stopped_for }.encode())
         .await;
     Ok(code)
 }
 
-/// As shells count: 128 and the number of the signal.
+/// Returns the exit code, or 128 plus the signal number, as shells do.
 fn code_of(status: ExitStatus) -> u8 {
     let code = status
         .code()
@@ -546,7 +549,7 @@ fn code_of(status: ExitStatus) -> u8 {
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(255)
 }
 
-/// How far the end of the command is.
+/// Progress of stopping the command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stopping {
     No,
@@ -554,14 +557,14 @@ enum Stopping {
     Killed,
 }
 
-struct Watch {
+struct Monitor {
     command: Pid,
     until: Deadline,
     stopping: Stopping,
-    manner: Manner,
+    options: SupervisorOptions,
 }
 
-impl Watch {
+impl Monitor {
     async fn until_ended(
         &mut self,
         mut child: Child,
@@ -581,20 +584,20 @@ impl Watch {
             tokio::select! {
                 biased;
                 status = child.wait() => return status,
-                () = at(next) => self.stop_further(),
+                () = at(next) => self.escalate(),
                 order = orders.next(), if is_owned => match order {
-                    Some(order) => self.obey(Order::decode(&order)),
+                    Some(order) => self.obey(Directive::decode(&order)),
                     None => {
                         is_owned = false;
-                        self.ask_to_end();
+                        self.terminate();
                         self.say(&format!(
                             "batonctl is gone, and nobody renews the {}: stopping the command (SIGTERM)",
                             self.held()
                         ));
                     }
                 },
-                // Whoever ends the guard means the command.
-                signal = signals.next() => self.pass_on(signal),
+                // A signal to the supervisor is meant for the command.
+                signal = signals.next() => self.signal_command(signal),
                 _ = child_changed.recv() => {
                     if is_suspended(self.command) {
                         let _ = reports.write_all(&Report::Suspended.encode()).await;
@@ -604,56 +607,56 @@ impl Watch {
         }
     }
 
-    /// Ends what the command has left running: nobody would know that it goes on without the lock.
-    async fn end_rest(&self, orders: &mut Frames) {
-        if self.manner.foreground || self.manner.leave || !self.has_rest() {
+    /// Stops the processes that outlived the command, which would otherwise run on without the lock.
+    async fn stop_leftovers(&self, orders: &mut Frames) {
+        if self.options.foreground || self.options.leave || !self.has_leftovers() {
             return;
         }
         self.say("the command has ended; stopping what it left running (SIGTERM)");
-        self.pass_on(Signal::TERM);
-        self.pass_on(Signal::CONT);
+        self.signal_command(Signal::TERM);
+        self.signal_command(Signal::CONT);
         let grace = self.until.kill.saturating_sub(self.until.terminate);
         let mut until = self.until;
         let killed_at = now() + grace;
-        while self.has_rest() {
+        while self.has_leftovers() {
             if now() >= killed_at.min(until.kill) {
-                self.pass_on(Signal::KILL);
+                self.signal_command(Signal::KILL);
             }
-            // The lock is renewed meanwhile.
+            // Renewals keep extending the deadline.
             tokio::select! {
                 biased;
-                () = tokio::time::sleep(REST_LOOK) => {}
-                Some(order) = orders.next() => match Order::decode(&order) {
-                    Some(Order::Until(later)) => until = later,
-                    Some(Order::Kill) => self.pass_on(Signal::KILL),
-                    Some(Order::Signal(_)) | None => {}
+                () = tokio::time::sleep(LEFTOVER_POLL) => {}
+                Some(order) = orders.next() => match Directive::decode(&order) {
+                    Some(Directive::Until(later)) => until = later,
+                    Some(Directive::Kill) => self.signal_command(Signal::KILL),
+                    Some(Directive::Signal(_)) | None => {}
                 },
             }
         }
     }
 
-    /// Whether a process is left in the group of the command.
-    fn has_rest(&self) -> bool {
+    /// Returns whether the command's process group still has a live member.
+    fn has_leftovers(&self) -> bool {
         test_kill_process_group(self.command).is_ok() && has_living(self.command)
     }
 
     fn held(&self) -> &'static str {
-        self.manner.under.name()
+        self.options.under.name()
     }
 
     fn say(&self, text: &str) {
-        if !self.manner.quiet {
+        if !self.options.quiet {
             tell(format_args!("batonctl: {text}"));
         }
     }
 
-    fn pass_on(&self, signal: Signal) {
-        let sent = if self.manner.foreground {
+    fn signal_command(&self, signal: Signal) {
+        let sent = if self.options.foreground {
             kill_process(self.command, signal)
         } else {
             kill_process_group(self.command, signal)
         };
-        // It may have ended by itself; one that became another user, as with sudo, may not be ended by this one.
+        // ESRCH means that it has exited. EPERM is possible if it changed its user, e.g. with sudo.
         if let Err(error) = sent
             && error != rustix::io::Errno::SRCH
         {
@@ -663,22 +666,22 @@ impl Watch {
         }
     }
 
-    fn ask_to_end(&mut self) {
+    fn terminate(&mut self) {
         if self.stopping == Stopping::No {
             self.stopping = Stopping::Asked;
-            self.pass_on(Signal::TERM);
-            // One that is suspended takes a signal only when it goes on.
-            self.pass_on(Signal::CONT);
+            self.signal_command(Signal::TERM);
+            // A suspended process handles SIGTERM only after it resumes.
+            self.signal_command(Signal::CONT);
         }
     }
 
     fn kill(&mut self) {
         self.stopping = Stopping::Killed;
-        self.pass_on(Signal::KILL);
+        self.signal_command(Signal::KILL);
     }
 
-    /// A deadline has passed. Where both have, as after a pause of the machine, there is nothing to ask for.
-    fn stop_further(&mut self) {
+    /// Escalates when a deadline passes. Skips SIGTERM if both have passed, e.g. after a machine pause.
+    fn escalate(&mut self) {
         let held = self.held();
         if now() >= self.until.kill {
             self.kill();
@@ -689,7 +692,7 @@ impl Watch {
             };
             self.say(&format!("{why}: killing the command (SIGKILL)"));
         } else if self.stopping == Stopping::No {
-            self.ask_to_end();
+            self.terminate();
             let left = crate::go::duration(rounded(self.until.kill.saturating_sub(now())));
             let why = match self.until.cause {
                 Cause::Loss => format!(
@@ -704,20 +707,20 @@ impl Watch {
         }
     }
 
-    fn obey(&mut self, order: Option<Order>) {
+    fn obey(&mut self, order: Option<Directive>) {
         match order {
-            // One that is being stopped is not let go on.
-            Some(Order::Until(until)) if self.stopping == Stopping::No => self.until = until,
-            Some(Order::Until(_)) | None => {}
-            Some(Order::Signal(signal)) => {
+            // Once stopping has begun, the deadline is final.
+            Some(Directive::Until(until)) if self.stopping == Stopping::No => self.until = until,
+            Some(Directive::Until(_)) | None => {}
+            Some(Directive::Signal(signal)) => {
                 if let Some(signal) = Signal::from_named_raw(signal) {
-                    self.pass_on(signal);
+                    self.signal_command(signal);
                 }
             }
-            Some(Order::Kill) => {
+            Some(Directive::Kill) => {
                 self.kill();
-                let are = match self.manner.under {
-                    Under::Permits => "are",
+                let are = match self.options.under {
+                    HoldKind::Permits => "are",
                     _ => "is",
                 };
                 self.say(&format!(
@@ -729,8 +732,7 @@ impl Watch {
     }
 }
 
-/// Whether a process of the group does anything yet. In a container there may be nobody to take note of those that ended, which
-/// stay in the group then.
+/// Returns whether the group has a member that is not a zombie. A container may lack an init process that reaps them.
 fn has_living(group: Pid) -> bool {
     let Ok(processes) = std::fs::read_dir("/proc") else {
         return true;
@@ -738,7 +740,7 @@ fn has_living(group: Pid) -> bool {
     let group = group.as_raw_nonzero().to_string();
     processes.flatten().any(|process| {
         let stat = std::fs::read_to_string(process.path().join("stat")).unwrap_or_default();
-        // Behind the name, which may have anything in it: state, parent, group.
+        // State, parent and group follow the command name, which may contain any character.
         let fields = stat.rsplit_once(')').map_or("", |(_, fields)| fields);
         let mut fields = fields.split_ascii_whitespace();
         let is_living = fields
@@ -748,13 +750,8 @@ fn has_living(group: Pid) -> bool {
     })
 }
 
-/// For people.
-pub fn rounded(time: Duration) -> Duration {
-    Duration::from_millis(u64::try_from(time.as_millis()).unwrap_or(u64::MAX) / 100 * 100)
-}
-
-/// How often the clock is looked at: a timer does not count the time the machine was suspended.
-const LOOK: Duration = Duration::from_millis(250);
+/// Longest single sleep, because timers do not advance while the machine is suspended.
+const MAX_SLEEP: Duration = Duration::from_millis(250);
 
 async fn at(instant: Option<Duration>) {
     let Some(instant) = instant else {
@@ -765,11 +762,11 @@ async fn at(instant: Option<Duration>) {
         if left.is_zero() {
             return;
         }
-        tokio::time::sleep(left.min(LOOK)).await;
+        tokio::time::sleep(left.min(MAX_SLEEP)).await;
     }
 }
 
-/// Whether the command's process is stopped, told once for each time it was.
+/// Returns `true` once for each time the process was stopped.
 fn is_suspended(pid: Pid) -> bool {
     use rustix::process::{WaitId, WaitIdOptions, waitid};
     let options = WaitIdOptions::STOPPED | WaitIdOptions::NOHANG;
@@ -787,18 +784,18 @@ mod tests {
             kill: Duration::from_secs(9),
             cause: Cause::Loss,
         };
-        let deadlines = Cause::ALL.map(|cause| Order::Until(Deadline { cause, ..until }));
-        for order in [Order::Signal(15), Order::Kill]
+        let deadlines = Cause::ALL.map(|cause| Directive::Until(Deadline { cause, ..until }));
+        for order in [Directive::Signal(15), Directive::Kill]
             .into_iter()
             .chain(deadlines)
         {
-            assert_eq!(Order::decode(&order.encode()), Some(order));
+            assert_eq!(Directive::decode(&order.encode()), Some(order));
         }
         let pid = Pid::from_raw(4711).expect("a pid");
         let causes = Cause::ALL.into_iter().map(Some).chain([None]);
-        let ended = causes.map(|by_guard| Report::Ended {
+        let ended = causes.map(|stopped_for| Report::Ended {
             code: 143,
-            by_guard,
+            stopped_for,
         });
         for report in [Report::Started(pid), Report::Suspended]
             .into_iter()
@@ -806,21 +803,21 @@ mod tests {
         {
             assert_eq!(Report::decode(&report.encode()), Some(report));
         }
-        assert_eq!(Order::decode(&[0; FRAME]), None);
+        assert_eq!(Directive::decode(&[0; FRAME]), None);
         assert_eq!(Report::decode(&[0; FRAME]), None);
     }
 
     #[test]
-    fn a_guard_knows_what_the_command_runs_under() {
-        for under in Under::ALL {
-            let manner = Manner {
+    fn options_survive_the_command_line() {
+        for under in HoldKind::ALL {
+            let options = SupervisorOptions {
                 quiet: true,
                 foreground: false,
                 leave: true,
                 under,
             };
-            let parsed = Manner::parse(OsStr::new(&manner.argument()));
-            assert_eq!(parsed, manner);
+            let parsed = SupervisorOptions::parse(OsStr::new(&options.argument()));
+            assert_eq!(parsed, options);
         }
     }
 }

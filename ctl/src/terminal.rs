@@ -1,4 +1,4 @@
-//! Asking a person.
+//! Password prompts on the controlling terminal.
 
 use std::fs::{File, OpenOptions};
 use std::io::{ErrorKind, Read, Write};

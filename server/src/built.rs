@@ -1,12 +1,12 @@
-//! Which commit a program is built from, and how: see `build.rs`. A module of the program, not of the library, so that a commit
-//! has no more than the program compiled again.
+//! The commit and build settings recorded by `build.rs`. This module belongs to the binary, so that a new commit does not
+//! recompile the library.
 
-/// Letters of a commit's id.
+/// Length of a commit hash.
 const ID: usize = 40;
 
 static COMMIT: [u8; ID] = last_commit(include_bytes!(env!("BATON_COMMITS")));
 
-/// What a version says in its last lines.
+/// Returns the last lines of the version output.
 pub fn lines() -> String {
     let commit = String::from_utf8_lossy(&COMMIT);
     let commit = match commit.trim() {
@@ -16,7 +16,7 @@ pub fn lines() -> String {
     format!("Git SHA: {commit}\nBuild: {}\n", env!("BATON_BUILD"))
 }
 
-/// The second word of the last line, filled up with blanks.
+/// Returns the second word of the last line of the reflog, padded with spaces.
 const fn last_commit(log: &[u8]) -> [u8; ID] {
     let mut start = log.len().saturating_sub(1);
     while start > 0 && log[start - 1] != b'\n' {

@@ -1,4 +1,4 @@
-//! Alarms.
+//! `batonctl alarm`: lists and disarms alarms.
 
 use std::ffi::OsString;
 
@@ -6,9 +6,9 @@ use baton_proto::etcdserverpb as pb;
 use clap::Subcommand;
 use pb::alarm_request::AlarmAction;
 
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::output::Answer;
+use crate::output::Reply;
 
 /// List and clear alarms (NOSPACE, CORRUPT)
 #[derive(Debug, Subcommand)]
@@ -49,7 +49,7 @@ impl Alarm {
             .alarm(AlarmAction::Get, 0, pb::AlarmType::None)
             .await?;
         if let Self::List { .. } = self {
-            return context.output.print(&Answer::Alarm(&raised));
+            return context.output.print(&Reply::Alarm(&raised));
         }
         // Put together from the answers of several requests, it has no header.
         let mut cleared = pb::AlarmResponse::default();
@@ -58,6 +58,6 @@ impl Alarm {
             let answer = client.alarm(AlarmAction::Deactivate, member, kind).await?;
             cleared.alarms.extend(answer.alarms);
         }
-        context.output.print(&Answer::Alarm(&cleared))
+        context.output.print(&Reply::Alarm(&cleared))
     }
 }

@@ -1,4 +1,4 @@
-//! Users, roles, and whether they count.
+//! `batonctl auth`, `user` and `role`: authentication and role-based access control.
 
 mod recipe_grant;
 mod recipe_keys;
@@ -13,10 +13,10 @@ use bytes::Bytes;
 use clap::{Args, Subcommand};
 
 use super::{bytes, range_start, text};
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::go;
-use crate::output::{self, Answer};
+use crate::output::{self, Reply};
 use crate::terminal;
 use recipe_grant::RecipeGrant;
 
@@ -67,7 +67,7 @@ impl Auth {
             }
             Self::Status { .. } => {
                 let answer = context.client.auth_status().await?;
-                context.output.print(&Answer::AuthStatus(&answer))
+                context.output.print(&Reply::AuthStatus(&answer))
             }
         }
     }
@@ -202,7 +202,7 @@ impl UserAdd {
         let answer = context.client.user_add(name, password).await?;
         let text = format!("User {name} created");
         let header = answer.header.as_ref();
-        context.output.print(&Answer::Done(header, text))
+        context.output.print(&Reply::Done(header, text))
     }
 }
 
@@ -229,7 +229,7 @@ impl User {
     pub async fn run(self, context: &Context) -> Result<()> {
         let client = &context.client;
         let done = |header: Option<&pb::ResponseHeader>, text: String| {
-            context.output.print(&Answer::Done(header, text))
+            context.output.print(&Reply::Done(header, text))
         };
         match self {
             Self::Add(add) => add.run(context).await,
@@ -255,7 +255,7 @@ impl User {
                     ));
                 }
                 let answer = client.user_list().await?;
-                context.output.print(&Answer::UserList(&answer))
+                context.output.print(&Reply::UserList(&answer))
             }
             Self::Passwd {
                 arguments,
@@ -294,7 +294,7 @@ impl User {
 async fn get_user(context: &Context, name: &str, detail: bool) -> Result<()> {
     let answer = context.client.user_get(name).await?;
     if !detail {
-        return context.output.print(&Answer::User(name, &answer));
+        return context.output.print(&Reply::User(name, &answer));
     }
     output::print(format!("User: {name}\n"))?;
     for role in &answer.roles {
@@ -306,7 +306,7 @@ async fn get_user(context: &Context, name: &str, detail: bool) -> Result<()> {
 
 async fn get_role(context: &Context, name: &str) -> Result<()> {
     let answer = context.client.role_get(name).await?;
-    context.output.print(&Answer::Role(name, &answer))
+    context.output.print(&Reply::Role(name, &answer))
 }
 
 /// Add, change and delete roles
@@ -425,7 +425,7 @@ impl Role {
     pub async fn run(self, context: &Context) -> Result<()> {
         let client = &context.client;
         let done = |header: Option<&pb::ResponseHeader>, text: String| {
-            context.output.print(&Answer::Done(header, text))
+            context.output.print(&Reply::Done(header, text))
         };
         match self {
             Self::Add { arguments } => {
@@ -458,7 +458,7 @@ impl Role {
                     ));
                 }
                 let answer = client.role_list().await?;
-                context.output.print(&Answer::RoleList(&answer))
+                context.output.print(&Reply::RoleList(&answer))
             }
             Self::GrantPermission(permission) => {
                 let [role, kind, key @ ..] = &permission.arguments[..] else {

@@ -1,4 +1,4 @@
-//! Whether a cluster is up to its task.
+//! `batonctl check`: load tests for the throughput and memory use of a cluster.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::codegen::{Service, http};
 
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{BAD_FEATURE, ERROR, Failure, INVALID_INPUT, Result};
 use crate::go;
 use crate::output;
@@ -44,7 +44,7 @@ pub struct Perf {
     #[arg(long, default_value = "/etcdctl-check-perf/")]
     prefix: String,
     #[command(flatten)]
-    tidying: Tidying,
+    cleanup: Cleanup,
 }
 
 /// Write many keys and report the memory growth of the first endpoint
@@ -68,12 +68,12 @@ pub struct Datascale {
     #[arg(long, default_value = "/etcdctl-check-datascale/")]
     prefix: String,
     #[command(flatten)]
-    tidying: Tidying,
+    cleanup: Cleanup,
 }
 
 /// Cleanup to run after the test keys are deleted.
 #[derive(Args, Debug)]
-struct Tidying {
+struct Cleanup {
     /// Compact the store afterwards
     #[arg(long)]
     auto_compact: bool,
@@ -122,7 +122,7 @@ impl Perf {
             result = waiting("writing for a minute", write(context, prefix, load)) => Some(result),
             _ = tokio::signal::ctrl_c() => None,
         };
-        self.tidying.tidy(context, prefix).await?;
+        self.cleanup.tidy(context, prefix).await?;
         let Some(writes) = result else {
             return Err(Failure::silent(130));
         };
@@ -156,7 +156,7 @@ async fn ensure_unused(context: &Context, prefix: &str) -> Result<()> {
     Err(Failure::new(INVALID_INPUT, text))
 }
 
-impl Tidying {
+impl Cleanup {
     /// Deletes what was written.
     async fn tidy(&self, context: &Context, prefix: &str) -> Result<()> {
         let deleted = context.client.delete(Delete::prefix(prefix)).await;
@@ -204,7 +204,7 @@ impl Datascale {
             _ = tokio::signal::ctrl_c() => None,
         };
         let after = resident_bytes(context).await;
-        self.tidying.tidy(context, prefix).await?;
+        self.cleanup.tidy(context, prefix).await?;
         let errors = written.ok_or_else(|| Failure::silent(130))?;
         if let Some(error) = errors.first() {
             let count = errors.len();

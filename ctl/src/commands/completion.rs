@@ -1,4 +1,4 @@
-//! Completion scripts.
+//! `batonctl completion`: generates shell completion scripts.
 
 use clap::Args;
 use clap_complete::Shell;

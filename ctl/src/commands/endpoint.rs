@@ -1,4 +1,4 @@
-//! Endpoints, each asked by itself.
+//! `batonctl endpoint`: health, status and KV hash of each endpoint.
 
 use baton_client::{Client, Refusal};
 use baton_proto::etcdserverpb as pb;
@@ -7,10 +7,10 @@ use pb::alarm_request::AlarmAction;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{ERROR, Failure, Result};
 use crate::go;
-use crate::output::{Answer, Format, Health, complain};
+use crate::output::{Format, Health, Reply, complain};
 use crate::progress::waiting;
 
 /// Show the health and status of each endpoint
@@ -25,11 +25,11 @@ pub struct Endpoint {
     #[arg(long, global = true)]
     cluster: bool,
     #[command(subcommand)]
-    command: What,
+    command: Probe,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Probe {
     /// Check that each endpoint serves linearizable reads and has no alarms
     Health,
     /// Show each endpoint's version, database size, leader and Raft progress
@@ -46,9 +46,9 @@ impl Endpoint {
     pub async fn run(self, context: &Context) -> Result<()> {
         let endpoints = endpoints(context, self.cluster).await?;
         match self.command {
-            What::Health => health(context, endpoints).await,
-            What::Status => status(context, endpoints).await,
-            What::Hashkv { rev } => hash_kv(context, endpoints, rev).await,
+            Probe::Health => health(context, endpoints).await,
+            Probe::Status => status(context, endpoints).await,
+            Probe::Hashkv { rev } => hash_kv(context, endpoints, rev).await,
         }
     }
 }
@@ -88,7 +88,7 @@ async fn health(context: &Context, endpoints: Vec<String>) -> Result<()> {
             }
         }
     }
-    context.output.print(&Answer::Health(&health))?;
+    context.output.print(&Reply::Health(&health))?;
     if health.iter().any(|health| health.error.is_some()) {
         return Err(Failure::error("unhealthy cluster"));
     }
@@ -150,7 +150,7 @@ async fn status(context: &Context, endpoints: Vec<String>) -> Result<()> {
             }
         }
     }
-    context.output.print(&Answer::Status(&found))?;
+    context.output.print(&Reply::Status(&found))?;
     if failed {
         return Err(Failure::silent(ERROR));
     }
@@ -174,6 +174,6 @@ async fn hash_kv(context: &Context, endpoints: Vec<String>, revision: i64) -> Re
             }
         }
     }
-    context.output.print(&Answer::HashKv(&found))?;
+    context.output.print(&Reply::HashKv(&found))?;
     last_failure.map_or(Ok(()), Err)
 }

@@ -1,8 +1,8 @@
-//! Prefixes under which only the holder of a lock may write.
+//! `batonctl guard`: manages write guards, which restrict writes under a prefix to the holder of a lock.
 
 use clap::Subcommand;
 
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::Result;
 use crate::output::{self, Column, json_line, table_or_columns};
 

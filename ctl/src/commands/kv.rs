@@ -1,4 +1,4 @@
-//! Commands on keys.
+//! `batonctl put`, `get`, `del` and `compaction`.
 
 use std::ffi::OsString;
 use std::io::Read;
@@ -13,10 +13,10 @@ use pb::response_op::Response;
 
 use super::fence::{Fence, fenced, unexpected};
 use super::{bytes, is_serializable, range_start, text};
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
-use crate::output::{self, Answer, Format, complain};
+use crate::output::{self, Format, Reply, complain};
 use crate::progress::waiting;
 
 /// Set the value of a key
@@ -104,7 +104,7 @@ impl Put {
                 _ => return Err(unexpected()),
             },
         };
-        context.output.print(&Answer::Put(&answer))
+        context.output.print(&Reply::Put(&answer))
     }
 }
 
@@ -274,7 +274,7 @@ impl Get {
         } else {
             context.output
         };
-        output.print(&Answer::Get(&answer))
+        output.print(&Reply::Get(&answer))
     }
 }
 
@@ -396,7 +396,7 @@ impl Del {
                 _ => return Err(unexpected()),
             },
         };
-        context.output.print(&Answer::Delete(&answer))
+        context.output.print(&Reply::Delete(&answer))
     }
 }
 

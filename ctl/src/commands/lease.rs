@@ -1,4 +1,4 @@
-//! Leases.
+//! `batonctl lease`: grants, renews, inspects and revokes leases.
 
 use std::ffi::OsString;
 use std::time::Duration;
@@ -11,10 +11,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::{lease_id, text};
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{BAD_CONNECTION, Failure, Result, status_text};
 use crate::go;
-use crate::output::{Answer, Format, complain};
+use crate::output::{Format, Reply, complain};
 
 /// Grant, renew and revoke leases, which delete their keys on expiry
 #[derive(Debug, Subcommand)]
@@ -78,7 +78,7 @@ impl Lease {
                 let answer = client.grant(ttl, 0).await;
                 let answer =
                     answer.map_err(|error| Failure::from(error).about("failed to grant lease"))?;
-                output.print(&Answer::Grant(&answer))
+                output.print(&Reply::Grant(&answer))
             }
             Self::Revoke { arguments } => {
                 let [id] = &arguments[..] else {
@@ -89,7 +89,7 @@ impl Lease {
                 let answer =
                     answer.map_err(|error| Failure::from(error).about("failed to revoke lease"))?;
                 let text = format!("lease {id:016x} revoked");
-                output.print(&Answer::Done(answer.header.as_ref(), text))
+                output.print(&Reply::Done(answer.header.as_ref(), text))
             }
             Self::Timetolive { arguments, keys } => {
                 let [id] = &arguments[..] else {
@@ -101,13 +101,13 @@ impl Lease {
                 let answer = client.time_to_live(id, keys).await;
                 let answer =
                     answer.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
-                output.print(&Answer::TimeToLive(&answer, keys))
+                output.print(&Reply::TimeToLive(&answer, keys))
             }
             Self::List => {
                 let answer = client.leases().await;
                 let answer =
                     answer.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
-                output.print(&Answer::Leases(&answer))
+                output.print(&Reply::Leases(&answer))
             }
             Self::KeepAlive(keep_alive) => keep_alive.run(context).await,
         }
@@ -126,7 +126,7 @@ impl KeepAlive {
         if self.once {
             let mut renewals = Renewals::open(context, id).await?;
             return match renewals.next().await {
-                Ok(Some(answer)) => output.print(&Answer::KeepAlive(&answer)),
+                Ok(Some(answer)) => output.print(&Reply::KeepAlive(&answer)),
                 Ok(None) => Err(Failure::new(BAD_CONNECTION, LEASE_NOT_FOUND)),
                 Err(status) => Err(Failure::from(status).with_code(BAD_CONNECTION)),
             };
@@ -136,7 +136,7 @@ impl KeepAlive {
             loop {
                 match renewals.next().await {
                     Ok(Some(answer)) => {
-                        output.print(&Answer::KeepAlive(&answer))?;
+                        output.print(&Reply::KeepAlive(&answer))?;
                         let ttl = Duration::from_secs(u64::try_from(answer.ttl).unwrap_or(0));
                         tokio::time::sleep(ttl / 3).await;
                         renewals.renew().await;

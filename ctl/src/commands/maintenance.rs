@@ -1,4 +1,4 @@
-//! Upkeep of members.
+//! `batonctl defrag`, `move-leader` and `downgrade`.
 
 use std::ffi::OsString;
 
@@ -8,10 +8,10 @@ use pb::downgrade_request::DowngradeAction;
 use tokio::time::Instant;
 
 use super::{endpoint, text};
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{ERROR, Failure, Result};
 use crate::go;
-use crate::output::{self, Answer, complain};
+use crate::output::{self, Reply, complain};
 use crate::progress::waiting;
 
 /// Defragment the store, returning unused space to the file system
@@ -83,7 +83,7 @@ impl MoveLeader {
             let answer = client.move_leader(target_id).await?;
             let text = format!("Leadership transferred from {leader:x} to {target_id:x}");
             let header = answer.header.as_ref();
-            return context.output.print(&Answer::Done(header, text));
+            return context.output.print(&Reply::Done(header, text));
         }
         Err(Failure::arguments(format!(
             "no leader endpoint given at [{}]",
@@ -121,7 +121,7 @@ impl Downgrade {
             Self::Cancel => ("cancel", DowngradeAction::Cancel, String::new()),
         };
         let answer = context.client.downgrade(action, version).await?;
-        context.output.print(&Answer::Downgrade(step, &answer))
+        context.output.print(&Reply::Downgrade(step, &answer))
     }
 }
 

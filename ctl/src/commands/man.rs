@@ -1,4 +1,4 @@
-//! Manual pages, for packages.
+//! `batonctl man`: generates manual pages for packaging.
 
 use std::path::PathBuf;
 

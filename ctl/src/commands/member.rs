@@ -1,4 +1,4 @@
-//! Members of the cluster.
+//! `batonctl member`: lists and changes cluster membership.
 
 use std::ffi::OsString;
 
@@ -7,10 +7,10 @@ use clap::Subcommand;
 
 use super::replace::replace;
 use super::{is_serializable, text};
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::go;
-use crate::output::Answer;
+use crate::output::Reply;
 
 /// List, add, remove and replace cluster members
 #[derive(Debug, Subcommand)]
@@ -86,7 +86,7 @@ impl Member {
             } => {
                 let name = new_name(&arguments)?;
                 let answer = client.member_add(urls(&peer_urls)?, learner).await?;
-                output.print(&Answer::MemberAdd(&answer, name))
+                output.print(&Reply::MemberAdd(&answer, name))
             }
             Self::Remove { arguments } => {
                 let id = member_id(&arguments)?;
@@ -110,7 +110,7 @@ impl Member {
             Self::List { consistency } => {
                 let linearizable = !is_serializable(&consistency)?;
                 let answer = client.member_list(linearizable).await?;
-                output.print(&Answer::MemberList(&answer))
+                output.print(&Reply::MemberList(&answer))
             }
         }
     }
@@ -126,9 +126,7 @@ fn changed(
     let cluster = header.unwrap_or_default().cluster_id;
     let text = format!("Member {id:16x} {verb} cluster {cluster:16x}");
     let members = pb::MemberListResponse { header, members };
-    context
-        .output
-        .print(&Answer::MembersChanged(&members, text))
+    context.output.print(&Reply::MembersChanged(&members, text))
 }
 
 fn new_name(arguments: &[OsString]) -> Result<&str> {

@@ -1,4 +1,4 @@
-//! Copying keys to another cluster, and going on as they change.
+//! `batonctl make-mirror`: copies a key range to another cluster and then replicates its changes.
 
 use std::ffi::OsString;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -11,7 +11,7 @@ use clap::Args;
 
 use super::hold::code_of;
 use super::{bytes, text};
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, complain};

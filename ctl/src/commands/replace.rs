@@ -1,4 +1,4 @@
-//! A new member in the place of one that lost its data.
+//! `batonctl member replace`: replaces a member that lost its data.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -6,9 +6,9 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use tokio::time::Instant;
 
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::output::{Answer, complain};
+use crate::output::{Reply, complain};
 use crate::progress::waiting;
 
 /// How long a member is given to say that it runs.
@@ -125,9 +125,7 @@ async fn wait_for(
     let (members, name) = waiting(&format!("waiting for {name}"), serves).await?;
     let cluster = members.header.unwrap_or_default().cluster_id;
     let text = format!("Member {name} is {new:x} now, and serves in cluster {cluster:x}");
-    context
-        .output
-        .print(&Answer::MembersChanged(&members, text))
+    context.output.print(&Reply::MembersChanged(&members, text))
 }
 
 /// The members as the flag has them. Only the new one has to be there by its name.

@@ -13,10 +13,10 @@ use clap::{Args, Subcommand};
 
 use super::hold::code_of;
 use super::member::check_url;
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{Failure, INTERRUPTED, Result};
 use crate::go;
-use crate::output::{self, Answer, complain};
+use crate::output::{self, Reply, complain};
 use crate::progress::{Progress, waiting};
 use crate::signals::Signals;
 
@@ -103,13 +103,13 @@ impl Save {
 }
 
 /// A temporary file, locked while this process writes to it and removed unless it is renamed.
-struct Part<'a> {
+struct TempFile<'a> {
     path: &'a Path,
     file: File,
     is_renamed: bool,
 }
 
-impl<'a> Part<'a> {
+impl<'a> TempFile<'a> {
     fn create(path: &'a Path) -> Result<Self> {
         // The file contains password hashes. A file left behind by a killed process is overwritten.
         let mut options = OpenOptions::new();
@@ -140,7 +140,7 @@ impl<'a> Part<'a> {
     }
 }
 
-impl Drop for Part<'_> {
+impl Drop for TempFile<'_> {
     fn drop(&mut self) {
         if !self.is_renamed {
             let _ = fs::remove_file(self.path);
@@ -174,9 +174,9 @@ async fn save(context: &Context, part: &Path, path: &Path) -> Result<()> {
 }
 
 /// Returns the downloaded file and the server version.
-async fn receive<'a>(context: &Context, part: &'a Path) -> Result<(Part<'a>, String)> {
+async fn receive<'a>(context: &Context, part: &'a Path) -> Result<(TempFile<'a>, String)> {
     let mut pieces = waiting("waiting for the snapshot", context.client.snapshot()).await?;
-    let mut received = Part::create(part)?;
+    let mut received = TempFile::create(part)?;
     let mut version = String::new();
     let mut arriving = Arriving::default();
     let mut progress = None;
@@ -315,7 +315,7 @@ impl Status {
             Ok(summary)
         });
         let summary = summary.map_err(|error| about_snapshot(path, &error))?;
-        context.output.print(&Answer::Snapshot(&summary))
+        context.output.print(&Reply::Snapshot(&summary))
     }
 }
 

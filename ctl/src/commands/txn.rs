@@ -1,4 +1,4 @@
-//! Transactions, typed in as three lists of lines.
+//! `batonctl txn`: reads a transaction as three lists of lines: comparisons, success requests and failure requests.
 
 use std::ffi::OsString;
 use std::io::BufRead;
@@ -10,11 +10,11 @@ use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::request_op::Request;
 
 use super::{kv, words};
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{BAD_ARGUMENTS, Failure, INVALID_INPUT, Result};
 use crate::flags;
 use crate::go;
-use crate::output::{self, Answer};
+use crate::output::{self, Reply};
 
 /// Run an atomic if/then/else transaction
 #[derive(Args, Debug)]
@@ -73,7 +73,7 @@ impl Txn {
         context.flags.limits().check_request(&request)?;
         let answer = context.client.txn(baton_client::Txn { request }).await?;
         context.flags.limits().check_answer(&answer)?;
-        context.output.print(&Answer::Txn(&answer))
+        context.output.print(&Reply::Txn(&answer))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The version of this program.
+//! `batonctl version`.
 
 use clap::Args;
 

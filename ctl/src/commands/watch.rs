@@ -1,4 +1,4 @@
-//! Watching keys.
+//! `batonctl watch`: prints events on keys, and optionally runs a command for each.
 
 use std::ffi::{OsStr, OsString};
 use std::process::{ExitStatus, Stdio};
@@ -20,11 +20,11 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::{bytes, kv, words};
-use crate::cli::Context;
+use crate::context::Context;
 use crate::error::{ERROR, Failure, INTERRUPTED, INVALID_INPUT, Result, status_text};
 use crate::flags;
 use crate::go;
-use crate::output::{self, Answer, complain};
+use crate::output::{self, Reply, complain};
 
 /// Stream changes to a key or a range of keys
 #[derive(Args, Clone, Debug)]
@@ -346,7 +346,7 @@ impl Stream {
                     "watch was canceled ({})",
                     why_canceled(&answer)
                 ));
-                self.context.output.print(&Answer::Watch(&answer))?;
+                self.context.output.print(&Reply::Watch(&answer))?;
                 return Ok(Ended::Canceled);
             }
             self.broken = None;
@@ -364,7 +364,7 @@ impl Stream {
             if answer.events.is_empty() {
                 output::print(format!("progress notify: {revision}\n"))?;
             }
-            self.context.output.print(&Answer::Watch(&answer))?;
+            self.context.output.print(&Reply::Watch(&answer))?;
             for event in &answer.events {
                 self.execute(revision, event).await?;
             }

@@ -1,4 +1,4 @@
-//! A line per field.
+//! `--write-out=fields`: one line per field.
 
 use baton_proto::authpb::permission::Type;
 use baton_proto::etcdserverpb as pb;
@@ -6,10 +6,10 @@ use baton_proto::mvccpb::KeyValue;
 use pb::response_op::Response;
 
 use super::simple::alarm_name;
-use super::{Answer, put, put_line};
+use super::{Reply, put, put_line};
 use crate::go;
 
-pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool) {
+pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool) {
     Fields { out, hex }.answer(answer);
 }
 
@@ -19,14 +19,14 @@ struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    fn answer(&mut self, answer: &Answer<'_>) {
+    fn answer(&mut self, answer: &Reply<'_>) {
         match answer {
-            Answer::Done(header, _) => self.header(*header),
-            Answer::Get(answer) => self.got(answer),
-            Answer::Put(answer) => self.put(answer),
-            Answer::Delete(answer) => self.deleted(answer),
-            Answer::Txn(answer) => self.txn(answer),
-            Answer::Watch(answer) => {
+            Reply::Done(header, _) => self.header(*header),
+            Reply::Get(answer) => self.got(answer),
+            Reply::Put(answer) => self.put(answer),
+            Reply::Delete(answer) => self.deleted(answer),
+            Reply::Txn(answer) => self.txn(answer),
+            Reply::Watch(answer) => {
                 self.header(answer.header.as_ref());
                 for event in &answer.events {
                     self.plain("Type", event.r#type().as_str_name());
@@ -38,17 +38,17 @@ impl Fields<'_> {
                     }
                 }
             }
-            Answer::Grant(answer) => {
+            Reply::Grant(answer) => {
                 self.header(answer.header.as_ref());
                 self.lease("ID", answer.id);
                 self.plain("TTL", answer.ttl);
             }
-            Answer::KeepAlive(answer) => {
+            Reply::KeepAlive(answer) => {
                 self.header(answer.header.as_ref());
                 self.lease("ID", answer.id);
                 self.plain("TTL", answer.ttl);
             }
-            Answer::TimeToLive(answer, _) => {
+            Reply::TimeToLive(answer, _) => {
                 self.header(answer.header.as_ref());
                 self.lease("ID", answer.id);
                 self.plain("TTL", answer.ttl);
@@ -57,21 +57,21 @@ impl Fields<'_> {
                     self.quoted("Key", key);
                 }
             }
-            Answer::Leases(answer) => {
+            Reply::Leases(answer) => {
                 self.header(answer.header.as_ref());
                 for lease in &answer.leases {
                     self.lease("ID", lease.id);
                 }
             }
-            Answer::MemberAdd(answer, _) => {
+            Reply::MemberAdd(answer, _) => {
                 self.header(answer.header.as_ref());
                 self.members(&answer.members);
             }
-            Answer::MembersChanged(answer, _) | Answer::MemberList(answer) => {
+            Reply::MembersChanged(answer, _) | Reply::MemberList(answer) => {
                 self.header(answer.header.as_ref());
                 self.members(&answer.members);
             }
-            Answer::Health(answer) => {
+            Reply::Health(answer) => {
                 for health in *answer {
                     self.quoted("Endpoint", &health.endpoint);
                     self.plain("Health", health.error.is_none());
@@ -80,12 +80,12 @@ impl Fields<'_> {
                     put_line!(self.out);
                 }
             }
-            Answer::Status(answer) => {
+            Reply::Status(answer) => {
                 for (endpoint, status) in *answer {
                     self.status(endpoint, status);
                 }
             }
-            Answer::HashKv(answer) => {
+            Reply::HashKv(answer) => {
                 for (endpoint, hash) in *answer {
                     self.header(hash.header.as_ref());
                     self.quoted("Endpoint", endpoint);
@@ -94,7 +94,7 @@ impl Fields<'_> {
                     put_line!(self.out);
                 }
             }
-            Answer::Alarm(answer) => {
+            Reply::Alarm(answer) => {
                 self.header(answer.header.as_ref());
                 for alarm in &answer.alarms {
                     self.id("MemberID", alarm.member_id);
@@ -102,11 +102,11 @@ impl Fields<'_> {
                     put_line!(self.out);
                 }
             }
-            Answer::Downgrade(_, answer) => {
+            Reply::Downgrade(_, answer) => {
                 self.header(answer.header.as_ref());
                 self.quoted("Version", &answer.version);
             }
-            Answer::Role(_, answer) => {
+            Reply::Role(_, answer) => {
                 self.header(answer.header.as_ref());
                 for permission in &answer.perm {
                     let kind = Type::try_from(permission.perm_type).unwrap_or_default();
@@ -116,15 +116,15 @@ impl Fields<'_> {
                     self.quoted("RangeEnd", &permission.range_end);
                 }
             }
-            Answer::RoleList(answer) => self.names(answer.header.as_ref(), "Roles", &answer.roles),
-            Answer::User(_, answer) => self.names(answer.header.as_ref(), "Roles", &answer.roles),
-            Answer::UserList(answer) => self.names(answer.header.as_ref(), "Users", &answer.users),
-            Answer::AuthStatus(answer) => {
+            Reply::RoleList(answer) => self.names(answer.header.as_ref(), "Roles", &answer.roles),
+            Reply::User(_, answer) => self.names(answer.header.as_ref(), "Roles", &answer.roles),
+            Reply::UserList(answer) => self.names(answer.header.as_ref(), "Users", &answer.users),
+            Reply::AuthStatus(answer) => {
                 self.header(answer.header.as_ref());
                 self.plain("Enabled", answer.enabled);
                 self.plain("AuthRevision", answer.auth_revision);
             }
-            Answer::Snapshot(summary) => {
+            Reply::Snapshot(summary) => {
                 self.plain("Hash", summary.hash);
                 self.plain("Revision", summary.revision);
                 self.plain("Keys", summary.keys);

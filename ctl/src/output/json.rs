@@ -1,34 +1,36 @@
-//! One line of JSON, as Go's `encoding/json` writes the structs of etcd's client: numbers are numbers, bytes are
-//! base64, zero fields are left out, and fields stand in the order of the struct.
+//! `--write-out=json`: one line, as Go's `encoding/json` serializes the structs of etcd's client. Integers are JSON
+//! numbers, bytes are base64, zero fields are omitted, and fields keep their declaration order.
 
+use base64::display::Base64Display;
+use base64::engine::general_purpose::STANDARD;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::{Event, KeyValue};
 use pb::response_op::Response;
 
-use super::{Answer, put, put_line};
+use super::{Reply, put, put_line};
 use crate::go;
 
-pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool) {
+pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool) {
     let json = Value(out);
     match answer {
-        Answer::Done(header, _) => json.object(|json| header_field(json, *header)),
-        Answer::Get(answer) => json.object(|json| got(json, answer)),
-        Answer::Put(answer) => json.object(|json| put_answer(json, answer)),
-        Answer::Delete(answer) => json.object(|json| deleted(json, answer)),
-        Answer::Txn(answer) => json.object(|json| txn(json, answer)),
-        Answer::Watch(answer) => json.object(|json| watch(json, answer)),
-        Answer::Grant(answer) => json.object(|json| {
+        Reply::Done(header, _) => json.object(|json| header_field(json, *header)),
+        Reply::Get(answer) => json.object(|json| got(json, answer)),
+        Reply::Put(answer) => json.object(|json| put_answer(json, answer)),
+        Reply::Delete(answer) => json.object(|json| deleted(json, answer)),
+        Reply::Txn(answer) => json.object(|json| txn(json, answer)),
+        Reply::Watch(answer) => json.object(|json| watch(json, answer)),
+        Reply::Grant(answer) => json.object(|json| {
             header(json, &answer.header.unwrap_or_default());
             json.field("ID").plain(answer.id);
             json.field("TTL").plain(answer.ttl);
             json.field("Error").text(&answer.error);
         }),
-        Answer::KeepAlive(answer) => json.object(|json| {
+        Reply::KeepAlive(answer) => json.object(|json| {
             header(json, &answer.header.unwrap_or_default());
             json.field("ID").plain(answer.id);
             json.field("TTL").plain(answer.ttl);
         }),
-        Answer::TimeToLive(answer, _) => json.object(|json| {
+        Reply::TimeToLive(answer, _) => json.object(|json| {
             header(json, &answer.header.unwrap_or_default());
             json.field("id").plain(answer.id);
             json.field("ttl").plain(answer.ttl);
@@ -40,24 +42,24 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool) {
                     .array(&answer.keys, |json, key| json.base64(key));
             }
         }),
-        Answer::Leases(answer) => json.object(|json| {
+        Reply::Leases(answer) => json.object(|json| {
             header(json, &answer.header.unwrap_or_default());
             json.field("leases").array(&answer.leases, |json, lease| {
                 json.object(|json| json.field("id").plain(lease.id));
             });
         }),
-        Answer::MemberAdd(answer, _) => json.object(|json| {
+        Reply::MemberAdd(answer, _) => json.object(|json| {
             member_header(json, answer.header.as_ref(), hex);
             if let Some(added) = &answer.member {
                 json.field("member").object(|json| member(json, added, hex));
             }
             members(json, &answer.members, hex);
         }),
-        Answer::MembersChanged(answer, _) | Answer::MemberList(answer) => json.object(|json| {
+        Reply::MembersChanged(answer, _) | Reply::MemberList(answer) => json.object(|json| {
             member_header(json, answer.header.as_ref(), hex);
             members(json, &answer.members, hex);
         }),
-        Answer::Health(answer) => json.array(answer, |json, health| {
+        Reply::Health(answer) => json.array(answer, |json, health| {
             json.object(|json| {
                 json.field("endpoint").text(&health.endpoint);
                 json.field("health").plain(health.error.is_none());
@@ -65,13 +67,13 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool) {
                 json.text("error", health.error.as_deref().unwrap_or_default());
             });
         }),
-        Answer::Status(answer) => json.array(answer, |json, (endpoint, answer)| {
+        Reply::Status(answer) => json.array(answer, |json, (endpoint, answer)| {
             json.object(|json| {
                 json.field("Endpoint").text(endpoint);
                 json.field("Status").object(|json| status(json, answer));
             });
         }),
-        Answer::HashKv(answer) => json.array(answer, |json, (endpoint, answer)| {
+        Reply::HashKv(answer) => json.array(answer, |json, (endpoint, answer)| {
             json.object(|json| {
                 json.field("Endpoint").text(endpoint);
                 json.field("HashKV").object(|json| {
@@ -82,7 +84,7 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool) {
                 });
             });
         }),
-        Answer::Alarm(answer) => json.object(|json| {
+        Reply::Alarm(answer) => json.object(|json| {
             header_field(json, answer.header.as_ref());
             json.list("alarms", &answer.alarms, |json, alarm| {
                 json.object(|json| {
@@ -91,11 +93,11 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool) {
                 });
             });
         }),
-        Answer::Downgrade(_, answer) => json.object(|json| {
+        Reply::Downgrade(_, answer) => json.object(|json| {
             header_field(json, answer.header.as_ref());
             json.text("version", &answer.version);
         }),
-        Answer::Role(_, answer) => json.object(|json| {
+        Reply::Role(_, answer) => json.object(|json| {
             header_field(json, answer.header.as_ref());
             json.list("perm", &answer.perm, |json, permission| {
                 json.object(|json| {
@@ -105,24 +107,24 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool) {
                 });
             });
         }),
-        Answer::RoleList(answer) => json.object(|json| {
+        Reply::RoleList(answer) => json.object(|json| {
             header_field(json, answer.header.as_ref());
             json.list("roles", &answer.roles, |json, name| json.text(name));
         }),
-        Answer::User(_, answer) => json.object(|json| {
+        Reply::User(_, answer) => json.object(|json| {
             header_field(json, answer.header.as_ref());
             json.list("roles", &answer.roles, |json, name| json.text(name));
         }),
-        Answer::UserList(answer) => json.object(|json| {
+        Reply::UserList(answer) => json.object(|json| {
             header_field(json, answer.header.as_ref());
             json.list("users", &answer.users, |json, name| json.text(name));
         }),
-        Answer::AuthStatus(answer) => json.object(|json| {
+        Reply::AuthStatus(answer) => json.object(|json| {
             header_field(json, answer.header.as_ref());
             json.flag("enabled", answer.enabled);
             json.number("authRevision", answer.auth_revision.into());
         }),
-        Answer::Snapshot(summary) => json.object(|json| {
+        Reply::Snapshot(summary) => json.object(|json| {
             json.field("hash").plain(summary.hash);
             json.field("revision").plain(summary.revision);
             json.field("totalKey").plain(summary.keys);
@@ -323,22 +325,7 @@ impl Value<'_> {
 
     /// Bytes, as a string.
     pub fn base64(self, bytes: &[u8]) {
-        const DIGITS: &[u8; 64] =
-            b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-        self.0.push(b'"');
-        for chunk in bytes.chunks(3) {
-            let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
-            let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-            for digit in 0..4 {
-                if digit <= chunk.len() {
-                    let index = bits >> (18 - 6 * digit) & 63;
-                    self.0.push(DIGITS[index as usize]);
-                } else {
-                    self.0.push(b'=');
-                }
-            }
-        }
-        self.0.push(b'"');
+        put!(self.0, "\"{}\"", Base64Display::new(bytes, &STANDARD));
     }
 
     /// An object with the fields that `write` adds.

@@ -1,4 +1,4 @@
-//! For people, and for the scripts that read what is for people.
+//! `--write-out=simple`: the default human-readable format, which scripts parse too.
 
 use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
@@ -6,40 +6,40 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::{authpb, etcdserverpb as pb};
 use pb::response_op::Response;
 
-use super::{Answer, put, put_line, table};
+use super::{Reply, put, put_line, table};
 use crate::go;
 
-pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool, value_only: bool) {
+pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool, value_only: bool) {
     let pairs = Pairs { hex, value_only };
     match answer {
-        Answer::Done(_, text) | Answer::MembersChanged(_, text) => put_line!(out, "{text}"),
-        Answer::Get(answer) => pairs.got(out, answer),
-        Answer::Put(answer) => pairs.put(out, answer),
-        Answer::Delete(answer) => pairs.deleted(out, answer),
-        Answer::Txn(answer) => pairs.txn(out, answer),
-        Answer::Watch(answer) => pairs.events(out, answer),
-        Answer::Grant(answer) => put_line!(
+        Reply::Done(_, text) | Reply::MembersChanged(_, text) => put_line!(out, "{text}"),
+        Reply::Get(answer) => pairs.got(out, answer),
+        Reply::Put(answer) => pairs.put(out, answer),
+        Reply::Delete(answer) => pairs.deleted(out, answer),
+        Reply::Txn(answer) => pairs.txn(out, answer),
+        Reply::Watch(answer) => pairs.events(out, answer),
+        Reply::Grant(answer) => put_line!(
             out,
             "lease {:016x} granted with TTL({}s)",
             answer.id,
             answer.ttl
         ),
-        Answer::KeepAlive(answer) => put_line!(
+        Reply::KeepAlive(answer) => put_line!(
             out,
             "lease {:016x} keepalived with TTL({})",
             answer.id,
             answer.ttl
         ),
-        Answer::TimeToLive(answer, keys) => time_to_live(out, answer, *keys),
-        Answer::Leases(answer) => {
+        Reply::TimeToLive(answer, keys) => time_to_live(out, answer, *keys),
+        Reply::Leases(answer) => {
             put_line!(out, "found {} leases", answer.leases.len());
             for lease in &answer.leases {
                 put_line!(out, "{:016x}", lease.id);
             }
         }
-        Answer::MemberAdd(answer, name) => member_add(out, answer, name),
-        Answer::MemberList(answer) => rows(out, table::members(answer).1),
-        Answer::Health(answer) => {
+        Reply::MemberAdd(answer, name) => member_add(out, answer, name),
+        Reply::MemberList(answer) => rows(out, table::members(answer).1),
+        Reply::Health(answer) => {
             // Those that are not healthy go to standard error, with the failure of the command.
             for health in answer.iter().filter(|health| health.error.is_none()) {
                 let took = go::duration(health.took);
@@ -50,22 +50,22 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool, value_onl
                 );
             }
         }
-        Answer::Status(answer) => rows(out, table::status(answer).1),
-        Answer::HashKv(answer) => rows(out, table::hash_kv(answer).1),
-        Answer::Alarm(answer) => {
+        Reply::Status(answer) => rows(out, table::status(answer).1),
+        Reply::HashKv(answer) => rows(out, table::hash_kv(answer).1),
+        Reply::Alarm(answer) => {
             for alarm in &answer.alarms {
                 let kind = alarm_name(alarm);
                 put_line!(out, "memberID:{} alarm:{kind} ", alarm.member_id);
             }
         }
-        Answer::Downgrade(step, answer) => put_line!(
+        Reply::Downgrade(step, answer) => put_line!(
             out,
             "Downgrade {step} success, cluster version {}",
             answer.version
         ),
-        Answer::Role(name, answer) => role(out, name, answer),
-        Answer::RoleList(answer) => rows(out, answer.roles.iter().map(|name| vec![name.clone()])),
-        Answer::User(name, answer) => {
+        Reply::Role(name, answer) => role(out, name, answer),
+        Reply::RoleList(answer) => rows(out, answer.roles.iter().map(|name| vec![name.clone()])),
+        Reply::User(name, answer) => {
             put_line!(out, "User: {name}");
             put!(out, "Roles:");
             for role in &answer.roles {
@@ -73,12 +73,12 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>, hex: bool, value_onl
             }
             put_line!(out);
         }
-        Answer::UserList(answer) => rows(out, answer.users.iter().map(|name| vec![name.clone()])),
-        Answer::AuthStatus(answer) => {
+        Reply::UserList(answer) => rows(out, answer.users.iter().map(|name| vec![name.clone()])),
+        Reply::AuthStatus(answer) => {
             put_line!(out, "Authentication Status: {}", answer.enabled);
             put_line!(out, "AuthRevision: {}", answer.auth_revision);
         }
-        Answer::Snapshot(summary) => rows(out, table::snapshot(summary).1),
+        Reply::Snapshot(summary) => rows(out, table::snapshot(summary).1),
     }
 }
 

@@ -1,22 +1,23 @@
-//! Tables, drawn or as lines.
+//! `--write-out=table` and plain aligned columns. Widths count terminal cells, so that CJK text and emoji line up.
 
 use baton_proto::etcdserverpb as pb;
 use baton_snapshot::Summary;
+use unicode_width::UnicodeWidthStr;
 
-use super::{Answer, Column, Health, put, put_line, unsupported};
+use super::{Column, Health, Reply, put, put_line, unsupported};
 use crate::error::Result;
 use crate::go;
 
 /// Titles and rows.
 type Table = (&'static [&'static str], Vec<Vec<String>>);
 
-pub(super) fn write(out: &mut Vec<u8>, answer: &Answer<'_>) -> Result<()> {
+pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>) -> Result<()> {
     let (titles, rows) = match answer {
-        Answer::MemberList(answer) => members(answer),
-        Answer::Health(answer) => health(answer),
-        Answer::Status(answer) => status_with_level(answer),
-        Answer::HashKv(answer) => hash_kv(answer),
-        Answer::Snapshot(summary) => snapshot(summary),
+        Reply::MemberList(answer) => members(answer),
+        Reply::Health(answer) => health(answer),
+        Reply::Status(answer) => status_with_level(answer),
+        Reply::HashKv(answer) => hash_kv(answer),
+        Reply::Snapshot(summary) => snapshot(summary),
         _ => return Err(unsupported("table")),
     };
     draw(out, titles, &rows);
@@ -92,7 +93,7 @@ pub(super) fn status(answer: &[(String, pb::StatusResponse)]) -> Table {
     (&STATUS[..STATUS.len() - 1], rows.collect())
 }
 
-/// The last is of Baton alone.
+/// etcdctl's columns, followed by Baton's `LEVEL`.
 const STATUS: [&str; 17] = [
     "ENDPOINT",
     "ID",
@@ -113,7 +114,7 @@ const STATUS: [&str; 17] = [
     "LEVEL",
 ];
 
-/// With the level of the cluster, as its `/version` has it, behind what scripts know of etcd's table.
+/// Appends the cluster feature level as the last column, where it does not disturb scripts written for etcdctl.
 fn status_with_level(answer: &[(String, pb::StatusResponse)]) -> Table {
     let (titles, mut rows) = status(answer);
     if answer.iter().all(|(_, status)| status.level == 0) {
@@ -150,42 +151,41 @@ pub(super) fn snapshot(summary: &Summary) -> Table {
     )
 }
 
-/// Columns for people; the last one ends where its text does.
-pub(super) fn columns(out: &mut Vec<u8>, columns: &[Column], rows: &[Vec<String>]) {
-    let titles: Vec<String> = columns
-        .iter()
-        .map(|column| column.title().to_owned())
-        .collect();
-    let width = |column: usize| {
-        let cells = rows.iter().chain([&titles]);
-        let widths = cells.map(|row| row[column].chars().count());
-        widths.max().unwrap_or(0)
+/// Returns the display width of each column.
+fn widths(titles: &[&str], rows: &[Vec<String>]) -> Vec<usize> {
+    let width = |(column, title): (usize, &&str)| {
+        let cells = rows.iter().map(|row| row[column].width());
+        cells.fold(title.width(), usize::max)
     };
-    let widths: Vec<usize> = (0..columns.len()).map(width).collect();
+    titles.iter().enumerate().map(width).collect()
+}
+
+/// Returns the `format!` width that pads `text` to `cells` terminal cells. `format!` counts characters instead.
+fn in_chars(text: &str, cells: usize) -> usize {
+    text.chars().count() + cells - text.width()
+}
+
+/// Writes aligned columns without borders or trailing spaces.
+pub(super) fn columns(out: &mut Vec<u8>, columns: &[Column], rows: &[Vec<String>]) {
+    let titles: Vec<&str> = columns.iter().map(|column| column.title()).collect();
+    let widths = widths(&titles, rows);
+    let titles: Vec<String> = titles.into_iter().map(str::to_owned).collect();
     for row in [&titles].into_iter().chain(rows) {
         let mut line = String::new();
         for ((cell, width), column) in row.iter().zip(&widths).zip(columns) {
-            let cell = match column {
+            let width = in_chars(cell, *width);
+            line.push_str(&match column {
                 Column::Text(_) => format!("{cell:<width$}  "),
                 Column::Number(_) => format!("{cell:>width$}  "),
-            };
-            line.push_str(&cell);
+            });
         }
         put_line!(out, "{}", line.trim_end());
     }
 }
 
-/// Draws titles in the middle and cells at the right.
+/// Draws a table like etcdctl, with centered titles and right-aligned cells.
 pub(super) fn draw(out: &mut Vec<u8>, titles: &[&str], rows: &[Vec<String>]) {
-    let width = |text: &str| text.chars().count();
-    let widths: Vec<usize> = titles
-        .iter()
-        .enumerate()
-        .map(|(column, title)| {
-            let cells = rows.iter().map(|row| width(&row[column]));
-            cells.max().unwrap_or(0).max(width(title))
-        })
-        .collect();
+    let widths = widths(titles, rows);
     let rule = |out: &mut Vec<u8>| {
         for width in &widths {
             put!(out, "+{:-<1$}", "", width + 2);
@@ -194,17 +194,55 @@ pub(super) fn draw(out: &mut Vec<u8>, titles: &[&str], rows: &[Vec<String>]) {
     };
     rule(out);
     for (title, width) in titles.iter().zip(&widths) {
-        put!(out, "| {title:^width$} ");
+        put!(out, "| {title:^0$} ", in_chars(title, *width));
     }
     put_line!(out, "|");
     rule(out);
     for row in rows {
         for (cell, width) in row.iter().zip(&widths) {
-            put!(out, "| {cell:>width$} ");
+            put!(out, "| {cell:>0$} ", in_chars(cell, *width));
         }
         put_line!(out, "|");
     }
     if !rows.is_empty() {
         rule(out);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Names of double-width, ASCII and combining characters.
+    fn rows() -> [Vec<String>; 3] {
+        ["日本語", "abcde", "e\u{301}"].map(|name| vec![name.to_owned(), "1".to_owned()])
+    }
+
+    #[test]
+    fn columns_align_by_display_width() {
+        let mut out = Vec::new();
+        columns(
+            &mut out,
+            &[Column::Text("NAME"), Column::Number("N")],
+            &rows(),
+        );
+        let expected = "NAME    N\n日本語  1\nabcde   1\ne\u{301}       1\n";
+        assert_eq!(String::from_utf8_lossy(&out), expected);
+    }
+
+    #[test]
+    fn tables_align_by_display_width() {
+        let mut out = Vec::new();
+        draw(&mut out, &["NAME", "N"], &rows());
+        let expected = [
+            "+--------+---+",
+            "|  NAME  | N |",
+            "+--------+---+",
+            "| 日本語 | 1 |",
+            "|  abcde | 1 |",
+            "|      e\u{301} | 1 |",
+            "+--------+---+",
+        ];
+        assert_eq!(String::from_utf8_lossy(&out), expected.join("\n") + "\n");
     }
 }

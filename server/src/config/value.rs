@@ -1,21 +1,26 @@
-//! Values in the spelling of Go's `flag` and `time` packages, which etcd's flags use.
+//! Types of flag values and their parsers: Go's syntax, plus units for sizes and milliseconds.
+
+#[path = "../go_syntax.rs"]
+mod go_syntax;
 
 use std::time::Duration;
 
-/// What a value has to look like.
+pub(super) use go_syntax::parse_bool;
+
+/// The type of a flag value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Anything.
+    /// Any string.
     Text,
     /// `true`, `false`, `1`, `0`, `t`, `f` and their capitals; the flag alone means `true`.
     Bool,
-    /// A whole number.
+    /// An integer.
     Int,
-    /// A whole number, not negative.
+    /// A non-negative integer.
     Uint,
-    /// A whole number of milliseconds, or a duration of as many.
+    /// An integer number of milliseconds, or a duration of whole milliseconds.
     Millis,
-    /// A whole number of bytes, or one with a unit: `8GB`, `8GiB`, `512M`.
+    /// A number of bytes, optionally with a unit: `8GB`, `8GiB`, `512M`.
     Bytes,
     /// `1h30m`, `100ms`, `0`.
     Duration,
@@ -23,7 +28,7 @@ pub(super) enum Kind {
     OneOf(&'static [&'static str]),
 }
 
-/// Why a value does not fit its [`Kind`].
+/// Checks that `text` is a valid value of `kind`.
 pub(super) fn check(kind: Kind, text: &str) -> Result<(), String> {
     let fits = match kind {
         Kind::Text => true,
@@ -48,35 +53,12 @@ pub(super) fn check(kind: Kind, text: &str) -> Result<(), String> {
     }
 }
 
-pub(super) fn parse_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
-}
-
-/// Wide enough for both of Go's 64-bit kinds.
+/// Parses an integer. Unlike in Go, a leading zero does not make it octal.
 pub(super) fn parse_int(text: &str) -> Option<i128> {
-    let (negative, digits) = match text.strip_prefix('-') {
-        Some(digits) => (true, digits),
-        None => (false, text.strip_prefix('+').unwrap_or(text)),
-    };
-    // The standard library would take another sign behind a prefix.
-    if digits.contains('+') {
-        return None;
-    }
-    let number = match digits.get(..2) {
-        Some("0x" | "0X") => i128::from(u64::from_str_radix(&digits[2..], 16).ok()?),
-        Some("0o" | "0O") => i128::from(u64::from_str_radix(&digits[2..], 8).ok()?),
-        Some("0b" | "0B") => i128::from(u64::from_str_radix(&digits[2..], 2).ok()?),
-        _ if digits.bytes().all(|b| b.is_ascii_digit()) => i128::from(digits.parse::<u64>().ok()?),
-        _ => return None,
-    };
-    Some(if negative { -number } else { number })
+    go_syntax::parse_int(text, 10).ok()
 }
 
-/// A number of this kind, in its unit if it has one.
+/// Parses an integer, or a value with a unit if `kind` allows one.
 pub(super) fn parse_number(kind: Kind, text: &str) -> Option<i128> {
     parse_int(text).or_else(|| match kind {
         Kind::Millis => {
@@ -90,7 +72,7 @@ pub(super) fn parse_number(kind: Kind, text: &str) -> Option<i128> {
     })
 }
 
-/// Reads `8GB`, `8 GiB` and `8g`: with an `i` in powers of 1024, else of 1000, as Kubernetes and disks count.
+/// Parses `8GB`, `8 GiB` or `8g`. As in Kubernetes, units with an `i` are powers of 1024 and the others of 1000.
 fn parse_size(text: &str) -> Option<i128> {
     let unit = text.find(|c: char| c.is_ascii_alphabetic())?;
     let (number, unit) = text.split_at(unit);
@@ -106,52 +88,8 @@ fn parse_size(text: &str) -> Option<i128> {
     parse_int(number.trim_end())?.checked_mul(base.pow(u32::try_from(power).ok()?))
 }
 
-/// Reads `1h30m`; `None` also for a negative one, which no flag has a use for.
 pub(super) fn parse_duration(text: &str) -> Option<Duration> {
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    if rest == "0" {
-        return Some(Duration::ZERO);
-    }
-    if rest.is_empty() {
-        return None;
-    }
-    let mut total_ns: u128 = 0;
-    while !rest.is_empty() {
-        let number_len = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let (number, after) = rest.split_at(number_len);
-        let unit_len = after
-            .find(|c: char| c.is_ascii_digit() || c == '.')
-            .unwrap_or(after.len());
-        let (unit, next) = after.split_at(unit_len);
-        let unit_ns: u128 = match unit {
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if whole.is_empty() && fraction.is_empty() {
-            return None;
-        }
-        if !whole.is_empty() {
-            total_ns += whole.parse::<u64>().ok().map(u128::from)? * unit_ns;
-        }
-        let mut digit_ns = unit_ns;
-        for digit in fraction.bytes() {
-            if !digit.is_ascii_digit() {
-                return None;
-            }
-            digit_ns /= 10;
-            total_ns += u128::from(digit - b'0') * digit_ns;
-        }
-        rest = next;
-    }
-    // Go's durations are 63-bit nanoseconds.
-    let total_ns = i64::try_from(total_ns).ok()?;
-    Some(Duration::from_nanos(total_ns.unsigned_abs()))
+    go_syntax::parse_duration(text).ok()
 }
 
 #[cfg(test)]
@@ -206,6 +144,7 @@ mod tests {
             ("12", Some(12)),
             ("-1", Some(-1)),
             ("0x10", Some(16)),
+            ("010", Some(10)),
             ("18446744073709551615", Some(i128::from(u64::MAX))),
             ("", None),
             ("1e3", None),

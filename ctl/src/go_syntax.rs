@@ -1,0 +1,1 @@
+../../server/src/go_syntax.rs
