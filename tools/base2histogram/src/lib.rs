@@ -1,8 +1,8 @@
-//! Stands in for the crate of this name, by which openraft keeps statistics of itself.
+//! A small replacement for the `base2histogram` crate, which openraft uses for internal statistics.
 //!
-//! Version 0.2.3 of that one fills tables of 20 MB for every precision that it offers when the first histogram is made: half of
-//! what an idle member takes. openraft uses the coarsest few, and nobody asks it for them here. The workspace's `Cargo.toml` puts
-//! this one in its place.
+//! Upstream 0.2.3 builds 20 MB of lookup tables, for every precision, when the first histogram is created. That is half the
+//! memory of an idle member. openraft uses only the coarsest precisions, and Baton never reads the statistics. The workspace
+//! manifest patches this crate in.
 
 use std::fmt;
 use std::marker::PhantomData;

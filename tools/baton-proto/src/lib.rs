@@ -1,3 +1,3 @@
-//! All of `baton-wire`, under the name it had before it was published.
+//! Re-exports `baton-wire` under its former package name, for users who depend on it through git.
 
 pub use baton_wire::*;

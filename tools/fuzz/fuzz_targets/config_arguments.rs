@@ -1,3 +1,4 @@
+//! Fuzzes the server's command-line parser.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &str| batond::config::fuzz::arguments(input));

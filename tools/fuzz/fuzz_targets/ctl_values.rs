@@ -1,6 +1,7 @@
+//! Fuzzes batonctl's parsers and formatters for Go syntax.
 #![no_main]
 
-/// Of a program, which is no library.
+// Included by path, because batonctl has no library target.
 #[allow(dead_code)]
 #[path = "../../../ctl/src/go.rs"]
 mod go;

@@ -1,3 +1,4 @@
+//! Fuzzes the page reader for snapshot files.
 #![no_main]
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| {

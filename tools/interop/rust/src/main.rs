@@ -1,4 +1,4 @@
-//! Drives a running cluster with the `etcd-client` crate; panics at the first thing that is not as it should be.
+//! Interop test of a running cluster with the `etcd-client` crate. Panics at the first unexpected response.
 
 use std::time::Duration;
 

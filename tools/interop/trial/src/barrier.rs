@@ -1,4 +1,4 @@
-//! Rounds in which contenders wait for each other, and whether they did.
+//! Checks that no contender passes a barrier before all have arrived.
 
 use std::collections::BTreeMap;
 

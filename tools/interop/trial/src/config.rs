@@ -1,4 +1,4 @@
-//! Configurations as contenders saw them, each of two numbers that are always changed together.
+//! Checks that contenders observe configuration updates atomically and in order.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Numbers that a counter gave to contenders, and whether it can have.
+//! Checks the ranges that a counter issued to contenders.
 
 /// Those from `first` up to `end`, without that.
 #[derive(Clone, Debug, PartialEq, Eq)]

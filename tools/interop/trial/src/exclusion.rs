@@ -1,4 +1,4 @@
-//! What contenders say of their holds, and whether it can be.
+//! Checks a history of holds for mutual exclusion, permit limits and FIFO order.
 
 use std::fmt;
 

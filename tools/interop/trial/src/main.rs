@@ -1,22 +1,20 @@
-//! Lets contenders of any make contend for one name and judges what they say: no two hold at once, or no more than there are
-//! permits, and those who exclude each other hold in the order in which their keys were created.
+//! The interop test driver: runs contenders in any language against one recipe and checks the history that they print.
 //!
-//! A contender is a command. It is given the endpoints, the name and the number of its turns as its last arguments, and says
-//! on its standard output `enter TOKEN NANOSECONDS` once it holds and `leave TOKEN NANOSECONDS` before it releases, by
-//! `CLOCK_MONOTONIC`. After the time of `enter` may stand how many permits it has, and then which job or locks. One that is to
-//! crash is given `stay` as well: after its turns it takes one more and stays in it, until it is killed.
+//! A contender is a command whose last arguments are the endpoints, the recipe's name and the number of turns. A contender
+//! that is to crash also gets `stay`: it takes one more turn and holds until it is killed. `$CONTENDERS` is the number of
+//! contenders. Each prints these lines, with times in nanoseconds of `CLOCK_MONOTONIC`:
 //!
-//! Or contenders wait for each other in each turn, and then all take numbers from one counter. They find in `$CONTENDERS` how
-//! many they are, and say `met ROUND ARRIVED WENT_ON` and `took FIRST END ASKED GIVEN`, with times at the end. They may also share
-//! some work in each turn: who does it says `did ROUND`, and everybody `got ROUND RESULT`. `saw ROUND COUNT` tells how many are in
-//! their group while all have to be.
-//!
-//! Or each turn is a second, at which one of them starts, and says so in the same words.
-//!
-//! Or each is an instance of a service, under a new address in each turn, and takes the next turn once it has found the new
-//! addresses of all: `found ROUND REGISTERED FOUND` says when it was about to register, and when it had found them. Or each turn
-//! takes a permit of one rate limiter: `permitted ASKED GIVEN`. Or it adds one to both keys of a configuration, which always have the
-//! same number, and `configured ONE OTHER` tells every configuration that a contender sees.
+//! | Line | Meaning |
+//! | --- | --- |
+//! | `enter TOKEN TIME` | Acquired. The number of permits, and then the job or the locks, may follow |
+//! | `leave TOKEN TIME` | About to release. Exclusive holds must not overlap and must follow the create order of their keys |
+//! | `met ROUND ARRIVED WENT_ON` | Arrived at and passed the barrier of a round |
+//! | `took FIRST END ASKED GIVEN` | Reserved a range from the counter, between the two times |
+//! | `did ROUND`, `got ROUND RESULT` | Ran a run-once task, or a cron run of that second; received its result |
+//! | `saw ROUND COUNT` | Size of the group while all contenders must be members |
+//! | `found ROUND REGISTERED FOUND` | When it was about to register a new address, and when it had discovered everyone's |
+//! | `permitted ASKED GIVEN` | Got a permit from the rate limiter, between the two times |
+//! | `configured ONE OTHER` | Observed a configuration. Contenders increment both keys together, so they must be equal |
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 #![allow(
     clippy::disallowed_methods,
@@ -92,7 +90,7 @@ struct Report {
 }
 
 /// What a contender said, or that it is done.
-enum Said {
+enum Output {
     Line(String),
     End,
 }
@@ -219,7 +217,7 @@ fn start(
     index: usize,
     command: &str,
     stays: bool,
-    tell: Sender<(usize, Said)>,
+    tell: Sender<(usize, Output)>,
 ) -> Result<Contender> {
     let mut words = command.split_whitespace();
     let program = words.next().context("an empty command")?;
@@ -236,12 +234,12 @@ fn start(
     let lines = BufReader::new(child.stdout.take().context("no output")?).lines();
     thread::spawn(move || {
         for line in lines.map_while(Result::ok) {
-            if tell.send((index, Said::Line(line))).is_err() {
+            if tell.send((index, Output::Line(line))).is_err() {
                 return;
             }
         }
         // Nobody may listen any more.
-        let _ = tell.send((index, Said::End));
+        let _ = tell.send((index, Output::End));
     });
     Ok(Contender {
         who: format!("#{index} {command}"),
@@ -257,7 +255,7 @@ fn start(
 fn listen(
     arguments: &Arguments,
     contenders: &mut [Contender],
-    told: &Receiver<(usize, Said)>,
+    told: &Receiver<(usize, Output)>,
 ) -> Result<Report> {
     let until = Instant::now() + Duration::from_secs(arguments.limit);
     let mut report = Report::default();
@@ -276,10 +274,10 @@ fn listen(
         };
         let contender = &mut contenders[index];
         match said {
-            Said::Line(line) => {
+            Output::Line(line) => {
                 contender.hear(&line, arguments, &mut report)?;
             }
-            Said::End => {
+            Output::End => {
                 let status = contender.child.wait()?;
                 if !status.success() && !contender.stays {
                     bail!("{} failed: {status}", contender.who);

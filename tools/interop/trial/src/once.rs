@@ -1,4 +1,4 @@
-//! Work that is to be done one time, whoever does it, and whether it was.
+//! Checks that each task ran exactly once and that all contenders got its result.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Permits of a rate limiter, and whether there may have been so many.
+//! Checks that the permits of a rate limiter never exceed its rate.
 
 /// One permit of one contender, by the machine's monotonic clock in nanoseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

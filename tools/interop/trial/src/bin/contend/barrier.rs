@@ -1,4 +1,4 @@
-//! Contenders that wait in each turn until all have come, and then share work and take three numbers.
+//! Contenders that meet at a barrier in each round, then share a run-once task and reserve three numbers from a counter.
 
 use anyhow::{Context, Result, ensure};
 use baton_client::Client;

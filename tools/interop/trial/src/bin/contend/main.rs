@@ -1,5 +1,7 @@
-//! A contender by Baton's recipes: `contend mutex|try-lock|election|read|write|semaphore|queue|several|meet|cron|service|rate|config
-//! ENDPOINTS NAME TURNS [stay]`; or by the server's calls over gRPC:
+//! The Rust contender of the interop tests.
+//!
+//! With `baton-recipes`: `contend mutex|try-lock|election|read|write|semaphore|queue|several|meet|cron|service|rate|config
+//! ENDPOINTS NAME TURNS [stay]`. With the `baton.v1` API:
 //! `contend hold lock|election|read|semaphore|queue|several|meet|service|config …`.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 #![allow(

@@ -1,4 +1,4 @@
-//! Contenders that are instances of one service, keep to one rate, or change one configuration.
+//! Contenders for service discovery, a shared rate limiter and a shared configuration.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
