@@ -1,0 +1,227 @@
+//! Driver for the `baton-recipes` library.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use baton_client::Client;
+use baton_recipes::{
+    self as recipes, Barrier, CountdownLatch, Failed, Group, LossReason, Service, Session,
+};
+
+use crate::driver::*;
+
+pub struct Library {
+    client: Client,
+    /// Sessions stay open until the test ends, so that closing one cannot hide a key that a recipe leaks.
+    sessions: Mutex<Vec<Session>>,
+}
+
+impl Library {
+    pub fn new(url: &str) -> Self {
+        let (client, sessions) = (Client::new([url]).unwrap(), Mutex::default());
+        Self { client, sessions }
+    }
+
+    async fn session(&self) -> Result<Session, Error> {
+        let session = Session::builder(&self.client).ttl(TTL).label(LABEL);
+        let session = session.open().await?;
+        self.sessions.lock().unwrap().push(session.clone());
+        Ok(session)
+    }
+}
+
+impl From<recipes::Error> for Error {
+    fn from(error: recipes::Error) -> Self {
+        match error {
+            recipes::Error::TimedOut(_) => Self::NotAcquired,
+            recipes::Error::Lost(LossReason::Removed) => Self::Removed,
+            recipes::Error::Lost(LossReason::Revoked) => Self::Revoked,
+            recipes::Error::Invalid(_) => Self::Invalid,
+            recipes::Error::NoSuchHold { .. } => Self::NoSuchHold,
+            recipes::Error::TooManyPermits { .. } => Self::TooManyPermits,
+            recipes::Error::Full { .. } => Self::QueueFull,
+            error => Self::Other(error.to_string()),
+        }
+    }
+}
+
+impl From<baton_client::Error> for Error {
+    fn from(error: baton_client::Error) -> Self {
+        match error {
+            baton_client::Error::Invalid(_) => Self::Invalid,
+            error => Self::Other(error.to_string()),
+        }
+    }
+}
+
+async fn run(work: Work, hold: &recipes::Grant) -> Result<Ending, Error> {
+    let mut grant = Grant::default();
+    (grant.token, grant.key) = (hold.token().revision(), hold.fence().key.clone());
+    tokio::select! {
+        ending = work.run(grant) => Ok(ending),
+        reason = hold.lost() => Err(recipes::Error::Lost(reason).into()),
+    }
+}
+
+async fn run_job(queue: recipes::Queue, timeout: Option<Duration>, work: Work) -> Reply {
+    let job = match timeout {
+        None => queue.pop().await?,
+        Some(Duration::ZERO) => queue.try_pop().await?.ok_or(Error::NotAcquired)?,
+        Some(_) => panic!("the library has no timeout for jobs"),
+    };
+    let grant = Grant {
+        token: job.token().revision(),
+        key: job.fence().key.clone(),
+        payload: text(job.payload()),
+        attempt: job.attempt(),
+        last_error: job.last_error().unwrap_or_default().into(),
+    };
+    match work.run(grant).await {
+        Ending::Done => _ = job.ack().await?,
+        Ending::Return => job.release().await?,
+        Ending::Fail(code) => match job.fail(failure_reason(code)).await? {
+            Failed::Dead => return Ok("dead".into()),
+            _ => return Ok("retry".into()),
+        },
+    }
+    Ok(String::new())
+}
+
+#[tonic::async_trait]
+impl Driver for Library {
+    async fn hold(
+        &self,
+        name: &str,
+        resource: Resource,
+        timeout: Option<Duration>,
+        work: Work,
+    ) -> Reply {
+        // The guard types share no trait.
+        macro_rules! hold {
+            ($recipe:expr, $acquire:ident, $try:ident $(, $permits:expr)?) => {{
+                let recipe = $recipe;
+                let guard = match timeout {
+                    None => recipe.$acquire($($permits)?).await?,
+                    Some(Duration::ZERO) => recipe.$try($($permits)?).await?.ok_or(Error::NotAcquired)?,
+                    Some(timeout) => recipe.$acquire($($permits)?).timeout(timeout).await?,
+                };
+                run(work, guard.grant()).await?;
+                guard.release().await?;
+            }};
+        }
+        let session = self.session().await?;
+        match resource {
+            Resource::Lock => hold!(session.mutex(name), lock, try_lock),
+            Resource::SharedLock => hold!(session.rw_lock(name), read, try_read),
+            Resource::LockWith(other) => hold!(session.multi_lock([name, &other]), lock, try_lock),
+            Resource::Permits(permits, limit) => {
+                let semaphore = session.semaphore(name, limit)?;
+                hold!(semaphore, acquire_many, try_acquire_many, permits);
+            }
+            Resource::Leadership(value, priority) => {
+                let election = session.election(name);
+                let leadership = match (priority, timeout) {
+                    (None, None) => election.campaign(value).await?,
+                    (None, Some(timeout)) => election.campaign(value).timeout(timeout).await?,
+                    (Some(rank), None) => election.campaign_with_priority(value, rank).await?,
+                    _ => panic!("the library has no timeout for a campaign with a priority"),
+                };
+                run(work, leadership.grant()).await?;
+                leadership.resign().await?;
+            }
+            Resource::Job => return run_job(session.queue(name)?, timeout, work).await,
+            Resource::RetriedJob(attempts, backoff) => {
+                let queue = session.queue(name)?.attempts(attempts);
+                return run_job(queue.backoff(backoff, backoff), timeout, work).await;
+            }
+            Resource::Instance(address, zone) => {
+                let instance = recipes::Instance::new(address).metadata("zone", zone);
+                let registration = Service::new(&self.client, name)?.register(instance).await?;
+                work.run(Grant::default()).await;
+                registration.deregister().await?;
+            }
+            Resource::Member(member, value) => {
+                let membership = Group::new(&self.client, name)?.join(member, value).await?;
+                work.run(Grant::default()).await;
+                membership.leave().await?;
+            }
+        }
+        Ok(String::new())
+    }
+
+    async fn call(&self, name: &str, call: Call) -> Reply {
+        let (client, session) = (&self.client, self.session().await?);
+        let (barrier, queue) = (Barrier::new(client, name), session.queue(name));
+        let latch = |count| CountdownLatch::new(client, name, count);
+        Ok(match call {
+            Call::Tokens => {
+                let info = session.mutex(name).inspect().await?;
+                list(info.holder.iter().chain(&info.waiters).map(|it| it.token))
+            }
+            Call::ForceRelease(token) => {
+                let token = recipes::Token::from_revision(token).unwrap();
+                empty(session.mutex(name).force_release(token).await?)
+            }
+            Call::Semaphore => {
+                let info = session.semaphore(name, 1)?.inspect().await?;
+                let holders = info.holders.iter().map(|it| (true, it.permits));
+                let waiters = info.waiters.iter().map(|it| (false, it.permits));
+                semaphore_state(info.limit, holders.chain(waiters))
+            }
+            Call::SetLimit(limit) => empty(session.semaphore(name, 1)?.set_limit(limit).await?),
+            Call::Candidates => {
+                let election = session.election(name);
+                let (plain, ranked) = (election.candidates().await?, election.successors().await?);
+                let values = plain.iter().map(|it| text(&it.value));
+                list(values.chain(ranked.iter().map(|it| text(&it.value))))
+            }
+            Call::Add(0) => session.counter(name)?.get().await?.to_string(),
+            Call::Add(amount) => session.counter(name)?.add(amount).await?.to_string(),
+            Call::Arrive(who, count) => latch(count)?.arrive(who).await?.to_string(),
+            Call::AwaitLatch(count) => empty(latch(count)?.wait().await?),
+            Call::ResetLatch => empty(latch(1)?.reset().await?),
+            Call::CloseBarrier => empty(barrier?.close().await?),
+            Call::OpenBarrier => empty(barrier?.open().await?),
+            Call::AwaitBarrier => empty(barrier?.wait().await?),
+            Call::BarrierState => barrier_state(!barrier?.is_closed().await?),
+            Call::Instances => {
+                let all = Service::new(client, name)?.instances().await?.all();
+                list(
+                    all.iter()
+                        .map(|it| format!("{} {}", it.address, it.metadata["zone"])),
+                )
+            }
+            Call::Members => {
+                let mut members = Group::new(client, name)?.members().await?;
+                members.next().await;
+                let all = members.all().into_iter();
+                list(all.map(|(member, value)| format!("{member} {}", text(&value))))
+            }
+            Call::Push(new) => {
+                let mut job = recipes::NewJob::new(new.payload);
+                job = new
+                    .priority
+                    .into_iter()
+                    .fold(job, recipes::NewJob::priority);
+                job = new.delay.into_iter().fold(job, recipes::NewJob::delay);
+                job = new.group.into_iter().fold(job, recipes::NewJob::group);
+                job = new.key.into_iter().fold(job, recipes::NewJob::key);
+                let queue = new
+                    .capacity
+                    .into_iter()
+                    .fold(queue?, recipes::Queue::capacity);
+                queue.push(job).await?.to_string()
+            }
+            Call::JobCounts => {
+                let jobs = queue?.counts().await?;
+                job_counts([jobs.free, jobs.taken, jobs.delayed, jobs.behind, jobs.dead])
+            }
+            Call::DeadJobs => {
+                let jobs = queue?.dead_jobs(None, 100).await?.into_iter();
+                list(jobs.map(|it| format!("{} {} {}", text(&it.payload), it.attempts, it.reason)))
+            }
+            Call::Revive(id) => queue?.revive([&id.parse().unwrap()]).await?.to_string(),
+            Call::Discard(id) => queue?.discard([&id.parse().unwrap()]).await?.to_string(),
+        })
+    }
+}

@@ -1,0 +1,46 @@
+//! Conformance suite: every interface must give each recipe the same behaviour.
+//!
+//! A scenario is written once against [`driver::Driver`] and becomes one test per driver, named
+//! `scenarios::<recipe>::<scenario>::<driver>`. [`harness::run`] lists the drivers. Behaviour that only one interface has is
+//! tested with that interface.
+
+mod driver;
+mod harness;
+#[path = "../support/mod.rs"]
+mod support;
+
+/// Defines scenarios and one test per scenario and driver. The first token is `all` or an explicit list of drivers, and
+/// `+ driver` adds one more. A comment says why a list leaves a driver out.
+macro_rules! scenarios {
+    (all $(+ $extra:ident)?; $($scenarios:tt)*) => {
+        scenarios! {
+            [rust, rust_etcd, grpc, cli, mixed_rust_first, mixed_grpc_first $(, $extra)?];
+            $($scenarios)*
+        }
+    };
+    ($drivers:tt; $(async fn $name:ident($test:ident: Test) $body:block)*) => {$(
+        async fn $name($test: Test) $body
+        scenarios!(@tests $name $drivers);
+    )*};
+    (@tests $name:ident [$($driver:ident),*]) => {
+        mod $name {$(
+            #[tokio::test]
+            async fn $driver() {
+                crate::harness::run(stringify!($driver), super::$name).await;
+            }
+        )*}
+    };
+}
+
+mod drivers {
+    pub mod cli;
+    pub mod grpc;
+    pub mod rust;
+}
+
+mod scenarios {
+    mod compatibility;
+    mod job_queue;
+    mod locks;
+    mod shared_state;
+}

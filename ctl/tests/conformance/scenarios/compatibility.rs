@@ -1,0 +1,133 @@
+//! Tables of released behaviour: the names that each interface accepts, and the keys that the recipes store.
+
+use std::time::Duration;
+
+use baton_client::Get;
+
+use super::job_queue::job;
+use crate::driver::{Call::*, Ending, Error, NewJob, Resource::*, text};
+use crate::harness::Test;
+
+/// The interfaces that reject a name: the Rust library (`R`), gRPC (`G`) and the command line (`C`). `*` is an ordinary name.
+#[rustfmt::skip]
+const REJECTED: &[(&str, &str)] = &[
+    //                   lock election semaphore service group queue counter latch barrier
+    ("",                "RGC  RGC      RGC       RGC     RGC   RGC   RGC     RGC   RGC"),
+    ("* é\t",           "-    -        -         -       -     -     -       -     -"),
+    ("/*/+readers",     "-    -        RGC       -       -     RGC   RGC     RGC   -"),
+    ("*/",              "RGC  RGC      RGC       RGC     RGC   RGC   RGC     RGC   -"),
+    ("*\0",             "R    R        -         -       -     -     -       -     -"),
+    ("baton.recipes/*", "RGC  RGC      RGC       RGC     RGC   RGC   RGC     RGC   RGC"),
+];
+
+/// The stored keys and values, each after the interfaces that write it. `#` is an ID or a timestamp.
+const LAYOUT: &str = r#"
+RGC *-barrier =
+RGC *-election/# (leased) = leader
+RGC *-group/ann (leased) = busy
+RGC *-lock/# (leased) =
+RGC *-lock/+readers/0/# (leased) =
+-G- *-service/a:1 (leased) = {"Addr":"a:1","Metadata":{"zone":"x"},"Op":0,"Weight":1}
+R-C *-service/a:1 (leased) = {"Op":0,"Addr":"a:1","Metadata":{"zone":"x"},"Weight":1}
+RGC baton.recipes/candidates/*-election/00007/# (leased) = next
+RGC baton.recipes/counter/* = 5
+RGC baton.recipes/latch/*/arrived/ann =
+RGC baton.recipes/latch/*/count = 2
+RGC baton.recipes/queue/*-idle/line/# (leased) =
+RGC baton.recipes/queue/*/attempt/00002/# = worker
+RGC baton.recipes/queue/*/body/00001/# = dead
+RGC baton.recipes/queue/*/body/00002/# = claimed
+RGC baton.recipes/queue/*/body/00003/# = delayed
+RGC baton.recipes/queue/*/claim/00002/# (leased) = worker
+RGC baton.recipes/queue/*/dead/00001/# = {"failures":1,"error":"the command ended with exit code 1","died":#}
+RGC baton.recipes/queue/*/dedup/k = 00002/#
+RGC baton.recipes/queue/*/group/g/00002-# = {"group":"g","key":"k"}
+RGC baton.recipes/queue/*/item/00002/# = {"group":"g","key":"k"}
+RGC baton.recipes/queue/*/job/00004/# = plain
+RGC baton.recipes/queue/*/later/#-00003-# = {}
+RGC baton.recipes/semaphore/*/limit = 3
+R-C baton.recipes/semaphore/*/line/0/2/# (leased) =
+-G- baton.recipes/semaphore/*/line/s0/2/# (leased) =
+--C baton.recipes/semaphore/*/slots/TOKEN (leased) = 0 1
+"#;
+
+/// Replaces each run of ten or more hexadecimal digits with `#`.
+fn mask_ids(line: &str) -> String {
+    let words = line.split_inclusive(|c: char| !c.is_ascii_hexdigit());
+    let masked = words.map(
+        |word| match word.trim_start_matches(|c: char| c.is_ascii_hexdigit()) {
+            rest if word.len() - rest.len() >= 10 => format!("#{rest}"),
+            _ => word.into(),
+        },
+    );
+    // The server appends the position in the batch to a job ID.
+    masked
+        .collect::<String>()
+        .replace("#-00 ", "# ")
+        .trim_end_matches("-00")
+        .into()
+}
+
+scenarios! {
+    // The interfaces differ, so they are not mixed.
+    [rust, rust_etcd, grpc, cli];
+
+    async fn names_are_accepted_and_rejected_as_released(t: Test) {
+        let interface = t.driver.to_uppercase().remove(0);
+        // A command-line argument cannot contain NUL.
+        for (name, row) in REJECTED.iter().filter(|it| interface != 'C' || !it.0.contains('\0')) {
+            let t = t.named(name);
+            let mut errors = Vec::new();
+            for resource in [Lock, Leadership("a", None), Permits(1, 1), Instance("a:1", "x"), Member("a", "b")] {
+                errors.push(match t.start(resource, None).outcome().await {
+                    Ok(holder) => holder.end(Ending::Done).await.err(),
+                    Err(error) => Some(error),
+                });
+            }
+            for call in [Push(job("a")), Add(1), Arrive("a", 1), OpenBarrier] {
+                errors.push(t.try_call(call).await.err());
+            }
+            let expected = row.split_whitespace().map(|cell| cell.contains(interface).then_some(Error::Invalid));
+            assert_eq!(errors, expected.collect::<Vec<_>>(), "{name:?}");
+        }
+    }
+
+    async fn recipes_store_the_released_key_layout(t: Test) {
+        let permits = t.acquire(Permits(2, 3)).await;
+        let _holders = [
+            t.named("*-lock").acquire(Lock).await,
+            t.named("*-lock").enqueue(SharedLock).await,
+            t.named("*-election").acquire(Leadership("leader", None)).await,
+            t.named("*-election").enqueue(Leadership("next", Some(7))).await,
+            t.named("*-service").acquire(Instance("a:1", "x")).await,
+            t.named("*-group").acquire(Member("ann", "busy")).await,
+            t.named("*-idle").enqueue(Job).await,
+        ];
+        t.named("*-barrier").call(CloseBarrier).await;
+        t.call(Add(5)).await;
+        t.call(Arrive("ann", 2)).await;
+        let push = |priority, job| t.call(Push(NewJob { priority: Some(priority), ..job }));
+        push(1, job("dead")).await;
+        t.acquire(RetriedJob(1, Duration::from_secs(1))).await.end(Ending::Fail(1)).await.unwrap();
+        push(2, NewJob { group: Some("g"), key: Some("k"), ..job("claimed") }).await;
+        let _worker = t.acquire(RetriedJob(2, Duration::from_secs(1))).await;
+        push(3, NewJob { delay: Some(Duration::from_secs(3600)), ..job("delayed") }).await;
+        push(4, job("plain")).await;
+        t.until_keys("*-service/", 1).await;
+        t.until_keys("*-group/", 1).await;
+
+        let store = t.store.get(Get::prefix("")).await.unwrap().kvs;
+        let lines = store.iter().filter(|kv| text(&kv.key).contains(&t.name)).map(|kv| {
+            let leased = if kv.lease == 0 { "" } else { " (leased)" };
+            let line = format!("{}{leased} = {}", text(&kv.key), text(&kv.value));
+            let line = line.replace(&format!("slots/{}", permits.grant.token), "slots/TOKEN");
+            mask_ids(line.replace(&t.name, "*").trim_end())
+        });
+        let mut lines: Vec<_> = lines.collect();
+        lines.sort();
+        let interface = t.driver.to_uppercase().remove(0);
+        let expected = LAYOUT.lines().filter_map(|row| row.split_once(' '));
+        let expected = expected.filter(|row| row.0.contains(interface)).map(|row| row.1);
+        assert_eq!(lines, expected.collect::<Vec<_>>());
+    }
+}

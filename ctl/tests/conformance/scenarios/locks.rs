@@ -1,0 +1,201 @@
+//! Scenarios for the recipes that are built on a wait queue: lock, read-write lock, multi-lock, semaphore and election.
+
+use std::time::Duration;
+
+use crate::driver::{Call::*, Error, Resource, Resource::*, list};
+use crate::harness::Test;
+
+/// Checks that each waiter fails when its lease is revoked, although the holder does nothing.
+async fn revoke_waiters(t: &Test, held: Resource, waiters: &[Resource]) {
+    let holder = t.acquire(held.clone()).await;
+    for resource in waiters {
+        let waiter = t.enqueue(resource.clone()).await;
+        t.revoke(&waiter).await;
+        assert_eq!(waiter.outcome().await.err(), Some(Error::Revoked));
+    }
+    holder.finish().await;
+    t.acquire(held).await.finish().await;
+}
+
+scenarios! {
+    all;
+
+    async fn lock_waiters_acquire_in_fifo_order_with_increasing_tokens(t: Test) {
+        let first = t.acquire(Lock).await;
+        let (second, third) = (t.enqueue(Lock).await, t.enqueue(Lock).await);
+        let tokens = [&first, &second, &third].map(|it| it.grant.token);
+        assert!(tokens.is_sorted());
+        assert_eq!(t.call(Tokens).await, list(tokens));
+        assert!(second.is_waiting());
+        first.finish().await;
+        let second = second.granted().await;
+        assert!(third.is_waiting());
+        assert_eq!(second.finish().await.token, tokens[1]);
+        assert_eq!(third.granted().await.finish().await.token, tokens[2]);
+        assert_eq!(t.call(Tokens).await, "");
+    }
+
+    async fn a_try_or_a_timeout_leaves_no_waiter(t: Test) {
+        let _holder = t.try_acquire(Lock).await.unwrap();
+        for timeout in [Duration::ZERO, Duration::from_millis(20)] {
+            assert_eq!(t.start(Lock, Some(timeout)).error().await, Error::NotAcquired);
+            t.until_keys("*/", 1).await;
+        }
+    }
+
+    async fn a_forced_release_notifies_the_holder_and_passes_the_lock_on(t: Test) {
+        let (holder, waiter) = (t.acquire(Lock).await, t.enqueue(Lock).await);
+        t.call(ForceRelease(holder.grant.token)).await;
+        assert_eq!(holder.error().await, Error::Removed);
+        waiter.granted().await.finish().await;
+    }
+
+    async fn a_forced_release_with_a_stale_token_releases_nothing(t: Test) {
+        let stale = t.acquire(Lock).await.finish().await.token;
+        let holder = t.acquire(Lock).await;
+        assert_eq!(t.try_call(ForceRelease(stale)).await, Err(Error::NoSuchHold));
+        assert_eq!(t.call(Tokens).await, holder.grant.token.to_string());
+    }
+
+    async fn a_revoked_holder_is_notified_and_the_next_waiter_acquires(t: Test) {
+        for resource in [Lock, Permits(1, 1), Leadership("a", None)] {
+            let (holder, waiter) = (t.acquire(resource.clone()).await, t.enqueue(resource).await);
+            t.revoke(&holder).await;
+            assert_eq!(holder.error().await, Error::Revoked);
+            waiter.granted().await.finish().await;
+        }
+    }
+
+    async fn a_revoked_lock_waiter_fails_at_once(t: Test) {
+        revoke_waiters(&t, Lock, &[Lock, SharedLock]).await;
+    }
+
+    async fn a_revoked_semaphore_waiter_fails_at_once(t: Test) {
+        revoke_waiters(&t, Permits(1, 1), &[Permits(1, 1)]).await;
+    }
+
+    async fn a_revoked_candidate_fails_at_once(t: Test) {
+        let candidates = [Leadership("b", None), Leadership("c", Some(0))];
+        revoke_waiters(&t, Leadership("a", None), &candidates).await;
+    }
+
+    async fn readers_share_a_lock_and_do_not_overtake_a_writer(t: Test) {
+        let first = t.acquire(SharedLock).await;
+        let second = t.try_acquire(SharedLock).await.unwrap();
+        assert!(t.is_unavailable(Lock).await);
+        let (writer, late) = (t.enqueue(Lock).await, t.enqueue(SharedLock).await);
+        assert!(t.is_unavailable(SharedLock).await);
+        first.finish().await;
+        assert!(writer.is_waiting());
+        second.finish().await;
+        let writer = writer.granted().await;
+        assert!(late.is_waiting());
+        writer.finish().await;
+        late.granted().await.finish().await;
+        assert_eq!(t.call(Tokens).await, "");
+    }
+
+    async fn a_multi_lock_that_is_not_acquired_holds_none_of_its_locks(t: Test) {
+        let busy = t.named("*-busy");
+        let _holder = busy.acquire(Lock).await;
+        for timeout in [Duration::ZERO, Duration::from_millis(20)] {
+            let both = t.start(LockWith(busy.name.clone()), Some(timeout));
+            assert_eq!(both.error().await, Error::NotAcquired);
+            t.until_keys("*/", 0).await;
+        }
+    }
+
+    async fn a_waiting_multi_lock_keeps_its_position_for_a_free_lock(t: Test) {
+        let busy = t.named("*-busy");
+        let holder = busy.acquire(Lock).await;
+        let both = t.enqueue(LockWith(busy.name.clone())).await;
+        assert!(t.is_unavailable(Lock).await && both.is_waiting());
+        holder.finish().await;
+        both.granted().await.finish().await;
+    }
+
+    async fn losing_one_lock_of_a_multi_lock_releases_the_others(t: Test) {
+        let other = t.named("*-other");
+        let both = t.acquire(LockWith(other.name.clone())).await;
+        let waiter = t.enqueue(Lock).await;
+        other.call(ForceRelease(both.grant.token)).await;
+        assert_eq!(both.error().await, Error::Removed);
+        waiter.granted().await.finish().await;
+    }
+
+    async fn multi_locks_in_opposite_orders_do_not_deadlock(t: Test) {
+        let contend = async |first: &Test, second: &Test| {
+            for _ in 0..5 {
+                first.acquire(LockWith(second.name.clone())).await.finish().await;
+            }
+        };
+        let other = t.named("*-other");
+        tokio::join!(contend(&t, &other), contend(&other, &t));
+    }
+
+    async fn a_small_semaphore_request_does_not_overtake_a_large_one(t: Test) {
+        let first = t.acquire(Permits(2, 3)).await;
+        let (large, small) = (t.enqueue(Permits(3, 3)).await, t.enqueue(Permits(1, 3)).await);
+        assert!(t.is_unavailable(Permits(1, 3)).await);
+        assert_eq!(t.call(Semaphore).await, "limit 3: holds 2, waits 3, waits 1");
+        first.finish().await;
+        let large = large.granted().await;
+        assert!(small.is_waiting());
+        large.finish().await;
+        small.granted().await.finish().await;
+        assert_eq!(t.call(Semaphore).await, "limit 3: ");
+    }
+
+    async fn raising_a_semaphore_limit_admits_waiters(t: Test) {
+        let _first = t.acquire(Permits(1, 1)).await;
+        // Only the first request sets the limit.
+        let (second, third) = (t.enqueue(Permits(1, 9)).await, t.enqueue(Permits(1, 9)).await);
+        assert_eq!(t.call(Semaphore).await, "limit 1: holds 1, waits 1, waits 1");
+        t.call(SetLimit(3)).await;
+        let _holders = (second.granted().await, third.granted().await);
+    }
+
+    async fn lowering_a_semaphore_limit_evicts_no_holder(t: Test) {
+        let (first, second) = (t.acquire(Permits(1, 2)).await, t.acquire(Permits(1, 2)).await);
+        t.call(SetLimit(1)).await;
+        first.finish().await;
+        assert!(t.is_unavailable(Permits(1, 2)).await);
+        let next = t.enqueue(Permits(1, 2)).await;
+        second.finish().await;
+        next.granted().await.finish().await;
+    }
+
+    async fn a_request_for_more_permits_than_the_limit_fails(t: Test) {
+        assert_eq!(t.start(Permits(3, 2), None).error().await, Error::TooManyPermits);
+        let (_holder, waiter) = (t.acquire(Permits(1, 2)).await, t.enqueue(Permits(2, 2)).await);
+        t.call(SetLimit(1)).await;
+        assert_eq!(waiter.error().await, Error::TooManyPermits);
+    }
+
+    async fn election_candidates_lead_in_fifo_order(t: Test) {
+        assert_eq!(t.call(Candidates).await, "");
+        let first = t.acquire(Leadership("a", None)).await;
+        let second = t.enqueue(Leadership("b", None)).await;
+        assert_eq!(t.call(Candidates).await, "a, b");
+        let term = first.finish().await.token;
+        let second = second.granted().await;
+        assert!(second.grant.token > term);
+        assert_eq!(t.call(Candidates).await, "b");
+    }
+
+    async fn election_priority_orders_candidates_but_never_deposes_the_leader(t: Test) {
+        let mut leader = t.acquire(Leadership("a", Some(9))).await;
+        t.until_keys("baton.recipes/candidates/*/", 0).await;
+        let older = t.enqueue(Leadership("b", Some(9))).await;
+        let newer = t.enqueue(Leadership("c", Some(9))).await;
+        let best = t.enqueue(Leadership("d", Some(0))).await;
+        assert_eq!(t.call(Candidates).await, "a, d, b, c");
+        for next in [best, older, newer] {
+            assert!(next.is_waiting());
+            leader.finish().await;
+            leader = next.granted().await;
+        }
+        leader.finish().await;
+        t.until_keys("baton.recipes/candidates/*/", 0).await;
+    }
+}

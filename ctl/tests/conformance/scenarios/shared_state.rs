@@ -1,0 +1,76 @@
+//! Scenarios for counters, latches, barriers, service discovery and groups.
+
+use futures_util::future::join_all;
+
+use crate::driver::{Call::*, Resource::*};
+use crate::harness::Test;
+
+scenarios! {
+    all;
+
+    async fn a_counter_is_the_sum_of_its_additions(t: Test) {
+        for (amount, sum) in [(0, "0"), (1, "1"), (10, "11"), (-4, "7"), (0, "7")] {
+            assert_eq!(t.call(Add(amount)).await, sum);
+        }
+    }
+
+    async fn concurrent_additions_return_distinct_values(t: Test) {
+        let mut values = join_all((0..6).map(|_| t.call(Add(1)))).await;
+        values.sort();
+        assert_eq!(values, ["1", "2", "3", "4", "5", "6"]);
+    }
+
+    async fn a_latch_opens_when_enough_distinct_participants_arrive(t: Test) {
+        let arrivals = async {
+            assert_eq!(t.call(Arrive("a", 2)).await, "1");
+            assert_eq!(t.call(Arrive("a", 2)).await, "1");
+        };
+        let mut waiter = Box::pin(t.call(AwaitLatch(2)));
+        tokio::select! { _ = &mut waiter => panic!("the latch opened early"), () = arrivals => {} }
+        assert_eq!(tokio::join!(t.call(Arrive("b", 2)), waiter).0, "0");
+        t.call(AwaitLatch(2)).await;
+    }
+
+    async fn a_latch_keeps_its_count_until_it_is_reset(t: Test) {
+        t.call(Arrive("a", 2)).await;
+        assert!(t.try_call(Arrive("b", 3)).await.is_err());
+        assert_eq!(t.call(Arrive("a", 2)).await, "1");
+        t.call(ResetLatch).await;
+        assert_eq!(t.call(Arrive("b", 3)).await, "2");
+    }
+
+    async fn a_barrier_starts_open(t: Test) {
+        assert_eq!(t.call(BarrierState).await, "open");
+        t.call(AwaitBarrier).await;
+    }
+
+    async fn a_closed_barrier_blocks_until_it_is_opened(t: Test) {
+        t.call(CloseBarrier).await;
+        let still_closed = async {
+            t.call(CloseBarrier).await;
+            assert_eq!(t.call(BarrierState).await, "closed");
+        };
+        let mut waiter = Box::pin(t.call(AwaitBarrier));
+        tokio::select! { _ = &mut waiter => panic!("the barrier did not block"), () = still_closed => {} }
+        tokio::join!(t.call(OpenBarrier), waiter);
+    }
+
+    async fn a_service_lists_its_registered_instances(t: Test) {
+        let first = t.acquire(Instance("a:1", "x")).await;
+        let _second = t.acquire(Instance("b:1", "y")).await;
+        // batonctl registers while its command starts.
+        t.until_keys("*/", 2).await;
+        assert_eq!(t.call(Instances).await, "a:1 x, b:1 y");
+        first.finish().await;
+        assert_eq!(t.call(Instances).await, "b:1 y");
+    }
+
+    async fn a_group_lists_its_members(t: Test) {
+        let first = t.acquire(Member("ann", "1")).await;
+        let _second = t.acquire(Member("bob", "2")).await;
+        t.until_keys("*/", 2).await;
+        assert_eq!(t.call(Members).await, "ann 1, bob 2");
+        first.finish().await;
+        assert_eq!(t.call(Members).await, "bob 2");
+    }
+}
