@@ -1,8 +1,7 @@
-//! The same command lines through `etcdctl` and through `batonctl`: what they print and how they exit.
+//! Differential test of `batonctl` against `etcdctl`.
 //!
-//! Each script runs twice, on two servers that began empty at the same addresses, so that ids and revisions are the
-//! same. Standard output, standard error and the exit code have to be equal byte for byte; what differs on purpose is
-//! in [`INTENDED`], with the reason.
+//! Each script runs twice, on two empty servers with the same addresses, so that IDs and revisions match. Standard output,
+//! standard error and the exit code must be identical. [`INTENDED`] lists the deliberate differences and their reasons.
 
 mod support;
 

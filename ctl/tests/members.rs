@@ -1,4 +1,4 @@
-//! Replacing a member by one command.
+//! `batonctl member replace`: replacing a cluster member with one command.
 
 #[path = "support/running.rs"]
 mod running;

@@ -1,4 +1,6 @@
-//! Queues, barriers, services and mirrors from scripts.
+//! Recipe commands and `make-mirror`: signals, child processes, exit codes and output.
+//!
+//! Behaviour that `batonctl` shares with other interfaces is tested in `conformance/`.
 
 #[path = "support/running.rs"]
 mod running;
@@ -30,36 +32,57 @@ impl Scene {
     }
 }
 
+/// The conformance suite covers what these commands do.
 #[tokio::test]
-async fn jobs_come_out_by_priority_and_then_in_the_order_they_went_in() {
+async fn commands_print_their_results_and_exit_with_75_after_a_timeout() {
     let scene = Scene::begin().await;
-    for push in [
-        "queue push q a",
-        "queue push q b",
-        "queue push q c --priority=5",
+    for (line, code, printed) in [
+        ("barrier close b", 0, "Barrier b closed\n"),
+        ("barrier wait b --timeout=10ms", 75, ""),
+        ("latch wait l --count=2 --timeout=10ms", 75, ""),
+        (
+            "latch arrive l a --count=2",
+            0,
+            "Latch l waits for 1 more\n",
+        ),
+        ("latch arrive l b --count=2", 0, "Latch l is open\n"),
+        ("latch reset l", 0, "Latch l is reset\n"),
+        (
+            "latch status l --count=3 -w json",
+            0,
+            "{\"name\":\"l\",\"count\":3,\"missing\":3}\n",
+        ),
+        ("counter get c -w json", 0, "{\"name\":\"c\",\"value\":0}\n"),
+        ("lock x --and=y --and=z -- echo held", 0, "held\n"),
+        ("put e/1 leader", 0, "OK\n"),
+        ("elect e late --priority=0 --timeout=10ms -- true", 75, ""),
     ] {
-        assert_eq!(scene.ctl(push).await.code, Some(0));
+        let output = scene.ctl(line).await;
+        assert_eq!((output.code, &*output.out), (Some(code), printed), "{line}");
     }
-    let typed = Tool::batonctl()
-        .run(&scene.address, "queue push q", "d\ne")
-        .await;
-    assert_eq!(typed.code, Some(0), "{typed}");
-    for job in ["c\n", "a\n", "b\n", "d\ne\n"] {
-        assert_eq!(scene.ctl("queue pop q").await.out, job);
-    }
-    let none = scene.ctl("queue pop q --try").await;
-    assert_eq!((none.code, none.out.as_str()), (Some(75), ""));
 }
 
 #[tokio::test]
-async fn a_job_whose_command_fails_goes_back_and_one_that_is_done_does_not() {
+async fn queue_commands_read_jobs_from_standard_input_and_print_them() {
     let scene = Scene::begin().await;
-    scene.ctl("queue push q job").await;
-    let failed = scene.ctl("queue pop q -q -- false").await;
-    assert_eq!(failed.code, Some(1), "{failed}");
-    let done = scene.ctl("queue pop q -q -- cat").await;
-    assert_eq!((done.code, done.out.as_str()), (Some(0), "job"));
-    assert_eq!(scene.ctl("queue pop q --try").await.code, Some(75));
+    for push in ["queue push q --lines", "queue push q"] {
+        Tool::batonctl().run(&scene.address, push, "a\nb").await;
+    }
+    scene.ctl("queue pop q --attempts=1 -- false").await;
+    assert!(scene.ctl("queue list q").await.out.contains("1 dead"));
+    assert_eq!(scene.ctl("queue pop q").await.out, "b\n");
+    assert_eq!(scene.ctl("queue pop q").await.out, "a\nb\n");
+    assert_eq!(scene.ctl("queue revive q").await.out, "1 jobs are back\n");
+}
+
+#[tokio::test]
+async fn lock_show_marks_readers_and_lock_list_hides_their_key_prefix() {
+    let scene = Scene::begin().await;
+    let read = ["lock", "--read", "l", "--", "sh", "-c", "echo; sleep 600"];
+    let mut reader = Running::start(&scene.address, &read);
+    reader.line().await;
+    assert!(scene.ctl("lock show l").await.out.contains("reads"));
+    assert!(!scene.ctl("lock list").await.out.contains("+readers"));
 }
 
 #[tokio::test]
@@ -105,53 +128,6 @@ async fn a_semaphore_lets_so_many_commands_in_each_with_a_slot_of_its_own() {
     assert_eq!(free.code, Some(0), "{free}");
     let shown = scene.ctl("semaphore show s").await.out;
     assert!(shown.starts_with("2 of 3 permits are taken\n"), "{shown}");
-}
-
-#[tokio::test]
-async fn commands_that_read_share_a_lock_and_several_locks_are_held_or_none() {
-    let scene = Scene::begin().await;
-    let read = [
-        "lock",
-        "--read",
-        "l",
-        "--",
-        "sh",
-        "-c",
-        "echo reading; sleep 600",
-    ];
-    let mut reader = Running::start(&scene.address, &read);
-    assert_eq!(reader.line().await, "reading");
-    for (line, code) in [
-        ("lock --read l --try -- true", 0),
-        ("lock l --try -- true", 75),
-        ("lock a --and=b --and=c -- true", 0),
-        ("lock a --and=l --try -- true", 75),
-        ("lock a --try -- true", 0),
-    ] {
-        let output = scene.ctl(line).await;
-        assert_eq!(output.code, Some(code), "{line}: {output}");
-    }
-    let shown = scene.ctl("lock show l").await.out;
-    assert!(shown.contains("reads"), "{shown}");
-    let listed = scene.ctl("lock list").await.out;
-    assert!(!listed.contains("+readers"), "{listed}");
-}
-
-#[tokio::test]
-async fn who_waits_at_a_barrier_goes_when_it_is_opened() {
-    let scene = Scene::begin().await;
-    assert_eq!(scene.ctl("barrier wait b").await.code, Some(0));
-    assert_eq!(scene.ctl("barrier close b").await.code, Some(0));
-    assert_eq!(
-        scene.ctl("barrier status b").await.out,
-        "Barrier b is closed\n"
-    );
-    let given_up = scene.ctl("barrier wait b --timeout=10ms").await;
-    assert_eq!(given_up.code, Some(75), "{given_up}");
-    let waiting = Running::start(&scene.address, &["barrier", "wait", "b"]);
-    assert_eq!(scene.ctl("barrier open b").await.code, Some(0));
-    let (status, story) = waiting.ended().await;
-    assert_eq!(status.code(), Some(0), "{story}");
 }
 
 #[tokio::test]
@@ -227,25 +203,6 @@ async fn a_mirror_copies_values_that_no_request_can_carry_together() {
 }
 
 #[tokio::test]
-async fn a_job_whose_command_fails_too_often_is_dead_until_it_is_put_back() {
-    let scene = Scene::begin().await;
-    let lines = Tool::batonctl()
-        .run(&scene.address, "queue push q --lines --group g", "a\nb\n")
-        .await;
-    assert_eq!(lines.out.lines().count(), 2, "{lines}");
-    let failed = scene.ctl("queue pop q -q --attempts 1 -- false").await;
-    assert_eq!(failed.code, Some(1), "{failed}");
-    let dead = scene.ctl("queue dead q").await.out;
-    assert!(
-        dead.contains("the command ended with exit code 1"),
-        "{dead}"
-    );
-    assert_eq!(scene.ctl("queue pop q").await.out, "b\n");
-    assert_eq!(scene.ctl("queue revive q").await.out, "1 jobs are back\n");
-    assert_eq!(scene.ctl("queue pop q").await.out, "a\n");
-}
-
-#[tokio::test]
 async fn a_command_that_takes_too_long_for_its_job_is_asked_to_end_and_then_made_to() {
     let scene = Scene::begin().await;
     scene.ctl("queue push q job").await;
@@ -297,18 +254,6 @@ async fn who_can_lose_something_is_told_what_it_is() {
 }
 
 #[tokio::test]
-async fn a_job_rests_as_long_as_asked_and_a_queue_takes_no_more_jobs_than_allowed() {
-    let scene = Scene::begin().await;
-    scene.ctl("queue push q a --capacity 1").await;
-    let refused = scene.ctl("queue push q b --capacity 1").await;
-    assert_ne!(refused.code, Some(0), "{refused}");
-    scene.ctl("queue pop q -q --retry-in 1h -- false").await;
-    assert_eq!(scene.ctl("queue pop q --try").await.code, Some(75));
-    let list = scene.ctl("queue list q").await.out;
-    assert!(list.contains("1 delayed"), "{list}");
-}
-
-#[tokio::test]
 async fn a_command_runs_when_it_is_time_until_the_process_is_asked_to_end() {
     let scene = Scene::begin().await;
     let arguments = [
@@ -326,36 +271,6 @@ async fn a_command_runs_when_it_is_time_until_the_process_is_asked_to_end() {
     running.signal(Signal::TERM);
     let (status, story) = running.ended().await;
     assert_eq!(status.code(), Some(143), "{story}");
-}
-
-#[tokio::test]
-async fn of_candidates_with_a_priority_the_one_with_the_lowest_leads_next() {
-    let scene = Scene::begin().await;
-    let stand = |value, priority| {
-        let command = ["--", "sh", "-c", "echo leading; exec sleep 600"];
-        let arguments = ["elect", "e", value, priority];
-        Running::start(&scene.address, &[&arguments[..], &command].concat())
-    };
-    let mut first = stand("first", "--priority=7");
-    assert_eq!(first.line().await, "leading");
-    let mut last = stand("last", "--priority=9");
-    tells(&last, "held by").await;
-    let mut next = stand("next", "--priority=8");
-    tells(&next, "held by").await;
-    let shown = scene.ctl("elect --candidates e").await.out;
-    let values = shown
-        .lines()
-        .skip(1)
-        .map(|row| row.split_whitespace().last());
-    assert!(values.eq(["first", "next", "last"].map(Some)), "{shown}");
-    first.signal(Signal::TERM);
-    assert_eq!(next.line().await, "leading");
-    next.signal(Signal::TERM);
-    assert_eq!(last.line().await, "leading");
-    let late = scene
-        .ctl("elect e late --priority=0 --timeout=10ms -- true")
-        .await;
-    assert_eq!(late.code, Some(75), "{late}");
 }
 
 #[tokio::test]
@@ -453,44 +368,6 @@ async fn whoever_asks_why_hears_of_a_deadlock() {
     let (_, deadlock) = why.split_once("Deadlock: ").expect("it says so");
     for wait in ["waits for \"q\", where bob", "waits for \"p\", where ann"] {
         assert!(deadlock.contains(wait), "{why}");
-    }
-}
-
-#[tokio::test]
-async fn a_latch_lets_go_once_so_many_names_have_arrived() {
-    let scene = Scene::begin().await;
-    let given_up = scene.ctl("latch wait l --count=2 --timeout=10ms").await;
-    assert_eq!(given_up.code, Some(75), "{given_up}");
-    for _ in 0..2 {
-        let arrived = scene.ctl("latch arrive l a --count=2").await;
-        assert_eq!(arrived.out, "Latch l waits for 1 more\n");
-    }
-    let waiting = Running::start(&scene.address, &["latch", "wait", "l", "--count=2"]);
-    let arrived = scene.ctl("latch arrive l b --count=2").await;
-    assert_eq!(arrived.out, "Latch l is open\n");
-    let (status, story) = waiting.ended().await;
-    assert_eq!(status.code(), Some(0), "{story}");
-    let other = scene.ctl("latch status l --count=3").await;
-    assert!(other.err.contains("counts to 2, not to 3"), "{other}");
-    assert_eq!(scene.ctl("latch reset l").await.out, "Latch l is reset\n");
-    assert_eq!(
-        scene.ctl("latch status l --count=3 -w json").await.out,
-        "{\"name\":\"l\",\"count\":3,\"missing\":3}\n"
-    );
-}
-
-#[tokio::test]
-async fn a_counter_has_the_sum_of_what_was_added() {
-    let scene = Scene::begin().await;
-    for (line, sum) in [
-        ("counter get c", "0\n"),
-        ("counter add c", "1\n"),
-        ("counter add c 10", "11\n"),
-        ("counter add c -4", "7\n"),
-        ("counter get c -w json", "{\"name\":\"c\",\"value\":7}\n"),
-    ] {
-        let output = scene.ctl(line).await;
-        assert_eq!(output.out, sum, "{line}: {output}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Whatever `batond` advises when it refuses to start, or ends by itself, is done here as it is written there.
+//! Follows the recovery steps that `batond` prints when it refuses to start or exits on an error.
 
 #[path = "support/running.rs"]
 mod running;

@@ -1,4 +1,4 @@
-//! Backups between Baton and etcd: what one has saved, the other has after a restore.
+//! Snapshot save and restore, within Baton and between Baton and etcd.
 
 mod support;
 

@@ -1,4 +1,4 @@
-//! What is said, and how soon, where a server does not answer as it should.
+//! Error messages and timeouts when a server is suspended or unreachable.
 
 #[path = "support/running.rs"]
 mod running;

@@ -1,4 +1,4 @@
-//! Command-line tools as processes, and the servers they talk to.
+//! Test fixtures: runs command-line tools and locates the servers under test.
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 

@@ -1,4 +1,4 @@
-//! Processes that go on while a test talks to them, and a wire that can be cut.
+//! Test fixtures: background `batonctl` processes, and a TCP proxy that simulates a network partition.
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 

@@ -1,17 +1,11 @@
-//! Barriers.
+//! Barrier: revisions, cancellation, and broken or compacted watches.
 
-use baton_client::{Client, Get, Put};
+use baton_client::{Client, Put};
 use baton_recipes::Barrier;
 
 use crate::support::{Server, on_both, watching};
 
 on_both! {
-    async fn a_barrier_that_was_never_closed_is_open(server: Server) {
-        let barrier = Barrier::new(&server.client, "gate").unwrap();
-        assert!(!barrier.is_closed().await.unwrap());
-        barrier.wait().await.unwrap();
-    }
-
     async fn all_who_wait_go_when_it_is_opened_and_know_the_revision(server: Server) {
         let barrier = Barrier::new(&server.client, "gate").unwrap();
         let closed = barrier.close().await.unwrap();
@@ -68,15 +62,6 @@ on_both! {
         assert!(!waiter.is_finished());
         let opened = direct.open().await.unwrap();
         assert!(waiter.await.unwrap().unwrap() >= opened);
-    }
-
-    /// etcd's own recipe holds a barrier by putting the key of its name, and releases it by deleting that.
-    async fn a_barrier_is_the_key_of_its_name_as_in_etcds_recipe(server: Server) {
-        server.client.put(Put::new("jobs/gate", "")).await.unwrap();
-        let barrier = Barrier::new(&server.client, "jobs/gate").unwrap();
-        assert!(barrier.is_closed().await.unwrap());
-        barrier.open().await.unwrap();
-        assert!(server.client.get(Get::key("jobs/gate")).await.unwrap().kvs.is_empty());
     }
 
     async fn a_waiter_that_is_dropped_leaves_nothing_behind(server: Server) {

@@ -1,4 +1,4 @@
-//! Caches of a prefix.
+//! `Cache`: a local copy of a key prefix that a watch keeps current.
 
 use baton_client::{Delete, Put, Txn};
 use baton_recipes::{Cache, Change};

@@ -1,4 +1,4 @@
-//! Configurations.
+//! `Config`: typed configuration that follows a key prefix.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;

@@ -1,4 +1,4 @@
-//! Latches, counters, sequences, and work that is done once.
+//! Counters, sequences, latches and `RunOnce`, including retries after lost responses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,23 +28,13 @@ on_both! {
         assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
     }
 
-    async fn a_latch_opens_when_so_many_names_have_arrived_however_often(server: Server) {
+    async fn a_latch_reports_how_many_participants_are_missing(server: Server) {
         let latch = CountdownLatch::new(&server.client, "l", 2).unwrap();
-        let waiting = tokio::spawn({
-            let latch = latch.clone();
-            async move { latch.wait().await }
-        });
-        assert_eq!(latch.arrive("a").await.unwrap(), 1);
-        assert_eq!(latch.arrive("a").await.unwrap(), 1);
-        assert!(!waiting.is_finished());
-        let error = CountdownLatch::new(&server.client, "l", 3).unwrap().arrive("c").await.unwrap_err();
-        assert!(error.to_string().contains("counts to 2, not to 3"), "{error}");
-        assert_eq!(latch.missing().await.unwrap(), 1);
-        assert_eq!(latch.arrive("b").await.unwrap(), 0);
-        waiting.await.unwrap().unwrap();
-        latch.wait().await.unwrap();
-        latch.reset().await.unwrap();
         assert_eq!(latch.missing().await.unwrap(), 2);
+        latch.arrive("a").await.unwrap();
+        assert_eq!(latch.missing().await.unwrap(), 1);
+        let error = CountdownLatch::new(&server.client, "l", 3).unwrap().missing().await.unwrap_err();
+        assert!(error.to_string().contains("counts to 2, not to 3"), "{error}");
     }
 
     async fn every_addition_counts_once_though_answers_are_lost(server: Server) {

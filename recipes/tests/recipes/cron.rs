@@ -1,4 +1,4 @@
-//! Runs at set times.
+//! `Cron`: scheduled runs across several processes.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;

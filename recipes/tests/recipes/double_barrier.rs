@@ -1,4 +1,4 @@
-//! Double barriers.
+//! Double barrier: participants enter and leave a round together.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Elections.
+//! Leader election: observers, `lead`, `LeaderLatch`, session resumption and network faults.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -25,34 +25,6 @@ async fn standing(session: &Session, value: &str) -> JoinHandle<Result<Leadershi
 }
 
 on_both! {
-    async fn candidates_lead_in_the_order_they_came(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
-        let election = a.election("e");
-        assert!(election.leader().await.unwrap().is_none());
-        let first = election.campaign("a").await.unwrap();
-        let second = standing(&b, "b").await;
-        let leader = election.leader().await.unwrap().unwrap();
-        assert_eq!((leader.candidate.session, &*leader.candidate.value), (Some(a.id()), &b"a"[..]));
-        let candidates = election.candidates().await.unwrap();
-        let sessions: Vec<_> = candidates.iter().map(|it| it.session.unwrap()).collect();
-        assert_eq!(sessions, [a.id(), b.id()]);
-        first.resign().await.unwrap();
-        let second = second.await.unwrap().unwrap();
-        assert_eq!(election.leader().await.unwrap().unwrap().candidate.token, second.term());
-    }
-
-    async fn a_candidate_whose_lease_is_revoked_gets_an_error_at_once_and_never_leads(server: Server) {
-        let (a, b) = (server.session().await, server.unaware_session().await);
-        let leadership = a.election("e").campaign("a").await.unwrap();
-        let candidate = standing(&b, "b").await;
-        server.revoke(&b).await;
-        let error = candidate.await.unwrap().unwrap_err();
-        assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
-        assert!(leadership.is_held());
-        leadership.resign().await.unwrap();
-        assert!(a.election("e").leader().await.unwrap().is_none());
-    }
-
     async fn a_campaign_that_was_given_up_leaves_no_candidate(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();

@@ -1,4 +1,4 @@
-//! Elections with priorities, and leaderships that are handed over.
+//! Leadership transfer to a candidate with a priority.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -29,31 +29,6 @@ async fn candidate(
 const CANDIDATES: &str = "baton.recipes/candidates/p/";
 
 on_both! {
-    async fn the_best_candidate_leads_next_and_nobody_takes_the_lead_from_a_leader(server: Server) {
-        let sessions = [server.session().await, server.session().await, server.session().await, server.session().await];
-        let [a, b, c, d] = &sessions;
-        let first = a.election("p").campaign_with_priority("a", 9).await.unwrap();
-        let slow = candidate(&server, b, "b", 9).await;
-        let equal = candidate(&server, c, "c", 9).await;
-        let best = candidate(&server, d, "d", 0).await;
-        // Those who lead are none any more.
-        server.counted(CANDIDATES, 3).await;
-        let next = a.election("p").successors().await.unwrap();
-        let next: Vec<_> = next.iter().map(|it| (it.session, it.priority)).collect();
-        assert_eq!(next, [(d.id(), 0), (b.id(), 9), (c.id(), 9)]);
-        first.resign().await.unwrap();
-        let best = best.await.unwrap().unwrap();
-        assert_eq!(&*b.election("p").leader().await.unwrap().unwrap().candidate.value, b"d");
-        assert!(!slow.is_finished() && !equal.is_finished());
-        best.resign().await.unwrap();
-        let slow = slow.await.unwrap().unwrap();
-        assert!(!equal.is_finished());
-        slow.resign().await.unwrap();
-        equal.await.unwrap().unwrap().resign().await.unwrap();
-        server.counted(CANDIDATES, 0).await;
-        assert_eq!(server.count("p/").await, 0);
-    }
-
     async fn a_leadership_that_is_handed_over_is_never_nobodys(server: Server) {
         let (a, b, c) = (server.session().await, server.session().await, server.session().await);
         let first = a.election("p").campaign("a").await.unwrap();
@@ -78,17 +53,6 @@ on_both! {
         assert!(!better.is_finished());
         drop(named);
         better.await.unwrap().unwrap().resign().await.unwrap();
-    }
-
-    async fn a_candidate_with_a_priority_and_no_lease_gets_an_error_at_once(server: Server) {
-        let (a, b) = (server.session().await, server.unaware_session().await);
-        let first = a.election("p").campaign("a").await.unwrap();
-        let next = candidate(&server, &b, "b", 0).await;
-        server.revoke(&b).await;
-        let error = next.await.unwrap().unwrap_err();
-        assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
-        first.resign().await.unwrap();
-        assert!(a.election("p").leader().await.unwrap().is_none());
     }
 
     async fn a_handover_whose_answer_is_lost_is_known_to_be_done(server: Server) {

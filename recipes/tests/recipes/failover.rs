@@ -1,4 +1,4 @@
-//! Members of a cluster die.
+//! Locks, wait queues and observers survive the failure of the Raft leader.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Queues: jobs that fail, wait, belong together or come in numbers.
+//! Job queue: batches, visibility timeouts, dead-lettering and worker crashes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use baton_client::{Get, Put};
-use baton_recipes::{Error, Failed, Job, LossReason, NewJob, Queue, Session};
+use baton_recipes::{Error, Job, LossReason, NewJob, Queue, Session};
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
@@ -22,80 +22,19 @@ async fn mail(server: &Server) -> Queue {
     queue.backoff(NO_TIME, NO_TIME)
 }
 
-/// A worker that dies with the next job.
-async fn die_with_a_job(server: &Server, attempts: u32) {
-    let session = server.unaware_session().await;
-    let job = session
-        .queue("mail")
-        .unwrap()
-        .attempts(attempts)
-        .pop()
-        .await;
-    server.revoke(&session).await;
-    drop(job);
-}
-
-async fn dead_reason(queue: &Queue) -> String {
-    let mut dead = queue.dead_jobs(None, 10).await.unwrap();
-    assert_eq!(dead.len(), 1);
-    dead.remove(0).reason
-}
-
 fn payloads(jobs: &[Job]) -> Vec<&[u8]> {
     jobs.iter().map(|job| &job.payload()[..]).collect()
 }
 
 on_both! {
-    async fn a_job_that_fails_is_tried_again_and_then_dead_with_its_reason(server: Server) {
-        let queue = mail(&server).await.attempts(2);
-        let id = queue.push("job").await.unwrap();
-        let job = queue.pop().await.unwrap();
-        assert_eq!((job.attempt(), job.last_error()), (1, None));
-        assert!(matches!(job.fail("no route").await.unwrap(), Failed::Again(_)));
-        let job = queue.pop().await.unwrap();
-        assert_eq!((job.attempt(), job.last_error()), (2, Some("no route")));
-        assert_eq!((job.id(), &job.payload()[..]), (&id, &b"job"[..]));
-        assert_eq!(job.fail("still no route").await.unwrap(), Failed::Dead);
-        assert!(queue.is_empty().await.unwrap());
-        assert_eq!(dead_reason(&queue).await, "still no route");
-    }
-
-    async fn a_job_with_which_every_worker_dies_is_dead_in_the_end(server: Server) {
-        let queue = mail(&server).await.attempts(2);
-        queue.push("job").await.unwrap();
-        for _ in 0..2 {
-            die_with_a_job(&server, 2).await;
-        }
-        assert!(queue.try_pop().await.unwrap().is_none());
-        let reason = dead_reason(&queue).await;
-        assert!(reason.contains("2 workers in a row"), "{reason}");
-        // Nothing else is left of it.
-        assert_eq!(server.count(&format!("{ROOT}attempt/")).await, 0);
-    }
-
-    async fn a_job_that_is_given_back_has_not_been_tried(server: Server) {
-        let queue = mail(&server).await.attempts(1);
-        queue.push("job").await.unwrap();
-        for _ in 0..3 {
-            queue.pop().await.unwrap().release().await.unwrap();
-        }
-        assert_eq!(queue.pop().await.unwrap().attempt(), 1);
-    }
-
-    async fn a_dead_job_can_be_put_back_or_removed(server: Server) {
+    async fn a_buried_job_is_dead_lettered_at_once(server: Server) {
         let queue = mail(&server).await;
-        queue.push("job").await.unwrap();
+        let id = queue.push("job").await.unwrap();
         queue.pop().await.unwrap().bury("nonsense").await.unwrap();
+        assert!(queue.is_empty().await.unwrap());
         let dead = queue.dead_jobs(None, 10).await.unwrap().remove(0);
-        assert_eq!((&dead.payload[..], dead.attempts), (&b"job"[..], 1));
-        assert!(queue.dead_jobs(Some(&dead.id), 10).await.unwrap().is_empty());
-        assert_eq!(queue.revive([&dead.id]).await.unwrap(), 1);
-        assert_eq!(queue.revive([&dead.id]).await.unwrap(), 0);
-        let job = queue.pop().await.unwrap();
-        assert_eq!((job.id(), job.attempt()), (&dead.id, 1));
-        job.bury("nonsense").await.unwrap();
-        assert_eq!(queue.discard([&dead.id]).await.unwrap(), 1);
-        assert_eq!(server.count(ROOT).await, 0);
+        assert_eq!((&dead.id, &*dead.reason), (&id, "nonsense"));
+        assert!(queue.dead_jobs(Some(&id), 10).await.unwrap().is_empty());
     }
 
     async fn a_worker_that_says_nothing_loses_its_job_when_the_time_is_over(server: Server) {
@@ -124,18 +63,6 @@ on_both! {
         job.ack().await.unwrap();
     }
 
-    async fn a_job_with_a_delay_comes_when_its_time_has_come(server: Server) {
-        let queue = mail(&server).await;
-        let delay = Duration::from_millis(300);
-        let pushed = tokio::time::Instant::now();
-        queue.push(NewJob::new("later").delay(delay).priority(1)).await.unwrap();
-        assert!(queue.try_pop().await.unwrap().is_none());
-        assert_eq!(queue.counts().await.unwrap().delayed, 1);
-        let job = queue.pop().await.unwrap();
-        assert!(pushed.elapsed() >= delay);
-        assert_eq!((&job.payload()[..], job.id().priority()), (&b"later"[..], 1));
-    }
-
     async fn a_second_job_with_a_key_is_pushed_only_when_the_first_is_done(server: Server) {
         let queue = mail(&server).await;
         let job = || NewJob::new("job").key("invoice/42");
@@ -145,33 +72,6 @@ on_both! {
         queue.pop().await.unwrap().ack().await.unwrap();
         assert!(queue.push_all([job()]).await.unwrap()[0].is_new);
         assert_eq!(queue.len().await.unwrap(), 1);
-    }
-
-    async fn a_full_queue_refuses_jobs_until_one_is_done(server: Server) {
-        let queue = mail(&server).await.capacity(2);
-        queue.push_all(["a", "b"]).await.unwrap();
-        let error = queue.push("c").await.unwrap_err();
-        assert!(matches!(error, Error::Full { jobs: 2, capacity: 2, .. }), "{error}");
-        queue.pop().await.unwrap().ack().await.unwrap();
-        queue.push("c").await.unwrap();
-    }
-
-    async fn jobs_of_a_group_go_out_one_after_another_and_groups_side_by_side(server: Server) {
-        let queue = mail(&server).await;
-        let job = |name: &str| NewJob::new(name).group(&name[..1]);
-        queue.push_all(["a1", "a2", "b1", "a3"].map(job)).await.unwrap();
-        let mut jobs = queue.try_pop_many(10).await.unwrap();
-        assert_eq!(payloads(&jobs), [b"a1", b"b1"]);
-        assert_eq!(queue.counts().await.unwrap().behind, 2);
-        // A failure keeps the others waiting.
-        jobs.remove(0).fail("no route").await.unwrap();
-        let again = queue.pop().await.unwrap();
-        assert_eq!(again.payload(), "a1");
-        again.ack().await.unwrap();
-        let next = queue.pop().await.unwrap();
-        assert_eq!((next.payload(), next.group()), (&"a2".into(), Some("a")));
-        next.bury("nonsense").await.unwrap();
-        assert_eq!(queue.pop().await.unwrap().payload(), "a3");
     }
 
     async fn a_batch_takes_one_request(server: Server) {

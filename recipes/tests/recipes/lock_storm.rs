@@ -1,5 +1,5 @@
-//! Permits, read and write locks and several locks at once, dropped at random moments while answers get lost and creates
-//! come late. Longer: `BATON_STORM=10000 cargo test -p baton-recipes --test recipes -- lock_storm`.
+//! Stress test: semaphore, read-write lock and multi-lock acquisitions are cancelled at random while responses are lost
+//! and writes are delayed. Longer run: `BATON_STORM=10000 cargo test -p baton-recipes --test recipes -- lock_storm`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

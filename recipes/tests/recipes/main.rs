@@ -1,4 +1,6 @@
-//! The recipes against running servers: Baton, and a real etcd where one is installed.
+//! Integration tests of the recipes library against Baton and, if installed, etcd.
+//!
+//! Behaviour that the library shares with other interfaces is tested in `ctl/tests/conformance/`.
 
 mod barrier;
 mod cache;

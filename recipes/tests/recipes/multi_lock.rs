@@ -1,4 +1,4 @@
-//! Several locks at once.
+//! Multi-lock: timeout, atomic release, fencing and limits.
 
 use std::time::Duration;
 
@@ -8,37 +8,6 @@ use baton_recipes::{Error, LossReason, MultiLock};
 use crate::support::{Server, on_both, standing};
 
 on_both! {
-    async fn callers_that_name_locks_in_opposite_orders_never_wait_for_each_other(server: Server) {
-        let tasks = [["a", "b", "c"], ["c", "b", "a"], ["b", "c", "d"]].map(|names| {
-            let sessions = [server.client.clone(), server.client.clone()];
-            tokio::spawn(async move {
-                let [x, _] = sessions;
-                let session = baton_recipes::Session::open(&x, Duration::from_secs(10)).await.unwrap();
-                for _ in 0..10 {
-                    session.multi_lock(names).lock().await.unwrap().release().await.unwrap();
-                }
-            })
-        });
-        for task in tasks {
-            task.await.unwrap();
-        }
-    }
-
-    /// The timeout is for all.
-    async fn locks_that_are_not_all_obtained_in_time_leave_no_key(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
-        let guard = a.mutex("b").lock().await.unwrap();
-        let all = b.multi_lock(["b", "a"]);
-        assert!(all.try_lock().await.unwrap().is_none());
-        let error = all.lock().timeout(Duration::from_millis(50)).await.unwrap_err();
-        assert!(matches!(error, Error::TimedOut(_)), "{error}");
-        server.counted("a/", 0).await;
-        let all = standing(all.lock()).await;
-        assert!(a.mutex("a").try_lock().await.unwrap().is_none());
-        guard.release().await.unwrap();
-        all.await.unwrap().unwrap().release().await.unwrap();
-    }
-
     /// Each of them is free soon enough, and all of them together are not.
     async fn the_time_to_wait_is_for_all_locks_together(server: Server) {
         const PATIENCE: Duration = Duration::from_millis(200);

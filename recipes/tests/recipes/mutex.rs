@@ -1,4 +1,4 @@
-//! Locks.
+//! Mutex: fencing, cancellation, compaction, and lost, delayed or duplicated requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -36,29 +36,6 @@ fn keep_first_create(proxy: &Proxy) {
 }
 
 on_both! {
-    async fn a_lock_is_held_by_one_session_at_a_time_in_the_order_they_came(server: Server) {
-        let (a, b, c) = (server.session().await, server.session().await, server.session().await);
-        let first = a.mutex("m").lock().await.unwrap();
-        let second = waiting(&b, "m").await;
-        let third = waiting(&c, "m").await;
-        let info = a.mutex("m").inspect().await.unwrap();
-        assert_eq!(info.holder.unwrap().session, Some(a.id()));
-        let waiters: Vec<_> = info.waiters.iter().map(|waiter| waiter.session.unwrap()).collect();
-        assert_eq!(waiters, [b.id(), c.id()]);
-        assert!(!second.is_finished() && !third.is_finished());
-        let first_token = first.token();
-        first.release().await.unwrap();
-        let second = second.await.unwrap().unwrap();
-        assert!(!third.is_finished());
-        assert!(second.token() > first_token);
-        let second_token = second.token();
-        second.release().await.unwrap();
-        let third = third.await.unwrap().unwrap();
-        assert!(third.token() > second_token);
-        third.release().await.unwrap();
-        assert_eq!(server.count("m/").await, 0);
-    }
-
     async fn tasks_of_one_session_hold_a_lock_one_at_a_time_with_a_token_each(server: Server) {
         let session = server.session().await;
         let held = std::sync::Arc::new(AtomicBool::new(false));
@@ -79,18 +56,6 @@ on_both! {
             tokens.insert(task.await.unwrap());
         }
         assert_eq!(tokens.len(), 8);
-    }
-
-    async fn a_waiter_whose_lease_is_revoked_gets_an_error_at_once_and_never_holds(server: Server) {
-        let (a, b) = (server.session().await, server.unaware_session().await);
-        let guard = a.mutex("m").lock().await.unwrap();
-        let waiter = waiting(&b, "m").await;
-        server.revoke(&b).await;
-        // The holder holds on: nothing but the waiter's own key tells.
-        let error = waiter.await.unwrap().unwrap_err();
-        assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
-        assert!(guard.is_held());
-        assert_eq!(server.count("m/").await, 1);
     }
 
     async fn a_waiter_whose_key_is_removed_gets_an_error_at_once_and_its_session_goes_on(server: Server) {
@@ -542,17 +507,6 @@ on_both! {
             assert!(matches!(mutex.inspect().await, Err(Error::Invalid(_))), "{name:?}");
             assert!(matches!(mutex.request_release("").await, Err(Error::Invalid(_))), "{name:?}");
         }
-    }
-
-    async fn a_token_that_nobody_has_forces_nothing(server: Server) {
-        let session = server.session().await;
-        let first = session.mutex("m").lock().await.unwrap();
-        let token = first.token();
-        first.release().await.unwrap();
-        let guard = session.mutex("m").lock().await.unwrap();
-        let error = session.mutex("m").force_release(token).await.unwrap_err();
-        assert!(error.to_string().contains("look again"), "{error}");
-        guard.fence().verify(&server.client).await.unwrap();
     }
 
     async fn a_plain_key_under_the_name_stands_in_line_as_in_etcd(server: Server) {

@@ -1,5 +1,4 @@
-//! A connection between a client and a server that does what it is told: passes calls on, loses their
-//! answers, keeps copies of them, delays streams, is cut.
+//! A fault-injecting gRPC proxy. It drops responses, replays requests, delays streams and cuts connections.
 
 use std::convert::Infallible;
 use std::sync::Arc;

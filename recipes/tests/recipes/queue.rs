@@ -1,4 +1,4 @@
-//! Queues.
+//! Job queue: idempotent retries, fenced acknowledgements and worker wake-ups.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -55,42 +55,6 @@ fn first_then_gate(
 }
 
 on_both! {
-    async fn jobs_go_out_in_the_order_they_were_pushed(server: Server) {
-        let queue = mail(&server).await;
-        for job in ["a", "b", "c"] {
-            queue.push(job).await.unwrap();
-        }
-        for expected in ["a", "b", "c"] {
-            let job = queue.pop().await.unwrap();
-            assert_eq!(job.payload(), expected);
-            job.ack().await.unwrap();
-        }
-        assert!(queue.try_pop().await.unwrap().is_none());
-        assert!(queue.is_empty().await.unwrap());
-    }
-
-    async fn the_most_urgent_job_goes_first_and_among_equals_the_oldest(server: Server) {
-        let queue = mail(&server).await;
-        for (job, priority) in [("c", 7), ("a", 2), ("e", 65535), ("d", 7), ("b", 2)] {
-            queue.push_with_priority(job, priority).await.unwrap();
-        }
-        let mut order = Vec::new();
-        while let Some(job) = queue.try_pop().await.unwrap() {
-            order.push(job.payload().clone());
-            job.ack().await.unwrap();
-        }
-        assert_eq!(order, ["a", "b", "c", "d", "e"]);
-    }
-
-    async fn a_queue_named_job_never_delivers_from_a_queue_named_jobs(server: Server) {
-        let session = server.session().await;
-        let (job, jobs) = (session.queue("job").unwrap(), session.queue("jobs").unwrap());
-        jobs.push("not yours").await.unwrap();
-        assert!(job.try_pop().await.unwrap().is_none());
-        assert_eq!(job.len().await.unwrap(), 0);
-        assert_eq!(jobs.try_pop().await.unwrap().unwrap().payload(), "not yours");
-    }
-
     async fn a_woken_worker_gets_the_best_job_and_not_the_one_that_woke_it(server: Server) {
         let (proxy, client) = server.proxy().await;
         let mut watched = crate::support::watching(&proxy);
@@ -231,18 +195,6 @@ on_both! {
         assert!(again.token() > token);
     }
 
-    async fn a_job_of_a_worker_whose_session_ended_goes_to_the_next(server: Server) {
-        let queue = mail(&server).await;
-        let dying = server.session().await;
-        queue.push("job").await.unwrap();
-        let job = dying.queue("mail").unwrap().pop().await.unwrap();
-        let next = popping(&queue);
-        server.counted(LINE, 1).await;
-        server.revoke(&dying).await;
-        assert_eq!(next.await.unwrap().unwrap().payload(), "job");
-        drop(job);
-    }
-
     async fn a_worker_that_lost_its_claim_cannot_acknowledge(server: Server) {
         let queue = mail(&server).await;
         let dying = server.session().await;
@@ -295,22 +247,6 @@ on_both! {
         assert_eq!(info.claims[0].token, job.token());
         assert_eq!(info.claims[0].session, job.fence().session);
         job.fence().verify(&server.client).await.unwrap();
-    }
-
-    async fn workers_take_turns_in_the_order_they_came(server: Server) {
-        let mut workers = Vec::new();
-        for place in 1..=4 {
-            workers.push(popping(&mail(&server).await));
-            server.counted(LINE, place).await;
-        }
-        let queue = mail(&server).await;
-        assert_eq!(queue.inspect().await.unwrap().idle.len(), 4);
-        for (turn, worker) in workers.into_iter().enumerate() {
-            queue.push(turn.to_string()).await.unwrap();
-            let job = worker.await.unwrap().unwrap();
-            assert_eq!(job.payload(), turn.to_string().as_bytes());
-            job.ack().await.unwrap();
-        }
     }
 
     async fn a_job_wakes_one_worker_and_not_all_that_wait(server: Server) {

@@ -1,4 +1,4 @@
-//! Pops that are dropped at random moments. For a storm of 10 000:
+//! Stress test: `pop` calls are cancelled at random. Longer run:
 //! `BATON_STORM=10000 cargo test -p baton-recipes --test recipes -- queue_storm --nocapture`.
 
 use std::collections::BTreeSet;

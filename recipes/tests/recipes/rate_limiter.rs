@@ -1,4 +1,4 @@
-//! Rates that several processes keep to.
+//! Rate limiter shared by several clients.
 
 use std::time::Duration;
 

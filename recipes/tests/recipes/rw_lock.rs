@@ -1,35 +1,20 @@
-//! Read-write locks.
+//! Read-write lock: upgrades, downgrades, wake-ups, and interoperation with etcd's lock service.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use baton_recipes::{Error, LossReason, Session};
+use baton_recipes::Session;
 
 use crate::proxy::Fate;
 use crate::support::{Server, on_both, standing};
 
 on_both! {
-    async fn readers_hold_together_and_writers_alone_in_the_order_they_came(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
-        let (x, y) = (a.rw_lock("l"), b.rw_lock("l"));
-        let (first, second) = (x.read().await.unwrap(), x.read().await.unwrap());
-        let third = y.try_read().await.unwrap().expect("nobody writes");
-        let writer = standing(y.write()).await;
-        let behind = standing(x.read()).await;
-        assert!(x.try_read().await.unwrap().is_none());
-        let info = x.inspect().await.unwrap();
-        assert_eq!((info.holders().count(), info.waiters.len()), (3, 4));
-        first.release().await.unwrap();
-        second.release().await.unwrap();
-        assert!(!writer.is_finished());
-        third.release().await.unwrap();
-        let writer = writer.await.unwrap().unwrap();
-        assert!(x.try_write().await.unwrap().is_none());
-        assert!(!behind.is_finished());
-        writer.release().await.unwrap();
-        behind.await.unwrap().unwrap().release().await.unwrap();
-        assert_eq!(server.count("l/").await, 0);
+    async fn one_session_can_hold_several_read_guards(server: Server) {
+        let lock = server.session().await.rw_lock("l");
+        let _guards = (lock.read().await.unwrap(), lock.read().await.unwrap());
+        assert!(lock.try_write().await.unwrap().is_none());
+        assert_eq!(lock.inspect().await.unwrap().holders().count(), 2);
     }
 
     async fn whoever_takes_the_lock_of_that_name_excludes_readers(server: Server) {
@@ -94,22 +79,6 @@ on_both! {
         let writer = reader.try_upgrade().await.unwrap().expect("it is alone");
         writer.release().await.unwrap();
         assert_eq!(server.count("l/").await, 0);
-    }
-
-    async fn a_reader_or_writer_without_a_lease_gets_an_error_at_once_and_never_holds(server: Server) {
-        let a = server.session().await;
-        let guard = a.rw_lock("l").write().await.unwrap();
-        let (b, c) = (server.unaware_session().await, server.unaware_session().await);
-        let reader = standing(b.rw_lock("l").read()).await;
-        let writer = standing(c.rw_lock("l").write()).await;
-        server.revoke(&b).await;
-        server.revoke(&c).await;
-        let errors = [reader.await.unwrap().unwrap_err(), writer.await.unwrap().unwrap_err()];
-        for error in errors {
-            assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
-        }
-        assert!(guard.is_held());
-        assert_eq!(a.rw_lock("l").inspect().await.unwrap().waiters, []);
     }
 
     async fn a_reader_is_woken_by_the_last_writer_before_it_and_no_other(server: Server) {

@@ -1,10 +1,10 @@
-//! Semaphores.
+//! Semaphore: slots, contention, wake-ups and argument validation.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use baton_recipes::{Error, LossReason, Permit, Semaphore, Session};
+use baton_recipes::{Error, Permit, Semaphore, Session};
 
 use crate::proxy::Fate;
 use crate::support::{Server, on_both, standing};
@@ -20,23 +20,6 @@ async fn slots(permit: &Permit) -> Vec<u32> {
 }
 
 on_both! {
-    async fn whoever_wants_many_permits_is_not_passed_by_those_who_want_few(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
-        let first = semaphore(&a, 3).acquire_many(2).await.unwrap();
-        let many = standing(semaphore(&b, 3).acquire_many(3)).await;
-        let few = standing(semaphore(&a, 3).acquire()).await;
-        assert!(semaphore(&b, 3).try_acquire().await.unwrap().is_none());
-        let info = semaphore(&a, 3).inspect().await.unwrap();
-        let permits = |of: &[baton_recipes::PermitInfo]| of.iter().map(|it| it.permits).collect::<Vec<_>>();
-        assert_eq!((permits(&info.holders), permits(&info.waiters)), (vec![2], vec![3, 1]));
-        first.release().await.unwrap();
-        let many = many.await.unwrap().unwrap();
-        assert!(!few.is_finished());
-        many.release().await.unwrap();
-        few.await.unwrap().unwrap().release().await.unwrap();
-        assert_eq!(server.count(LINE).await, 0);
-    }
-
     async fn two_that_want_all_permits_never_wait_for_each_other(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let inside = Arc::new(AtomicUsize::new(0));
@@ -56,30 +39,6 @@ on_both! {
         }
     }
 
-    async fn a_limit_that_is_changed_counts_at_once_and_takes_nothing_from_anybody(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
-        let first = semaphore(&a, 1).acquire().await.unwrap();
-        // It is set already.
-        assert_eq!(semaphore(&b, 9).limit().await.unwrap(), 1);
-        let second = standing(semaphore(&b, 9).acquire()).await;
-        let third = standing(semaphore(&b, 9).acquire()).await;
-        semaphore(&a, 1).set_limit(3).await.unwrap();
-        let second = second.await.unwrap().unwrap();
-        let third = third.await.unwrap().unwrap();
-        let many = standing(semaphore(&a, 1).acquire_many(2)).await;
-        semaphore(&a, 1).set_limit(1).await.unwrap();
-        let error = many.await.unwrap().unwrap_err();
-        assert!(matches!(error, Error::TooManyPermits { wanted: 2, limit: 1 }), "{error}");
-        assert!(first.is_held() && second.is_held() && third.is_held());
-        let next = standing(semaphore(&a, 1).acquire()).await;
-        first.release().await.unwrap();
-        third.release().await.unwrap();
-        assert!(semaphore(&b, 9).try_acquire().await.unwrap().is_none());
-        assert!(!next.is_finished());
-        second.release().await.unwrap();
-        next.await.unwrap().unwrap().release().await.unwrap();
-    }
-
     async fn slots_are_below_the_limit_and_of_one_holder_at_a_time(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let first = semaphore(&a, 4).acquire().await.unwrap();
@@ -97,18 +56,6 @@ on_both! {
             permit.release().await.unwrap();
         }
         assert_eq!(server.count("baton.recipes/semaphore/s/slots/").await, 0);
-    }
-
-    async fn one_that_waits_for_a_permit_without_a_lease_gets_an_error_at_once(server: Server) {
-        let (a, b) = (server.session().await, server.unaware_session().await);
-        let first = semaphore(&a, 1).acquire().await.unwrap();
-        let second = standing(semaphore(&b, 1).acquire()).await;
-        let third = standing(semaphore(&a, 1).acquire()).await;
-        server.revoke(&b).await;
-        let error = second.await.unwrap().unwrap_err();
-        assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
-        first.release().await.unwrap();
-        third.await.unwrap().unwrap().release().await.unwrap();
     }
 
     async fn a_permit_that_is_given_back_wakes_only_the_first_that_waits(server: Server) {

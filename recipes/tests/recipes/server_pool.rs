@@ -1,4 +1,4 @@
-//! Servers that go from one test to the next. Starting one takes longer than most tests.
+//! A pool of servers that tests reuse, because starting a server takes longer than most tests.
 
 use std::ops::{Deref, DerefMut};
 use std::process::{Child, Command, Stdio};

@@ -1,4 +1,4 @@
-//! Services and groups: who is there.
+//! Service discovery and group membership: watches, re-registration and load balancing.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -1,4 +1,4 @@
-//! Sessions.
+//! Sessions: lease renewal, expiry, closing and resumption.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

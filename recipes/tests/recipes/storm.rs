@@ -1,6 +1,6 @@
-//! Locks and campaigns dropped at random moments.
+//! Stress test: lock acquisitions and campaigns are cancelled at random.
 //!
-//! `BATON_STORM=10000 cargo test -p baton-recipes --release --test recipes storm` is a longer one.
+//! Longer run: `BATON_STORM=10000 cargo test -p baton-recipes --release --test recipes storm`.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

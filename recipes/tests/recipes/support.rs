@@ -1,4 +1,4 @@
-//! Servers, sessions, and what tests ask of a store.
+//! Test fixtures: servers, sessions, store queries and the `on_both!` macro.
 
 use std::io::Write;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! Transactions that read, decide and write.
+//! Optimistic read-modify-write transactions.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

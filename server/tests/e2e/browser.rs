@@ -1,4 +1,4 @@
-//! A real browser without a window, driven by its DevTools protocol.
+//! Test fixture: a headless browser driven through the DevTools protocol.
 
 use std::process::Stdio;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Certificates are replaced under clients that work, and none of them notices.
+//! Certificates and their CA are rotated under load without failing a request.
 
 use std::fs;
 use std::path::Path;

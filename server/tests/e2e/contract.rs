@@ -1,4 +1,4 @@
-//! What the contract says beyond what an older etcd can be compared in.
+//! etcd API behaviour that is too new for the differential test's etcd to check.
 
 use std::time::Duration;
 

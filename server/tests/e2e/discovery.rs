@@ -1,4 +1,4 @@
-//! Members of a new cluster that find each other without a list.
+//! Cluster bootstrap through DNS and through a discovery cluster.
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::dns::Dns;

@@ -1,4 +1,4 @@
-//! `v3electionpb.Election` as its callers meet it.
+//! etcd's election service, `v3electionpb.Election`.
 
 use baton_proto::v3electionpb as pb;
 use baton_test_cluster::client::Client;

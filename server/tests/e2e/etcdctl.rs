@@ -1,4 +1,4 @@
-//! `etcdctl` with endpoints written as people write them.
+//! `etcdctl` with endpoints given as URLs and Unix socket paths.
 
 use baton_test_cluster::etcdctl::Etcdctl;
 use baton_test_cluster::process::Cluster;

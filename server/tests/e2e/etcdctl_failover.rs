@@ -1,4 +1,4 @@
-//! The main job on real input: `etcdctl lock` and `etcdctl elect` against three nodes, holders killed, leaders killed.
+//! `etcdctl lock` and `etcdctl elect` on three members, while holders and the Raft leader are killed.
 
 use std::path::PathBuf;
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! A server that may open few files, and clients that open many connections.
+//! File descriptor limits under many client connections.
 
 use std::time::Duration;
 

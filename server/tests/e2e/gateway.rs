@@ -1,4 +1,4 @@
-//! The services in JSON over plain HTTP.
+//! The JSON gateway to the gRPC services.
 
 use baton_test_cluster::process::{Cluster, Member, Program};
 use baton_test_cluster::skip;

@@ -1,4 +1,6 @@
-//! `baton.v1.Baton/Hold`: to hold something for as long as a call lasts.
+//! The `Hold` RPC and the other `baton.v1` streams: progress messages, leases, failover, cancellation and deadlock detection.
+//!
+//! Behaviour that `baton.v1` shares with other interfaces is tested in `ctl/tests/conformance/`.
 
 use std::time::Duration;
 
@@ -8,14 +10,11 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::instance::Status;
-use baton_proto::v1::job::Content;
-use baton_proto::v1::line_request::Of;
 use baton_proto::v1::{
-    AcknowledgeJobRequest, ArriveAtLatchRequest, AskToReleaseRequest, BarrierRequest, CountRequest,
-    FindServiceRequest, FollowRequest, HandOverRequest, Held, HoldRequest, HoldResponse, Instance,
-    Job, LineRequest, ProclaimRequest, PushJobRequest, ReleaseRequest, Wait, WaitAtLatchRequest,
-    Waiting, WhyRequest, ask_to_release_request, hand_over_request, proclaim_request,
-    push_job_request, release_request, why_request,
+    ArriveAtLatchRequest, AskToReleaseRequest, CountRequest, FindServiceRequest, FollowRequest,
+    HandOverRequest, Held, HoldRequest, HoldResponse, Instance, ProclaimRequest, PushJobRequest,
+    Wait, WaitAtLatchRequest, Waiting, WhyRequest, ask_to_release_request, hand_over_request,
+    proclaim_request, why_request,
 };
 use baton_test_cluster::client::Client;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -23,9 +22,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::{Code, IntoRequest, Streaming};
 
-use crate::support::{
-    PATIENCE, Site, grant, line, line_at, revoke, unlock, until_line_has, until_line_is,
-};
+use crate::support::{PATIENCE, Site, grant, line, line_at, until_line_has, until_line_is};
 
 pub struct Call(Streaming<HoldResponse>);
 
@@ -102,55 +99,58 @@ pub fn lock(name: &str) -> HoldRequest {
 }
 
 #[tokio::test]
-async fn a_lock_is_held_for_as_long_as_the_call_lasts_and_then_goes_to_the_next() {
+async fn a_waiter_is_told_its_position_across_members() {
+    let site = Site::of(3).await;
+    let read = HoldRequest {
+        read: true,
+        ..lock("read")
+    };
+    let both = HoldRequest {
+        also: vec!["b".to_owned()],
+        ..lock("a")
+    };
+    let permit = HoldRequest {
+        what: Some(What::Semaphore("s".to_owned())),
+        ..HoldRequest::default()
+    };
+    for (held, wanted) in [
+        (lock("job"), lock("job")),
+        (read, lock("read")),
+        (lock("b"), both),
+        (permit.clone(), permit),
+    ] {
+        let mut holder = Call::of(&site.clients[0], held).await;
+        holder.held().await;
+        let mut second = Call::of(&site.clients[0], wanted.clone()).await;
+        assert_eq!(second.event().await, Event::Waiting(Waiting { ahead: 1 }));
+        let mut third = Call::of(&site.clients[1], wanted).await;
+        assert_eq!(third.event().await, Event::Waiting(Waiting { ahead: 2 }));
+        drop(holder);
+        second.eventually_held().await;
+        drop(second);
+        third.eventually_held().await;
+    }
+    let mut worker = Call::of(site.client(), job_of("empty")).await;
+    assert_eq!(worker.event().await, Event::Waiting(Waiting { ahead: 0 }));
+    let at_once = HoldRequest {
+        wait_ms: Some(0),
+        ..job_of("empty")
+    };
+    let refusal = Call::of(site.client(), at_once).await.next().await;
+    assert_eq!(refusal.unwrap_err().message(), "baton: no job is free");
+}
+
+#[tokio::test]
+async fn a_waiter_is_told_when_its_position_improves() {
     let site = Site::of(1).await;
-    let client = site.client();
-    let mut first = Call::of(client, lock("job")).await;
-    let held = first.held().await;
-    let (keys, _) = line_at(client, "job").await;
-    assert_eq!(held.key, keys[0].key);
-    assert_eq!(held.fencing_token, keys[0].create_revision);
-    let mut second = Call::of(client, lock("job")).await;
-    assert_eq!(second.event().await, Event::Waiting(Waiting { ahead: 1 }));
-    let mut third = Call::of(client, lock("job")).await;
-    assert_eq!(third.event().await, Event::Waiting(Waiting { ahead: 2 }));
+    let mut holder = Call::of(site.client(), lock("job")).await;
+    holder.held().await;
+    let mut second = Call::of(site.client(), lock("job")).await;
+    second.event().await;
+    let mut third = Call::of(site.client(), lock("job")).await;
+    third.event().await;
     drop(second);
     assert_eq!(third.event().await, Event::Waiting(Waiting { ahead: 1 }));
-    drop(first);
-    assert!(third.held().await.fencing_token > held.fencing_token);
-    drop(third);
-    until_line_has(client, "job", 0).await;
-}
-
-#[tokio::test]
-async fn whoever_does_not_want_to_wait_leaves_no_place_in_line() {
-    let site = Site::of(1).await;
-    let client = site.client();
-    let mut holder = Call::of(client, lock("job")).await;
-    holder.held().await;
-    let request = HoldRequest {
-        wait_ms: Some(0),
-        ..lock("job")
-    };
-    let refusal = Call::of(client, request).await.next().await;
-    assert_eq!(refusal.unwrap_err().code(), Code::Aborted);
-    until_line_has(client, "job", 1).await;
-}
-
-#[tokio::test]
-async fn a_holder_hears_why_it_holds_no_longer() {
-    let site = Site::of(1).await;
-    let client = site.client();
-    let mut holder = Call::of(client, lock("job")).await;
-    let key = holder.held().await.key;
-    unlock(client, &key).await;
-    assert_eq!(holder.lost().await, "somebody else released it");
-
-    let mut holder = Call::of(client, lock("job")).await;
-    holder.held().await;
-    revoke(client, line(client, "job").await[0]).await;
-    let reason = "its lease has expired, or somebody revoked it";
-    assert_eq!(holder.lost().await, reason);
 }
 
 /// So a client that counts from there is right however late it hears.
@@ -396,113 +396,6 @@ async fn a_connection_that_a_shell_opened_holds_until_it_is_closed() {
     until_line_has(site.client(), "job", 1).await;
     drop(stream);
     until_line_has(site.client(), "job", 0).await;
-}
-
-#[tokio::test]
-async fn whoever_stands_in_line_is_listed_and_can_be_sent_away() {
-    let site = Site::of(1).await;
-    let client = site.client();
-    let request = HoldRequest {
-        value: "one".to_owned(),
-        ..lock("job")
-    };
-    let mut first = Call::of(client, request).await;
-    let held = first.held().await;
-    let mut second = Call::of(client, lock("job")).await;
-    second.event().await;
-    let mut baton = BatonClient::new(client.channel());
-    let of = Some(Of::Lock("job".to_owned()));
-    let line = baton.line(LineRequest { of }).await.expect("a line");
-    let places = line.into_inner().places;
-    let tokens = places.iter().map(|place| place.fencing_token);
-    assert_eq!(places[0].value, "one");
-    assert_eq!(tokens.collect::<Vec<_>>()[0], held.fencing_token);
-    assert_eq!(places.len(), 2);
-    let release = ReleaseRequest {
-        of: Some(release_request::Of::Lock("job".to_owned())),
-        fencing_token: held.fencing_token,
-    };
-    for released in [true, false] {
-        let answer = baton.release(release.clone()).await.expect("an answer");
-        assert_eq!(answer.into_inner().released, released);
-    }
-    assert_eq!(first.lost().await, "somebody else released it");
-    second.held().await;
-}
-
-#[tokio::test]
-async fn permits_are_given_out_in_order_up_to_their_limit() {
-    let site = Site::of(3).await;
-    let (client, other) = (&site.clients[0], &site.clients[1]);
-    let permits = |permits| HoldRequest {
-        what: Some(What::Semaphore("imports".to_owned())),
-        permits,
-        limit: 3,
-        ..HoldRequest::default()
-    };
-    let mut first = Call::of(client, permits(2)).await;
-    first.held().await;
-    let mut second = Call::of(client, permits(2)).await;
-    assert_eq!(second.event().await, Event::Waiting(Waiting { ahead: 1 }));
-    // One is free, but others came before, also to other members.
-    let mut third = Call::of(other, permits(1)).await;
-    assert_eq!(third.event().await, Event::Waiting(Waiting { ahead: 2 }));
-    drop(first);
-    second.held().await;
-    third.held().await;
-    let refusal = Call::of(client, permits(4)).await.next().await;
-    assert_eq!(refusal.unwrap_err().code(), Code::FailedPrecondition);
-}
-
-#[tokio::test]
-async fn readers_share_a_lock_and_wait_for_whoever_has_it_alone() {
-    let site = Site::of(1).await;
-    let client = site.client();
-    let read = || HoldRequest {
-        read: true,
-        ..lock("job")
-    };
-    let mut readers = [
-        Call::of(client, read()).await,
-        Call::of(client, read()).await,
-    ];
-    for reader in &mut readers {
-        reader.held().await;
-    }
-    let mut writer = Call::of(client, lock("job")).await;
-    assert_eq!(writer.event().await, Event::Waiting(Waiting { ahead: 2 }));
-    let mut late = Call::of(client, read()).await;
-    assert_eq!(late.event().await, Event::Waiting(Waiting { ahead: 3 }));
-    drop(readers);
-    writer.held().await;
-    drop(writer);
-    late.held().await;
-}
-
-#[tokio::test]
-async fn several_locks_are_held_together_or_not_at_all() {
-    let site = Site::of(1).await;
-    let client = site.client();
-    let both = |one, other: &str| HoldRequest {
-        also: vec![other.to_owned()],
-        ..lock(one)
-    };
-    let mut first = Call::of(client, lock("b")).await;
-    first.held().await;
-    let mut second = Call::of(client, both("b", "a")).await;
-    assert_eq!(second.event().await, Event::Waiting(Waiting { ahead: 1 }));
-    let mut only_a = Call::of(client, lock("a")).await;
-    assert_eq!(only_a.event().await, Event::Waiting(Waiting { ahead: 1 }));
-    let mut only_b = Call::of(client, lock("b")).await;
-    only_b.event().await;
-    drop(first);
-    second.held().await;
-    // Without one of them it has lost all.
-    let (keys, _) = line_at(client, "a").await;
-    unlock(client, &keys[0].key).await;
-    second.lost().await;
-    only_a.held().await;
-    only_b.held().await;
 }
 
 #[tokio::test]
@@ -951,88 +844,6 @@ async fn a_service_is_found_while_its_instances_are_there() {
     first.lost().await;
     drop(second);
     assert_eq!(next().await, []);
-}
-
-#[tokio::test]
-async fn a_job_goes_to_one_worker_at_a_time_until_it_is_acknowledged() {
-    let site = Site::of(1).await;
-    let client = site.client();
-    let mut baton = BatonClient::new(client.channel());
-    let take = || HoldRequest {
-        what: Some(What::Queue("mails".to_owned())),
-        ..HoldRequest::default()
-    };
-    let mut early = Call::of(client, take()).await;
-    assert_eq!(early.event().await, Event::Waiting(Waiting { ahead: 0 }));
-    let mut push = async |text: &str, priority| {
-        let push = PushJobRequest {
-            queue: "mails".to_owned(),
-            content: Some(push_job_request::Content::Text(text.to_owned())),
-            priority,
-            ..PushJobRequest::default()
-        };
-        baton.push_job(push).await.expect("it is pushed");
-    };
-    let text = |job: &Option<Job>| match job.as_ref().and_then(|job| job.content.clone()) {
-        Some(Content::Text(text)) => text,
-        other => panic!("no text: {other:?}"),
-    };
-    push("first", None).await;
-    assert_eq!(text(&early.held().await.job), "first");
-    push("second", None).await;
-    push("urgent", Some(1)).await;
-    let mut urgent = Call::of(client, take()).await;
-    let held = urgent.held().await;
-    assert_eq!(text(&held.job), "urgent");
-    let acknowledge = AcknowledgeJobRequest {
-        queue: "mails".to_owned(),
-        id: held.job.expect("a job").id,
-        fencing_token: held.fencing_token,
-        results: Vec::new(),
-    };
-    let done = baton.acknowledge_job(acknowledge.clone()).await;
-    done.expect("it is done");
-    let again = baton.acknowledge_job(acknowledge).await;
-    assert_eq!(again.unwrap_err().code(), Code::FailedPrecondition);
-    urgent.lost().await;
-
-    // The oldest comes back when its worker goes away, to whoever waits.
-    let mut next = Call::of(client, take()).await;
-    assert_eq!(text(&next.held().await.job), "second");
-    let mut waiting = Call::of(client, take()).await;
-    assert_eq!(waiting.event().await, Event::Waiting(Waiting { ahead: 0 }));
-    drop(early);
-    assert_eq!(text(&waiting.held().await.job), "first");
-    let none = HoldRequest {
-        wait_ms: Some(0),
-        ..take()
-    };
-    let refusal = Call::of(client, none).await.next().await;
-    assert_eq!(refusal.unwrap_err().message(), "baton: no job is free");
-}
-
-#[tokio::test]
-async fn whoever_waits_at_a_barrier_goes_when_it_is_opened() {
-    let site = Site::of(1).await;
-    let mut baton = BatonClient::new(site.client().channel());
-    let gate = BarrierRequest {
-        barrier: "gate".to_owned(),
-    };
-    for _ in 0..2 {
-        let closed = baton.close_barrier(gate.clone()).await;
-        closed.expect("it is closed");
-    }
-    let waiting = baton.wait_at_barrier(gate.clone()).await;
-    let mut waiting = waiting.expect("a stream").into_inner();
-    let mut is_open = async || {
-        let answer = tokio::time::timeout(PATIENCE, waiting.message()).await;
-        let answer = answer.expect("an answer in time").expect("no error");
-        answer.map(|answer| answer.open)
-    };
-    assert_eq!(is_open().await, Some(false));
-    baton.open_barrier(gate).await.expect("it is open");
-    assert_eq!(is_open().await, Some(true));
-    assert_eq!(is_open().await, None);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Holds while authentication is enabled: what a narrow role suffices for, and what ends when a permission does.
+//! `Hold` with authentication enabled: the permissions that it needs, and what happens when they are revoked.
 
 use baton_proto::authpb::{Permission, permission};
 use baton_proto::etcdserverpb as pb;

@@ -1,4 +1,4 @@
-//! Calls of `Hold` that end at any moment. `BATON_STORM_CALLS` says how many.
+//! Stress test: `Hold` calls are cancelled at random. `BATON_STORM_CALLS` sets the number of calls.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The plain HTTP pages on the client port, over HTTP/1.1 and over HTTP/2 without TLS.
+//! The plain HTTP endpoints on the client port, such as `/health`, over HTTP/1.1 and cleartext HTTP/2.
 
 use std::collections::BTreeMap;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Calls of `baton.v1.Baton` that are sent again, as a client does that has heard no answer.
+//! Retried `baton.v1` calls with the same request ID take effect once.
 
 use baton_test_cluster::process::Member;
 use serde_json::{Value, json};

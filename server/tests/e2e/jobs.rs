@@ -1,4 +1,4 @@
-//! Jobs by single calls of `baton.v1.Baton`, for workers that hold no connection.
+//! The unary job queue RPCs of `baton.v1`: batches and argument validation.
 
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::v1 as pb;
@@ -8,7 +8,7 @@ use baton_test_cluster::client::Client;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::support::{Site, revoke};
+use crate::support::Site;
 
 fn queue() -> String {
     "mails".to_owned()
@@ -135,36 +135,19 @@ async fn jobs_are_pushed_taken_and_acknowledged_many_at_once() {
 
     assert!(acknowledge(&mut baton, &first.jobs).await.is_empty());
     assert_eq!(acknowledge(&mut baton, &first.jobs[..1]).await.len(), 1);
+    let again = pb::AcknowledgeJobRequest {
+        queue: queue(),
+        id: first.jobs[0].id.clone(),
+        fencing_token: first.jobs[0].fencing_token,
+        results: Vec::new(),
+    };
+    let refusal = baton.acknowledge_job(again).await.unwrap_err();
+    assert_eq!(refusal.code(), Code::FailedPrecondition);
     let second = taken(&mut baton, take(10)).await;
     assert_eq!(texts(&second.jobs), ["second"]);
     assert!(acknowledge(&mut baton, &second.jobs).await.is_empty());
     assert_eq!(count(site.client(), "sent/").await, 5);
     assert_eq!(count(site.client(), "baton.recipes/").await, 0);
-}
-
-#[tokio::test]
-async fn what_comes_back_or_is_urgent_goes_before_what_waits() {
-    let site = Site::of(1).await;
-    let mut baton = BatonClient::new(site.client().channel());
-    push(&mut baton, &["a", "b", "c", "d"].map(new)).await;
-    let given_back = taken(&mut baton, take(1)).await.jobs.remove(0);
-    let kept = taken(&mut baton, take(1)).await;
-    let abandoned = taken(&mut baton, take(1)).await;
-    let give_back = pb::ReturnJobRequest {
-        queue: queue(),
-        id: given_back.id,
-        fencing_token: given_back.fencing_token,
-    };
-    baton.return_job(give_back).await.expect("it is held");
-    revoke(site.client(), abandoned.session).await;
-    let urgent = pb::NewJob {
-        priority: Some(1),
-        ..new("urgent")
-    };
-    push(&mut baton, &[urgent, new("e")]).await;
-    let rest = taken(&mut baton, take(10)).await;
-    assert_eq!(texts(&rest.jobs), ["urgent", "a", "c", "d", "e"]);
-    assert!(acknowledge(&mut baton, &kept.jobs).await.is_empty());
 }
 
 #[tokio::test]
@@ -178,117 +161,4 @@ async fn a_time_limit_that_nobody_could_extend_is_refused_by_its_name() {
     };
     let refusal = baton.take_jobs(short).await.unwrap_err();
     assert!(refusal.message().contains("time_limit_ms"), "{refusal}");
-}
-
-#[tokio::test]
-async fn a_job_that_fails_is_tried_again_and_then_dead_until_it_is_put_back() {
-    let site = Site::of(1).await;
-    let mut baton = BatonClient::new(site.client().channel());
-    push(&mut baton, &[new("job")]).await;
-    for (attempt, is_dead) in [(1, false), (2, true)] {
-        let waiting = pb::TakeJobsRequest {
-            wait_ms: 60_000,
-            ..take(1)
-        };
-        let job = taken(&mut baton, waiting).await.jobs.remove(0);
-        assert_eq!(job.attempt, attempt);
-        let request = pb::FailJobRequest {
-            queue: queue(),
-            id: job.id,
-            fencing_token: job.fencing_token,
-            reason: format!("no route, {attempt}"),
-            attempts: 2,
-            retry_ms: Some(10),
-        };
-        let failed = baton.fail_job(request).await.expect("it is noted");
-        assert_eq!(failed.into_inner().dead, is_dead);
-    }
-    let request = pb::DeadJobsRequest {
-        queue: queue(),
-        ..pb::DeadJobsRequest::default()
-    };
-    let dead = baton.dead_jobs(request).await.expect("a list");
-    let dead = dead.into_inner().jobs.remove(0).job.expect("a job");
-    assert_eq!((text(&dead), &dead.last_error[..]), ("job", "no route, 2"));
-    let request = pb::ReviveJobsRequest {
-        queue: queue(),
-        ids: vec![dead.id],
-    };
-    let revived = baton.revive_jobs(request).await.expect("it is back");
-    assert_eq!(revived.into_inner().revived, 1);
-    let job = taken(&mut baton, take(1)).await.jobs.remove(0);
-    assert_eq!((job.attempt, text(&job)), (1, "job"));
-}
-
-#[tokio::test]
-async fn a_dead_job_comes_back_only_while_no_other_has_its_key() {
-    let site = Site::of(1).await;
-    let mut baton = BatonClient::new(site.client().channel());
-    let named = [pb::NewJob {
-        key: "user-7".to_owned(),
-        ..new("welcome")
-    }];
-    let dead = push(&mut baton, &named).await.remove(0).id;
-    let job = taken(&mut baton, take(1)).await.jobs.remove(0);
-    let failed = pb::FailJobRequest {
-        queue: queue(),
-        id: job.id,
-        fencing_token: job.fencing_token,
-        attempts: 1,
-        ..pb::FailJobRequest::default()
-    };
-    baton.fail_job(failed).await.expect("it is dead");
-    let other = push(&mut baton, &named).await.remove(0);
-    assert!(!other.existed);
-    let request = pb::ReviveJobsRequest {
-        queue: queue(),
-        ids: vec![dead.clone()],
-    };
-    let revived = baton.revive_jobs(request.clone()).await;
-    assert_eq!(revived.expect("an answer").into_inner().revived, 0);
-
-    let job = taken(&mut baton, take(2)).await.jobs.remove(0);
-    let done = pb::AcknowledgeJobRequest {
-        queue: queue(),
-        id: job.id,
-        fencing_token: job.fencing_token,
-        results: Vec::new(),
-    };
-    baton.acknowledge_job(done).await.expect("it is done");
-    let revived = baton.revive_jobs(request).await;
-    assert_eq!(revived.expect("an answer").into_inner().revived, 1);
-    let again = push(&mut baton, &named).await.remove(0);
-    assert_eq!((again.id, again.existed), (dead, true));
-}
-
-#[tokio::test]
-async fn a_job_whose_workers_die_goes_to_whoever_waits_and_is_dead_in_the_end() {
-    let site = Site::of(1).await;
-    let mut baton = BatonClient::new(site.client().channel());
-    push(&mut baton, &[new("job")]).await;
-    let first = taken(&mut baton, take(1)).await;
-    let mut other = baton.clone();
-    let waiting = pb::TakeJobsRequest {
-        wait_ms: 60_000,
-        ..take(1)
-    };
-    let second = tokio::spawn(async move { taken(&mut other, waiting).await });
-    revoke(site.client(), first.session).await;
-    let second = second.await.expect("no panic");
-    assert_eq!(second.jobs[0].attempt, 2);
-    assert_eq!(acknowledge(&mut baton, &first.jobs).await.len(), 1);
-
-    revoke(site.client(), second.session).await;
-    assert!(taken(&mut baton, take(1)).await.jobs.is_empty());
-    let full = pb::PushJobRequest {
-        queue: queue(),
-        capacity: 1,
-        ..pb::PushJobRequest::default()
-    };
-    baton.push_job(full.clone()).await.expect("there is room");
-    let refused = baton.push_job(full).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
-    let request = pb::QueueStatsRequest { queue: queue() };
-    let stats = baton.queue_stats(request).await.expect("stats");
-    assert_eq!(stats.into_inner().dead, 1);
 }

@@ -1,4 +1,4 @@
-//! Workers that wait for jobs by calls of `baton.v1.Baton`, some of which are gone.
+//! Long-polling job queue workers that disconnect, resume or retry.
 
 use std::time::Duration;
 

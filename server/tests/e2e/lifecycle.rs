@@ -1,4 +1,4 @@
-//! Starting, stopping, starting again, and refusing to start.
+//! Server startup, shutdown, restart and startup errors.
 
 use std::net::TcpListener;
 use std::process::{Command, Stdio};

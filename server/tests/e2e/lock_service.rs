@@ -1,4 +1,4 @@
-//! `v3lockpb.Lock` as its callers meet it.
+//! etcd's lock service, `v3lockpb.Lock`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

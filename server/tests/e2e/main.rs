@@ -1,6 +1,6 @@
-//! The built server as its users meet it: real processes, real sockets, real signals.
+//! End-to-end tests of the `batond` process, with real sockets and signals.
 //!
-//! `BATON_TEST_SUBJECT` names another server to put in Baton's place, to see whether a test asks for what etcd does.
+//! `BATON_TEST_SUBJECT` names another server to test, such as etcd, to check that a test expects etcd's behaviour.
 #![allow(
     clippy::print_stderr,
     reason = "a test says when it is skipped and what it measured"

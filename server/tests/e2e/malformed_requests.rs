@@ -1,4 +1,4 @@
-//! Requests no well-meaning client makes. Each gets an error, and the server goes on serving everyone else.
+//! Malformed and abusive requests get an error and do not affect other clients.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

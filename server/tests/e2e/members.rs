@@ -1,4 +1,4 @@
-//! Members that come, go and are replaced while the cluster runs.
+//! Membership changes: adding, removing and replacing members of a running cluster.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What is packaged beside the server: its settings, and what watches over it.
+//! The packaged configuration and monitoring files.
 
 use std::collections::BTreeSet;
 

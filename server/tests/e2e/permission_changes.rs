@@ -1,4 +1,4 @@
-//! What becomes of those who are in the midst of something when their rights change, and of their secrets.
+//! Effects of permission and credential changes on open streams and pending calls, and the handling of secrets.
 
 use std::fs;
 use std::path::Path;

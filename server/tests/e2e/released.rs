@@ -1,4 +1,4 @@
-//! Data directories of released versions, which every later one opens (`tests/released/`).
+//! Data directories written by released versions still open. The fixtures are in `tests/released/`.
 
 use std::path::Path;
 use std::process::Command;

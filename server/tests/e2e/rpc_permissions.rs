@@ -1,4 +1,4 @@
-//! Who may call what: each RPC by each kind of caller, with an account of its own of what is allowed.
+//! Authorization of each RPC for each kind of caller, checked against an independent table.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Tokens that say themselves whose they are (`--auth-token=jwt,…`).
+//! JWT authentication tokens (`--auth-token=jwt,…`).
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Member};

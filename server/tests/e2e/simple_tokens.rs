@@ -1,4 +1,4 @@
-//! Tokens that members remember (`--auth-token=simple`).
+//! Simple authentication tokens, which the members store (`--auth-token=simple`).
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::Cluster;

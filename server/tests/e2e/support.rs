@@ -1,4 +1,4 @@
-//! Words for standing in line: leases, calls that wait, and what the store says of who stands where.
+//! Test fixtures: clusters, leases, pending lock and election calls, and wait queue inspection.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Encrypted listeners and members.
+//! TLS on client and peer listeners.
 
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The page for browsers, in a browser.
+//! The web UI, in a headless browser.
 
 use baton_proto::v1::HoldRequest;
 use baton_proto::v1::baton_client::BatonClient;

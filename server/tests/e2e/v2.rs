@@ -1,4 +1,4 @@
-//! etcd's v2 API: the same requests to Baton and to an installed etcd, and clients of that time.
+//! etcd's v2 API: a differential test against an installed etcd, and v2 clients.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! Lines whose waiters are on different members, while members come and go.
+//! Wait queues that span several members, through leader failure and member shutdown.
 
 use std::process::Stdio;
 use std::time::Duration;

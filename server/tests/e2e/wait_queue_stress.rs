@@ -1,6 +1,4 @@
-//! Many callers that go away at once, or at any moment: what stands in line afterwards is who still wants to.
-//!
-//! `BATON_STORM_CALLS` says how many.
+//! Stress test: cancelled lock calls leave no waiter behind. `BATON_STORM_CALLS` sets the number of calls.
 
 use std::time::Duration;
 

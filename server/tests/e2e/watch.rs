@@ -1,4 +1,4 @@
-//! Watch streams of the built server.
+//! Watch streams: compaction, progress notifications and fragmentation.
 
 use std::time::Duration;
 

@@ -1,5 +1,4 @@
-//! What the server does beyond etcd with writes and locks of all clients: guards, requests that are sent again, and a record of
-//! who held what.
+//! Baton's extensions for all etcd clients: write guards, request deduplication and lock history.
 
 use baton_proto::etcdserverpb::{CompactionRequest, PutRequest};
 use baton_proto::v1::baton_client::BatonClient;
