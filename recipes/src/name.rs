@@ -9,9 +9,6 @@ use baton_recipes_core::wait_queue::{keys, lock};
 
 use crate::{Error, SessionId};
 
-#[allow(dead_code)]
-pub(crate) const RESERVED: &str = "baton.recipes"; // TEMP-ALIAS
-
 /// The name of a lock or an election. As in etcd, a waiter's key is `name/` followed by its lease in hexadecimal.
 ///
 /// As in etcd, every key under `name/` is part of the wait queue. So `orders` waits behind every older waiter of `orders/42`, and

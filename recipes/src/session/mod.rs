@@ -21,8 +21,6 @@ use crate::response::revision;
 use crate::retry::Backoff;
 use keeper::{Command, Keeper, deadline};
 
-#[allow(unused_imports)]
-pub(crate) use crate::retry::Backoff as Retry; // TEMP-ALIAS
 pub use id::SessionId;
 pub(crate) use keeper::revoke;
 pub(crate) use shared::Shared;

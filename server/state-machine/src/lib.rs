@@ -7,23 +7,24 @@
 //! and nothing depends on the order of a hash map.
 
 mod alarm;
-mod answers;
 mod applied;
 mod archive;
+mod arena;
 mod auth;
-mod beginning;
 mod bump;
 mod changes;
 mod compaction;
-mod copies;
+mod cost;
+mod dedup;
 mod directories;
-mod effort;
 mod entry;
 mod guards;
 mod hash;
 mod history;
 mod holds;
 mod index;
+mod index_builder;
+mod initial_state;
 mod invalidate;
 mod invariants;
 mod key_range;
@@ -32,8 +33,6 @@ mod load;
 mod members;
 pub mod planted;
 mod range_scan;
-mod reserved; // TEMP-ALIAS
-mod restoring;
 mod revision;
 mod rows;
 mod sorted;
@@ -48,24 +47,23 @@ pub use applied::{
     Applied, ApplyError, Effect, Event, EventKind, Previous, Remembered, Response, RevisionEvents,
 };
 pub use archive::{Archive, Rev};
+pub use arena::Arena;
 pub use auth::{Access, Auth, RECIPE_RULES_LEVEL, ROOT, Rights, has_no_password};
-pub use beginning::Beginning;
 pub use bump::REVISION_BUMP_KEY;
 pub use compaction::{CompactCursor, rows_before};
-pub use copies::Copies;
 pub use guards::NotHeld;
 pub use hash::{HashKv, HashScan};
 pub use history::{HistoryScan, PastEvent};
 pub use index::Size;
+pub use initial_state::InitialState;
 pub use key_range::KeyRange;
 pub use lease::Lease;
 pub use load::{LoadError, Loading};
 pub use range_scan::RangeScan;
-pub use reserved::hex; // TEMP-ALIAS
 pub use rows::COMPACT as COMPACT_KEY;
 pub use state::State;
 pub use txn_scan::TxnScan;
-pub use values::ValuesKept; // TEMP-ALIAS
+pub use values::ValueCacheLimits;
 pub use wait_queue::Holder;
 
 /// One changed row of the state store: what survives a restart, and what a snapshot is made of.
