@@ -18,7 +18,7 @@ use crate::{scrape, usage};
 
 /// The shape of the workload.
 #[derive(clap::Args, Clone)]
-pub struct Options {
+pub struct Shape {
     /// What clients do: put by default. Several kinds, separated by commas, are done one after the other.
     #[arg(long = "kind", value_enum, value_delimiter = ',')]
     kinds: Vec<Kind>,
@@ -42,7 +42,7 @@ pub struct Options {
     pub seconds: Option<u64>,
 }
 
-impl Options {
+impl Shape {
     /// Returns whether any option other than `--seconds` was given.
     pub fn is_given(&self) -> bool {
         let numbers = [
@@ -150,7 +150,7 @@ fn row(sample: &Sample) -> String {
 }
 
 /// Loads a running cluster. For soak tests, prints a progress row at the interval `every`.
-pub async fn run(endpoints: &[String], options: &Options, every: Option<Duration>) -> Result<()> {
+pub async fn run(endpoints: &[String], options: &Shape, every: Option<Duration>) -> Result<()> {
     let client = baton_client::Options::default();
     for &kind in options.kinds() {
         let mut generator = options.start(kind, endpoints, &client, Vec::new()).await?;
@@ -180,7 +180,7 @@ struct Rounds<'a> {
 }
 
 impl Rounds<'_> {
-    async fn run_one(&mut self, kind: Kind, options: &Options) -> Result<()> {
+    async fn run_one(&mut self, kind: Kind, options: &Shape) -> Result<()> {
         let target = self.target;
         let generator = options
             .start(kind, &target.urls(), &target.options, target.pids())
@@ -203,7 +203,7 @@ impl Rounds<'_> {
 }
 
 /// Compares two servers under the workload. With `secure`, also measures the overhead of TLS and authentication.
-pub async fn compare(targets: &Targets, options: &Options, secure: bool) -> Result<()> {
+pub async fn compare(targets: &Targets, options: &Shape, secure: bool) -> Result<()> {
     let mut all: Vec<Target> = targets.start().await?.into();
     if secure {
         all.extend(targets.start_secured().await?);

@@ -59,7 +59,7 @@ enum Command {
         #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:2379")]
         endpoints: Vec<String>,
         #[command(flatten)]
-        shape: load::Options,
+        shape: load::Shape,
         /// Also prints a row each time so many seconds have passed, with the memory and disk space of each endpoint.
         #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
         every: Option<u64>,
@@ -74,7 +74,7 @@ enum Command {
         #[command(flatten)]
         options: compare::Options,
         #[command(flatten)]
-        shape: load::Options,
+        shape: load::Shape,
         /// Starts another cluster of each, with mutual TLS and users, and says what these cost.
         #[arg(long)]
         secure: bool,
