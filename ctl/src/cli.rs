@@ -14,11 +14,10 @@ use crate::commands::{
     history, kv, latch, lease, lock, maintenance, man, member, mirror, once, queue, rate, run,
     semaphore, service, snapshot, txn, version, watch, why,
 };
-pub use crate::context::Context; // TEMP-ALIAS
+use crate::context::Context;
 use crate::error::{BAD_ARGUMENTS, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::help;
-pub use crate::help::is_typo as is_slip; // TEMP-ALIAS
 use crate::output::{self, complain};
 
 /// Command-line client for Baton: locks, leader election, job queues and every etcdctl command.

@@ -18,9 +18,6 @@ mod terminal;
 
 use std::process::ExitCode;
 
-use error as failure; // TEMP-ALIAS
-use supervisor as guard; // TEMP-ALIAS
-
 fn main() -> ExitCode {
     // Abort even in builds that unwind: a command must not keep running under a lock whose renewal task has panicked.
     let report = std::panic::take_hook();

@@ -16,7 +16,6 @@ use baton_proto::etcdserverpb as pb;
 use baton_snapshot::Summary;
 use prost::Message;
 
-pub use Reply as Answer; // TEMP-ALIAS
 pub use json::{Object, Value};
 
 use crate::error::{BAD_FEATURE, Failure, Result};

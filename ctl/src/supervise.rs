@@ -17,8 +17,6 @@ use crate::supervisor::{
     Cause, Deadline, Directive, HoldKind, Report, Supervisor, SupervisorOptions, now,
 };
 
-pub use {Exit as End, Reporter as Story, report_renewals as tell_of_renewals}; // TEMP-ALIAS
-
 /// Environment variable with the keys of a multi-lock's other locks, one per line.
 pub const OTHER_KEYS: &str = "BATON_OTHER_LOCK_KEYS";
 

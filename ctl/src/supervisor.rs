@@ -40,11 +40,9 @@ use tokio::net::UnixStream;
 use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
 
-pub use crate::go::rounded; // TEMP-ALIAS
+use crate::go::rounded;
 use crate::output::{complain, flush_stderr, tell};
 use crate::signals::Signals;
-
-pub use HoldKind as Under; // TEMP-ALIAS
 
 /// First argument of a supervisor process. Its options and the command follow.
 pub const GUARD: &str = "__guard";

@@ -10,7 +10,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use baton_proto::etcdserverpb::{MoveLeaderRequest, PutRequest};
 use baton_proto::peer::{LeaseRenewRequest, call};
-use batond::core::proposal::ITSELF;
+use batond::core::proposal::INTERNAL_CALLER;
 use batond::core::{Core, ProposeError};
 use batond::raft::seeded;
 use futures_util::future::join_all;
@@ -23,7 +23,7 @@ async fn put(core: &Core, key: &str) -> Result<(), ProposeError> {
         key: key.as_bytes().to_vec().into(),
         ..PutRequest::default()
     };
-    core.propose(ITSELF, put).await.map(|_| ())
+    core.propose(INTERNAL_CALLER, put).await.map(|_| ())
 }
 
 /// The leader and its term, as the member sees them.

@@ -17,10 +17,10 @@ use baton_proto::log::{self, Caller};
 use baton_proto::v3electionpb::election_client::ElectionClient;
 use baton_proto::v3electionpb::{LeaderRequest, LeaderResponse};
 use baton_state_machine::{RowChange, Table};
-use batond::api::grpc::Guarded;
-use batond::coordination::wait_queue::{self, Line, Spot};
+use batond::api::grpc::AuthInterceptor;
+use batond::coordination::wait_queue::{Position, WaitQueues};
 use batond::core::Core;
-use batond::core::proposal::ITSELF;
+use batond::core::proposal::INTERNAL_CALLER;
 use batond::node::sim::{self, Disks, SimNet};
 use batond::raft::seeded;
 use batond::storage::flusher::QUEUE_BYTES_MAX;
@@ -36,8 +36,8 @@ use tonic::Streaming;
 
 use sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, config, services, with_cluster};
 
-fn alone(name: &str, lease: i64) -> Vec<Spot> {
-    vec![Spot::alone(name.as_bytes(), lease)]
+fn alone(name: &str, lease: i64) -> Vec<Position> {
+    vec![Position::exclusive(name.as_bytes(), lease)]
 }
 
 /// The caller while authentication is disabled.
@@ -57,7 +57,10 @@ fn the_end_of_a_lease_is_proposed_once_while_its_leader_has_no_majority() {
             let leader = cluster.core(leading).unwrap();
             let term = leader.raft_status().term;
             let grant = LeaseGrantRequest { id: 7, ttl: 2 };
-            leader.propose(ITSELF, grant).await.expect("a grant");
+            leader
+                .propose(INTERNAL_CALLER, grant)
+                .await
+                .expect("a grant");
             let before = leader.raft_status().applied;
             // Its end is proposed while nobody can tell yet that the others are gone.
             tokio::time::sleep(Duration::from_millis(1500)).await;
@@ -87,7 +90,7 @@ fn a_keepalive_that_a_leader_takes_along_is_answered_by_the_next_one() {
             let follower = lost % MEMBERS + 1;
             let core = cluster.core(follower).unwrap();
             let grant = LeaseGrantRequest { id: 7, ttl: 60 };
-            core.propose(ITSELF, grant).await.expect("a lease");
+            core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
             let (requests, queue) = mpsc::channel(8);
             let mut client = LeaseClient::new(services(&cluster, follower));
             let renewals = client.lease_keep_alive(ReceiverStream::new(queue)).await;
@@ -119,7 +122,7 @@ impl Cluster {
                 key: format!("{n}").into(),
                 ..PutRequest::default()
             };
-            core.propose(ITSELF, put)
+            core.propose(INTERNAL_CALLER, put)
         });
         let mut puts = puts.buffered(10);
         while let Some(put) = puts.next().await {
@@ -218,7 +221,7 @@ fn what_others_propose_through_the_leader_waits_while_its_state_store_is_behind(
                 key: "0".into(),
                 ..PutRequest::default()
             };
-            other.propose(ITSELF, put)
+            other.propose(INTERNAL_CALLER, put)
         };
         cluster.disks(leader).hang(true);
         put().await.expect("a few rows may be behind");
@@ -256,7 +259,7 @@ impl Cluster {
                 value: vec![b'x'; 30_000].into(),
                 ..PutRequest::default()
             };
-            leader.propose(ITSELF, large).await.expect("a put");
+            leader.propose(INTERNAL_CALLER, large).await.expect("a put");
         }
         let far = self.leader() % MEMBERS + 1;
         self.net.cut(|a, b| a == far || b == far);
@@ -322,7 +325,9 @@ impl Cluster {
                 key: format!("alone/{n}").into(),
                 ..PutRequest::default()
             };
-            tokio::spawn(seeded(n, async move { core.propose(ITSELF, put).await }))
+            tokio::spawn(seeded(n, async move {
+                core.propose(INTERNAL_CALLER, put).await
+            }))
         });
         let writes: Vec<_> = writes.collect();
         let other = self.core(alone % MEMBERS + 1).unwrap();
@@ -333,7 +338,7 @@ impl Cluster {
             key: "0".into(),
             ..PutRequest::default()
         };
-        let put = other.propose(ITSELF, put).await;
+        let put = other.propose(INTERNAL_CALLER, put).await;
         put.expect("the majority takes writes in another term");
         tokio::time::sleep(ELECTION).await;
         self.crash(alone).await;
@@ -424,7 +429,7 @@ fn a_member_that_lost_what_it_acknowledged_stops_and_its_leader_goes_on() {
 /// meanwhile; then `meanwhile` on the leader's line, and the proposal arrives. Gives the create revision of
 /// the key in the end.
 fn with_delayed_entrance<F: Future<Output = ()>>(
-    meanwhile: impl FnOnce(Line, Core) -> F,
+    meanwhile: impl FnOnce(WaitQueues, Core) -> F,
 ) -> Option<i64> {
     let found = Arc::new(Mutex::new(None));
     let told = found.clone();
@@ -433,7 +438,7 @@ fn with_delayed_entrance<F: Future<Output = ()>>(
         let core = cluster.core(leader).unwrap();
         for id in [1, 2] {
             let grant = LeaseGrantRequest { id, ttl: 100_000 };
-            core.propose(ITSELF, grant).await.expect("a lease");
+            core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
         }
         let line_of = |id: u64| cluster.members.lock()[&id].line.clone().unwrap();
         let holder = line_of(leader)
@@ -478,8 +483,13 @@ fn an_entrance_that_comes_when_its_key_was_removed_elsewhere_leaves_none() {
     let found = with_delayed_entrance(|line, core| async move {
         let place = line.enter(&NOBODY, alone("job", 1), 1, None).await.unwrap();
         place.keep();
-        let release = wait_queue::delete_if_created(place.key(), place.create_revision);
-        core.propose(ITSELF, release).await.expect("released");
+        let release = baton_recipes_core::wait_queue::txn::delete_if_created(
+            place.key(),
+            place.create_revision,
+        );
+        core.propose(INTERNAL_CALLER, release)
+            .await
+            .expect("released");
     });
     assert_eq!(found, None);
 }
@@ -491,7 +501,7 @@ fn a_call_that_was_never_heard_of_again_does_not_keep_the_key_of_a_later_one() {
         let core = cluster.core(leader).unwrap();
         for id in [1, 2] {
             let grant = LeaseGrantRequest { id, ttl: 100_000 };
-            core.propose(ITSELF, grant).await.expect("a lease");
+            core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
         }
         let line_of = |id: u64| cluster.members.lock()[&id].line.clone().unwrap();
         let holder = line_of(leader)
@@ -533,7 +543,7 @@ fn calls_that_end_while_there_is_no_leader_leave_nothing_behind() {
             id: 1,
             ttl: 100_000,
         };
-        core.propose(ITSELF, grant).await.expect("a lease");
+        core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
         cluster.net.cut(|_, _| true);
         let away = leader % MEMBERS + 1;
         let mut leadership = cluster.core(away).unwrap().leadership();
@@ -565,7 +575,7 @@ fn a_waiter_whose_turn_came_in_a_snapshot_is_told_so() {
         let core = cluster.core(leader).unwrap();
         for id in [1, 2] {
             let grant = LeaseGrantRequest { id, ttl: 100_000 };
-            core.propose(ITSELF, grant).await.expect("a lease");
+            core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
         }
         let line_of = |id: u64| cluster.members.lock()[&id].line.clone().unwrap();
         let holder = line_of(leader)
@@ -589,7 +599,7 @@ fn a_waiter_whose_turn_came_in_a_snapshot_is_told_so() {
 }
 
 /// The candidates of an election, who lead one after the other.
-struct Candidates(KvClient<Guarded>);
+struct Candidates(KvClient<AuthInterceptor>);
 
 impl Candidates {
     async fn comes(&mut self, number: u8) {

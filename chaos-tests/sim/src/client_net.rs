@@ -7,7 +7,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use batond::api::grpc::Guarded;
+use batond::api::grpc::AuthInterceptor;
 use batond::api::transport::answer_grpc;
 use batond::auth::ClientCertificate;
 use batond::telemetry::metrics::Calls;
@@ -40,7 +40,7 @@ pub struct Listener {
     /// Where its connections run.
     pub runtime: Handle,
     /// Its services.
-    pub routes: Guarded,
+    pub routes: AuthInterceptor,
 }
 
 /// The connections of all clients. Cheap to clone.
@@ -239,7 +239,7 @@ impl ClientNet {
 
 /// Serves one connection, as the listeners of the server do. Nobody looks at the certificate while clients don't have to say who
 /// they are.
-async fn serve(stream: DuplexStream, routes: Guarded, certificate: ClientCertificate) {
+async fn serve(stream: DuplexStream, routes: AuthInterceptor, certificate: ClientCertificate) {
     let calls = Calls::new(false);
     let service = service_fn(move |mut request: Request<Incoming>| {
         let (routes, calls) = (routes.clone(), calls.clone());

@@ -6,8 +6,8 @@ use baton_recipes::Barrier as Gate;
 use clap::Subcommand;
 
 use super::hold::{seconds, within};
-use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::context::Context;
+use crate::error::{Failure, Result};
 use crate::output;
 
 /// Block processes at a barrier until it is opened

@@ -3,8 +3,8 @@
 use clap::Subcommand;
 
 use super::hold::with_session;
-use crate::cli::Context;
-use crate::failure::Result;
+use crate::context::Context;
+use crate::error::Result;
 use crate::output::{self, json_line};
 
 /// Add to a shared counter, or reserve a range of unique IDs

@@ -16,12 +16,12 @@ use super::hold::{
     HAND_OVER, Holding, Options, SHORT, Words, close, code_of, who, with_session, within,
 };
 use super::{stray, text};
-use crate::cli::Context;
-use crate::failure::{Failure, LOST, Result};
-use crate::guard::Under;
-use crate::output::{self, Answer, Column, complain, json_line, table_or_columns, word};
+use crate::context::Context;
+use crate::error::{Failure, LOST, Result};
+use crate::output::{self, Column, Reply, complain, json_line, table_or_columns, word};
 use crate::signals::Signals;
-use crate::supervise::Story;
+use crate::supervise::Reporter;
+use crate::supervisor::HoldKind;
 
 /// Run a command while leader of an election
 #[derive(Args, Debug)]
@@ -91,7 +91,7 @@ const WORDS: Words = Words {
     what: "the leadership of",
     got: "elected leader of",
     gave_up: "resigned from",
-    under: Under::Lead,
+    under: HoldKind::Lead,
 };
 
 /// Pause before campaigning again, so that a cluster that is down is not flooded.
@@ -136,7 +136,7 @@ impl Elect {
         let mut signals = Signals::new(!self.command.is_empty())?;
         // An endpoint that was never reachable is more likely misspelt than down.
         let mut has_stood = false;
-        let story = Story {
+        let story = Reporter {
             quiet: self.options.quiet,
         };
         loop {
@@ -191,7 +191,7 @@ impl Elect {
     }
 
     async fn observe(&self, context: &Context, name: &str) -> Result<()> {
-        let story = Story {
+        let story = Reporter {
             quiet: self.options.quiet,
         };
         let mut signals = Signals::new(false)?;
@@ -213,7 +213,7 @@ impl Elect {
                     }
                     let key = Get::key(&leader.candidate.key).revision(leader.revision);
                     match context.client.get(key).await {
-                        Ok(found) => context.output.print(&Answer::Get(&found))?,
+                        Ok(found) => context.output.print(&Reply::Get(&found))?,
                         Err(error) if error.refusal().is_some_and(|it| it.is_compacted()) => {}
                         Err(error) => return Err(error.into()),
                     }
@@ -252,7 +252,7 @@ impl Elect {
         name: &str,
         value: &str,
     ) -> Result<()> {
-        let story = Story {
+        let story = Reporter {
             quiet: self.options.quiet,
         };
         let election = session.election(name);

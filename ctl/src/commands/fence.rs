@@ -7,8 +7,8 @@ use baton_recipes_core::wait_queue::lock::read_lock_of;
 use clap::Args;
 use pb::response_op::Response;
 
-use crate::cli::Context;
-use crate::failure::{Failure, LOST, Result};
+use crate::context::Context;
+use crate::error::{Failure, LOST, Result};
 use crate::go;
 
 /// Environment variable with the keys of a multi-lock's other locks, one per line.

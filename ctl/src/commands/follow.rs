@@ -5,8 +5,8 @@ use baton_recipes_core::config::setting;
 use clap::Args;
 
 use super::hold::code_of;
-use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::context::Context;
+use crate::error::{Failure, Result};
 use crate::output::json_line;
 use crate::signals::Signals;
 

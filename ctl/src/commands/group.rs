@@ -10,11 +10,11 @@ use clap::{Args, Subcommand};
 
 use super::hold::{code_of, seconds};
 use super::presence::{FAREWELL, while_there};
-use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::context::Context;
+use crate::error::{Failure, Result};
 use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
 use crate::signals::Signals;
-use crate::supervise::Story;
+use crate::supervise::Reporter;
 
 /// Join, list and watch groups of live processes
 #[derive(Debug, Subcommand)]
@@ -89,7 +89,7 @@ impl Group {
 
 impl Join {
     async fn run(self, context: &Context) -> Result<()> {
-        let story = Story { quiet: self.quiet };
+        let story = Reporter { quiet: self.quiet };
         let group = Named::new(&context.client, &self.name)?.ttl(self.ttl);
         let joining = async {
             let membership = group.join(&self.member, self.value.as_bytes()).await?;

@@ -6,8 +6,8 @@ use baton_proto::v1::PastHold;
 use baton_proto::v1::past_hold::End;
 use clap::Args;
 
-use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::context::Context;
+use crate::error::{Failure, Result};
 use crate::output::{self, Column, json_line, table_or_columns};
 
 /// Show the past holders of a lock or leaders of an election

@@ -15,13 +15,14 @@ use rustix::process::Signal;
 use tokio::sync::oneshot;
 
 use super::stray;
-use crate::cli::Context;
-use crate::failure::{Failure, LOST, NOT_OBTAINED, Result};
+use crate::context::Context;
+use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
 use crate::go;
-use crate::guard::{Under, rounded};
-use crate::output::{Answer, on_one_line, word};
+use crate::go::rounded;
+use crate::output::{Reply, on_one_line, word};
 use crate::signals::Signals;
-use crate::supervise::{self, End, Story, Task, tell_of_renewals};
+use crate::supervise::{self, Exit, Reporter, Task, report_renewals};
+use crate::supervisor::HoldKind;
 
 /// Minimum time allowed for the server's first response, however short `--timeout` is.
 const ANSWER_TIME_MIN: Duration = Duration::from_secs(1);
@@ -64,7 +65,7 @@ impl Options {
         let session = Session::builder(&context.client).ttl(self.ttl).label(label);
         let session = session.open().await?;
         if session.ttl() > self.ttl {
-            let story = Story { quiet: self.quiet };
+            let story = Reporter { quiet: self.quiet };
             story.tell(format_args!(
                 "the server has rounded --ttl={} up to {}",
                 go::duration(self.ttl),
@@ -165,7 +166,7 @@ pub struct Words {
     /// `released the lock` or `resigned from`.
     pub gave_up: &'static str,
     /// What a command runs under.
-    pub under: Under,
+    pub under: HoldKind,
 }
 
 /// A description of the holders and waiters ahead.
@@ -188,7 +189,7 @@ pub struct Holding<'a> {
     pub semaphore: Option<Semaphore>,
     /// Whether to release on request (`--yield`).
     pub yields: bool,
-    pub story: Story,
+    pub story: Reporter,
     /// Registered from the start, so that no signal is missed between two steps.
     signals: &'a mut Signals,
     grace: Duration,
@@ -261,7 +262,7 @@ impl<'a> Holding<'a> {
             session,
             semaphore: None,
             yields: false,
-            story: Story {
+            story: Reporter {
                 quiet: options.quiet,
             },
             signals,
@@ -355,7 +356,7 @@ impl<'a> Holding<'a> {
                 },
                 Ok(()) = state.changed() => {
                     let state = *state.borrow_and_update();
-                    tell_of_renewals(self.story, state, &place, &mut in_jeopardy);
+                    report_renewals(self.story, state, &place, &mut in_jeopardy);
                 }
                 Ok(ahead) = &mut position, if !in_line => {
                     in_line = true;
@@ -413,7 +414,7 @@ impl<'a> Holding<'a> {
         );
         if *told != text {
             // Waiting for what may never happen is an error.
-            let story = Story {
+            let story = Reporter {
                 quiet: self.story.quiet && !front.is_blocked,
             };
             story.tell(&text);
@@ -513,7 +514,7 @@ impl<'a> Holding<'a> {
         let lost = held.grant().lost();
         let end = supervise::run(&self.session, lost, task, self.story, self.signals).await;
         match end {
-            Ok(End::ByItself(code)) => {
+            Ok(Exit::ByItself(code)) => {
                 self.release(held).await;
                 if code == 0 {
                     Ok(())
@@ -521,14 +522,14 @@ impl<'a> Holding<'a> {
                     Err(Failure::silent(code))
                 }
             }
-            Ok(End::Stopped(None)) if let Some(request) = request => {
+            Ok(Exit::Stopped(None)) if let Some(request) = request => {
                 let given = self.give(held, request).await;
                 Err(Failure::new(
                     LOST,
                     format!("{given}; the command was stopped"),
                 ))
             }
-            Ok(End::Stopped(reason)) => {
+            Ok(Exit::Stopped(reason)) => {
                 self.release_quietly(held).await;
                 Err(Failure::new(
                     LOST,
@@ -545,7 +546,7 @@ impl<'a> Holding<'a> {
     async fn print_key(&self, held: &Held) -> Result<()> {
         let key = Get::key(&held.grant().fence().key);
         let found = self.context.client.get(key).await?;
-        self.context.output.print(&Answer::Get(&found))
+        self.context.output.print(&Reply::Get(&found))
     }
 
     async fn until_signal(self, held: Held) -> Result<()> {
@@ -564,7 +565,7 @@ impl<'a> Holding<'a> {
                 request = &mut asked => return Err(Failure::new(LOST, self.give(held, request).await)),
                 Ok(()) = state.changed() => {
                     let state = *state.borrow_and_update();
-                    tell_of_renewals(self.story, state, &what, &mut in_jeopardy);
+                    report_renewals(self.story, state, &what, &mut in_jeopardy);
                 }
                 _ = self.signals.end() => {
                     self.release(held).await;
@@ -589,7 +590,7 @@ impl<'a> Holding<'a> {
                 let successor = request
                     .strip_prefix(HAND_OVER)
                     .and_then(|session| session.parse::<SessionId>().ok())
-                    .filter(|_| words.under == Under::Lead);
+                    .filter(|_| words.under == HoldKind::Lead);
                 if let Some(successor) = successor {
                     if can_succeed(&session.election(&*name), successor).await {
                         return Request::HandOver(successor);

@@ -6,8 +6,8 @@ use baton_recipes::CountdownLatch;
 use clap::{Args, Subcommand};
 
 use super::hold::{seconds, within};
-use crate::cli::Context;
-use crate::failure::Result;
+use crate::context::Context;
+use crate::error::Result;
 use crate::output::{self, json_line};
 
 /// Wait until a number of participants have arrived (countdown latch)

@@ -15,11 +15,12 @@ use super::fence::OTHER_KEYS;
 use super::hold::{Holding, Options, Words, who};
 use super::stray::{self, name_of};
 use super::text;
-use crate::cli::{Context, is_slip};
-use crate::failure::{Failure, Result};
-use crate::guard::Under;
+use crate::context::Context;
+use crate::error::{Failure, Result};
+use crate::help::is_typo;
 use crate::output::{self, Column, complain, json_line, table_or_columns, word};
 use crate::signals::Signals;
+use crate::supervisor::HoldKind;
 
 /// Run a command while holding a lock
 #[derive(Args, Debug)]
@@ -139,7 +140,7 @@ const WORDS: Words = Words {
     what: "the lock",
     got: "acquired the lock",
     gave_up: "released the lock",
-    under: Under::Lock,
+    under: HoldKind::Lock,
 };
 
 impl Lock {
@@ -174,7 +175,7 @@ fn refuse_slip(name: &str, command: &[OsString]) -> Result<()> {
         return Ok(());
     };
     let mut commands = ["list", "show", "release"].into_iter();
-    let Some(meant) = commands.find(|command| is_slip(name, command)) else {
+    let Some(meant) = commands.find(|command| is_typo(name, command)) else {
         return Ok(());
     };
     if is_program(program) {

@@ -15,13 +15,13 @@ use tokio::time::Instant;
 
 use super::hold::{Options, close, code_of, why, with_session};
 use super::text;
-use crate::cli::Context;
-use crate::failure::{Failure, LOST, NOT_OBTAINED, Result};
+use crate::context::Context;
+use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
 use crate::go;
-use crate::guard::Under;
 use crate::output::{self, json_line};
 use crate::signals::Signals;
-use crate::supervise::{self, End, Story, Task};
+use crate::supervise::{self, Exit, Reporter, Task};
+use crate::supervisor::HoldKind;
 
 /// Run a one-time task, such as a migration, on one of several machines
 #[derive(Args, Debug)]
@@ -175,7 +175,7 @@ impl Run {
         until: Option<Instant>,
         has_begun: &Cell<bool>,
     ) -> Result<Bytes> {
-        let story = Story {
+        let story = Reporter {
             quiet: self.options.quiet,
         };
         // The command gets its signals from these, also those that come before it has begun.
@@ -232,7 +232,7 @@ impl Run {
         grant: Grant,
         signals: &mut Signals,
     ) -> Result<Vec<u8>> {
-        let story = Story {
+        let story = Reporter {
             quiet: self.options.quiet,
         };
         story.tell(format_args!("doing {name:?} with token {}", grant.token()));
@@ -253,13 +253,13 @@ impl Run {
             stdin: None,
             stdout,
             what: format!("the turn at {name:?}"),
-            under: Under::Turn,
+            under: HoldKind::Turn,
             asked: Box::pin(std::future::pending()),
         };
         match supervise::run(session, grant.lost(), task, story, signals).await? {
-            End::ByItself(0) => {}
-            End::ByItself(code) => return Err(Failure::silent(code)),
-            End::Stopped(reason) => {
+            Exit::ByItself(0) => {}
+            Exit::ByItself(code) => return Err(Failure::silent(code)),
+            Exit::Stopped(reason) => {
                 let why = why(reason);
                 let text = format!("lost the turn at {name:?}: {why}; the command was stopped");
                 return Err(Failure::new(LOST, text));

@@ -11,7 +11,7 @@ use futures_util::future::FusedFuture;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::hold::code_of;
-use crate::failure::{Failure, Result};
+use crate::error::{Failure, Result};
 use crate::signals::Signals;
 
 /// The time a server has to forget someone before the command is asked to end.

@@ -7,10 +7,10 @@ use baton_recipes::RateLimiter;
 use clap::Args;
 
 use super::hold::{seconds, within};
-use crate::cli::Context;
-use crate::failure::{Failure, NOT_OBTAINED, Result};
-use crate::guard::become_program;
+use crate::context::Context;
+use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::output::flush_stderr;
+use crate::supervisor::become_program;
 
 /// Run a command under a cluster-wide rate limit
 #[derive(Args, Debug)]

@@ -8,11 +8,11 @@ use baton_recipes::{CronRun, Missed, Schedule, Session};
 use clap::{Args, ValueEnum};
 
 use super::hold::{Options, code_of, why};
-use crate::cli::Context;
-use crate::failure::{Failure, Result};
-use crate::guard::Under;
+use crate::context::Context;
+use crate::error::{Failure, Result};
 use crate::signals::Signals;
-use crate::supervise::{self, End, Story, Task};
+use crate::supervise::{self, Exit, Reporter, Task};
+use crate::supervisor::HoldKind;
 
 /// Run a cron job on one of several machines
 #[derive(Args, Debug)]
@@ -103,7 +103,7 @@ impl Run {
             false => Schedule::utc(&self.cron)?,
         };
         let mut signals = Signals::new(true)?;
-        let story = Story {
+        let story = Reporter {
             quiet: self.options.quiet,
         };
         // What cannot be reached from the start is more likely misspelt than down.
@@ -180,7 +180,7 @@ impl Run {
         run: CronRun,
         signals: &mut Signals,
     ) -> Result<()> {
-        let story = Story {
+        let story = Reporter {
             quiet: self.options.quiet,
         };
         let time = humantime::format_rfc3339_seconds(run.time()).to_string();
@@ -202,19 +202,19 @@ impl Run {
             stdin: None,
             stdout: None,
             what: format!("the run of {time}"),
-            under: Under::Run,
+            under: HoldKind::Run,
             asked: Box::pin(std::future::pending()),
         };
         let end = supervise::run(session, run.lost(), task, story, signals).await;
         let _ = tokio::time::timeout(context.flags.command_timeout, run.finish()).await;
         match end? {
-            End::ByItself(0) => story.tell(format_args!("the run of {time} is over")),
-            End::ByItself(code) => {
+            Exit::ByItself(0) => story.tell(format_args!("the run of {time} is over")),
+            Exit::ByItself(code) => {
                 story.tell(format_args!(
                     "the run of {time} failed with exit code {code}"
                 ));
             }
-            End::Stopped(reason) => story.tell(format_args!(
+            Exit::Stopped(reason) => story.tell(format_args!(
                 "the run of {time} was stopped: {}",
                 why(reason)
             )),

@@ -7,11 +7,11 @@ use clap::{Args, Subcommand};
 
 use super::hold::{Held, Holding, Options, Words};
 use super::text;
-use crate::cli::Context;
-use crate::failure::{Failure, Result};
-use crate::guard::Under;
+use crate::context::Context;
+use crate::error::{Failure, Result};
 use crate::output::{self, Column, json_line, table_or_columns};
 use crate::signals::Signals;
+use crate::supervisor::HoldKind;
 
 /// Run a command while holding semaphore permits
 #[derive(Args, Debug)]
@@ -86,7 +86,7 @@ const WORDS: Words = Words {
     what: "the semaphore",
     got: "got permits of the semaphore",
     gave_up: "gave back the permits of the semaphore",
-    under: Under::Permits,
+    under: HoldKind::Permits,
 };
 
 impl Semaphore {

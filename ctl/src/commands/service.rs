@@ -8,11 +8,11 @@ use clap::{Args, Subcommand};
 
 use super::hold::{code_of, seconds};
 use super::presence::{FAREWELL, while_there};
-use crate::cli::Context;
-use crate::failure::{Failure, NOT_OBTAINED, Result};
+use crate::context::Context;
+use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
 use crate::signals::Signals;
-use crate::supervise::Story;
+use crate::supervise::Reporter;
 
 /// Register and discover service instances
 #[derive(Debug, Subcommand)]
@@ -140,7 +140,7 @@ impl Service {
 
 impl Register {
     async fn run(self, context: &Context) -> Result<()> {
-        let story = Story { quiet: self.quiet };
+        let story = Reporter { quiet: self.quiet };
         let instance = Instance::new(&self.address).weight(self.weight);
         let metadata = self.metadata.into_iter();
         let instance = metadata.fold(instance, |instance, (name, value)| {

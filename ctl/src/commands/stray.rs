@@ -6,7 +6,7 @@ use baton_recipes::Waiter;
 use baton_recipes_core::RESERVED;
 use baton_recipes_core::wait_queue::lock::read_lock_of;
 
-use crate::cli::Context;
+use crate::context::Context;
 use crate::go;
 use crate::output::word;
 

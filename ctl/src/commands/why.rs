@@ -9,8 +9,8 @@ use baton_recipes::SessionId;
 use baton_recipes_core::wait_queue::keys;
 use clap::Args;
 
-use crate::cli::Context;
-use crate::failure::{Failure, Result};
+use crate::context::Context;
+use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, json_line, on_one_line, word};
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use baton_proto::log::command::Op;
 use baton_proto::log::{self, Command};
 use baton_state_machine::{
-    Applied, Effect, Loading, RevisionEvents, RowChange, Size, State, Table, ValuesKept,
+    Applied, Effect, Loading, RevisionEvents, RowChange, Size, State, Table, ValueCacheLimits,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
@@ -102,7 +102,7 @@ pub struct ApplyLoop {
     /// How long entries take.
     pub times: ApplyTimes,
     /// The values that are kept in memory.
-    pub values: ValuesKept,
+    pub values: ValueCacheLimits,
     /// Where entries are applied that take long; in simulation there is none.
     pub thread: Option<ApplyThread>,
 }
@@ -555,7 +555,7 @@ impl Drop for Prepared {
 fn load(
     rows: &AllRows,
     last: log::LogId,
-    values: ValuesKept,
+    values: ValueCacheLimits,
 ) -> io::Result<(State, log::StoredMembership, Option<log::StoredStateHash>)> {
     let invalid = |e: String| io::Error::new(io::ErrorKind::InvalidData, e);
     let state = Loading::keeping(values).load(&mut rows.iter().cloned());
@@ -659,7 +659,7 @@ mod tests {
             applied: watch::Sender::new(None),
             membership: Arc::default(),
             times: ApplyTimes::new(),
-            values: ValuesKept::default(),
+            values: ValueCacheLimits::default(),
             thread: None,
         };
         (Arc::new(apply_loop), work)

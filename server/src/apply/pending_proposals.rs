@@ -173,8 +173,6 @@ impl PendingProposals {
     }
 }
 
-pub use PendingProposals as Waiters; // TEMP-ALIAS
-
 #[cfg(test)]
 mod tests {
     use tokio::sync::oneshot::error::TryRecvError;

@@ -8,7 +8,7 @@ use std::time::Duration;
 ///
 /// Without it, Linux retransmits for about 15 minutes. It is opt-in, because a client that merely stops reading times out too.
 #[derive(Clone, Copy, Debug)]
-pub struct SilenceMax(pub Duration);
+pub struct AckTimeout(pub Duration);
 
 /// The timeout that the calls on one connection have requested.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ pub struct ConnectionAckTimeout {
 
 impl ConnectionAckTimeout {
     /// Requests a timeout. The longest one wins, because the connection may carry other calls.
-    pub fn limit(&self, SilenceMax(time): SilenceMax) {
+    pub fn limit(&self, AckTimeout(time): AckTimeout) {
         let millis = u32::try_from(time.as_millis()).unwrap_or(u32::MAX);
         self.millis_max.fetch_max(millis, Ordering::Relaxed);
     }
@@ -28,5 +28,3 @@ impl ConnectionAckTimeout {
         self.millis_max.load(Ordering::Relaxed)
     }
 }
-
-pub use ConnectionAckTimeout as Silence; // TEMP-ALIAS

@@ -268,8 +268,6 @@ pub fn poll_state(context: &Context<'_>) -> Poll<()> {
     })
 }
 
-pub use pausable as patient; // TEMP-ALIAS
-
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;

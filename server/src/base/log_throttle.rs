@@ -7,22 +7,17 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Minimum interval between two messages with the same key.
-pub const TELL_AGAIN: Duration = Duration::from_secs(60);
+pub const LOG_THROTTLE_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The time at which each key was last logged.
 #[derive(Debug, Default)]
 pub struct LogThrottle<K>(Mutex<BTreeMap<K, Instant>>);
 
-pub use LogThrottle as Told; // TEMP-ALIAS
-
 impl<K: Ord> LogThrottle<K> {
-    #[doc(hidden)] // TEMP-ALIAS
-    #[rustfmt::skip] // TEMP-ALIAS
-    pub fn is_news(&self, what: K) -> bool { self.should_log(what) } // TEMP-ALIAS
     /// Returns whether to log `what` now, and if so records it as logged.
     pub fn should_log(&self, what: K) -> bool {
         let mut logged = self.0.lock();
-        logged.retain(|_, at| at.elapsed() < TELL_AGAIN);
+        logged.retain(|_, at| at.elapsed() < LOG_THROTTLE_INTERVAL);
         let should_log = !logged.contains_key(&what);
         if should_log {
             logged.insert(what, Instant::now());
@@ -41,7 +36,7 @@ mod tests {
         assert!(logged.should_log("a"));
         assert!(!logged.should_log("a"));
         assert!(logged.should_log("b"));
-        tokio::time::advance(TELL_AGAIN).await;
+        tokio::time::advance(LOG_THROTTLE_INTERVAL).await;
         assert!(logged.should_log("a"));
     }
 }

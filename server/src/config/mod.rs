@@ -37,7 +37,7 @@ pub use log::{Log, LogFormat, LogLevel, LogOutput};
 pub use tls::{Allowed, Dialing, KeyPair, SelfSigned, Tls};
 pub use url::{Scheme, Url};
 
-use baton_state_machine::ValuesKept;
+use baton_state_machine::ValueCacheLimits;
 
 use crate::auth::AuthOptions;
 
@@ -145,7 +145,7 @@ pub struct Config {
     /// The most threads that serve clients. At least one.
     pub rpc_threads: usize,
     /// The values that are kept in memory.
-    pub values: ValuesKept,
+    pub values: ValueCacheLimits,
     /// What was given but does nothing, in sentences for the log.
     pub warnings: Vec<String>,
 }
@@ -453,8 +453,8 @@ fn progress_interval(interval: Duration) -> Result<Duration, String> {
     Ok(interval)
 }
 
-fn values_kept(cache_bytes: u64) -> ValuesKept {
-    ValuesKept {
+fn values_kept(cache_bytes: u64) -> ValueCacheLimits {
+    ValueCacheLimits {
         long_bytes: cache_bytes,
         short: match cache_bytes {
             0 => 0,

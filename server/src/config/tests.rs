@@ -1,6 +1,6 @@
 //! Tests of configuration loading and validation.
 
-use baton_state_machine::ValuesKept;
+use baton_state_machine::ValueCacheLimits;
 
 use super::*;
 
@@ -413,7 +413,7 @@ fn the_quota_may_be_lifted() {
 fn short_values_stay_in_memory_unless_none_may() {
     for (size, long_bytes, short) in [("1MiB", 1 << 20, 64), ("0", 0, 0)] {
         let config = flags(&[&format!("--value-cache-bytes={size}")]);
-        assert_eq!(config.values, ValuesKept { long_bytes, short });
+        assert_eq!(config.values, ValueCacheLimits { long_bytes, short });
     }
 }
 

@@ -116,11 +116,11 @@ impl From<WaitError> for RpcError {
     fn from(error: WaitError) -> Self {
         match error {
             WaitError::Failed(error) => error.into(),
-            WaitError::AlreadyQueued => Self::InLineAlready,
-            WaitError::NotFree => Self::HeldByAnother,
+            WaitError::AlreadyQueued => Self::AlreadyInWaitQueue,
+            WaitError::NotFree => Self::AlreadyHeld,
             WaitError::Expired => Self::MutexExpired,
             WaitError::TooManyPermits => Self::TooManyPermits,
-            WaitError::InvalidLimit => Self::StoredLimit,
+            WaitError::InvalidLimit => Self::InvalidStoredLimit,
             WaitError::Read(error) => error.into(),
         }
     }
@@ -186,7 +186,10 @@ impl Coordinator {
             lease => lease,
         };
         let positions = vec![Position::exclusive(name, lease)];
-        let waiter = self.line.enter(caller, positions, lease, value).await?;
+        let waiter = self
+            .wait_queues
+            .enter(caller, positions, lease, value)
+            .await?;
         // Elections are exempt: a session may legitimately lead one forever while it waits in another.
         if kind == Kind::Lock && !waiter.is_first {
             Box::pin(self.check_deadlock(caller, &waiter, lease)).await?;
@@ -216,7 +219,7 @@ impl Coordinator {
         if waiter.is_first {
             return Ok(waiter.entered_at);
         }
-        let turn = self.line.wait(waiter).await;
+        let turn = self.wait_queues.wait(waiter).await;
         let since = turn.map_err(|error| match error {
             WaitError::Expired => kind.expired(),
             error => error.into(),

@@ -67,7 +67,9 @@ pub(crate) async fn wait(
     // If the client has disconnected, the call is cancelled anyway.
     let send = |open| responses.send(Ok(pb::WaitAtBarrierResponse { open }));
     if let Some(closed_at) = closed_at {
-        let opened = coordinator.line.gone(std::slice::from_ref(key), closed_at);
+        let opened = coordinator
+            .wait_queues
+            .gone(std::slice::from_ref(key), closed_at);
         let mut opened = pin!(opened);
         loop {
             let _ = send(false).await;

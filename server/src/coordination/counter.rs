@@ -4,14 +4,14 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::counter::{self, CounterError};
 
-use super::dedup::noting;
+use super::dedup::with_note;
 use super::{Coordinator, check_segment, read};
 use crate::rpc::error::RpcError;
 
 impl From<CounterError> for RpcError {
     fn from(error: CounterError) -> Self {
         match error {
-            CounterError::NotAnInteger(_) => Self::StoredNumber,
+            CounterError::NotAnInteger(_) => Self::NotAnInteger,
             CounterError::Overflow => Self::CounterOverflow,
         }
     }
@@ -34,7 +34,7 @@ pub(crate) async fn count(
         });
     }
     // Concurrent additions on this member would only make each other's compare-and-swap fail.
-    let _turn = coordinator.line.turn(&key).await;
+    let _turn = coordinator.wait_queues.turn(&key).await;
     loop {
         let stored = read(coordinator, caller, &key).await?;
         let (value, txn) = counter::add(&key, stored.as_ref(), request.add)?;
@@ -44,7 +44,7 @@ pub(crate) async fn count(
         };
         if coordinator
             .rpc
-            .write(&noting(caller, &response), txn)
+            .write(&with_note(caller, &response), txn)
             .await?
             .succeeded
         {

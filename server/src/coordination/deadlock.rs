@@ -24,7 +24,7 @@ impl Coordinator {
         waiter: &Waiter,
         session: i64,
     ) -> Result<(), RpcError> {
-        match self.line.cycle(waiter, session).await? {
+        match self.wait_queues.cycle(waiter, session).await? {
             Some(cycle) => Err(RpcError::Circle(
                 describe(self, caller, &cycle).await.into(),
             )),

@@ -17,7 +17,7 @@ use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
 
 /// Attaches the note that is remembered with a write. Usually the note is the call's response.
-pub(crate) fn noting<'a>(caller: &'a Caller, note: &impl Message) -> Cow<'a, Caller> {
+pub(crate) fn with_note<'a>(caller: &'a Caller, note: &impl Message) -> Cow<'a, Caller> {
     let mut caller = Cow::Borrowed(caller);
     if caller.call.is_some()
         && let Some(call) = &mut caller.to_mut().call
@@ -39,7 +39,7 @@ pub(crate) fn part(caller: &Caller, number: usize) -> Cow<'_, Caller> {
 
 impl Coordinator {
     /// Admits a write that may have a request ID. `what` distinguishes RPCs whose requests have the same encoding.
-    pub(crate) fn admit_change<T: Message>(
+    pub(crate) fn admit_write<T: Message>(
         &self,
         what: &str,
         request: Request<T>,
@@ -65,12 +65,12 @@ impl Coordinator {
         caller: &Caller,
         work: impl Future<Output = Result<A, RpcError>>,
     ) -> Result<A, RpcError> {
-        self.once_or(caller, |first| A::decode(first.note).ok(), work)
+        self.deduplicate_with(caller, |first| A::decode(first.note).ok(), work)
             .await
     }
 
     /// Like [`once`](Self::once), but `again` builds the response of a retry from the remembered result.
-    pub(crate) async fn once_or<A>(
+    pub(crate) async fn deduplicate_with<A>(
         &self,
         caller: &Caller,
         again: impl Fn(Remembered) -> Option<A>,

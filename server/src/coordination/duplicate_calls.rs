@@ -38,7 +38,7 @@ impl<'a> CallAttempt<'a> {
             true => 0,
             false => {
                 coordinator
-                    .line
+                    .wait_queues
                     .say_taken_over([name].iter(), lease)
                     .await?
             }

@@ -41,7 +41,7 @@ pub(crate) async fn follow(
             .map(|kv| kv.key.len() + kv.value.len())
             .sum();
         if found.more || bytes > FOLLOW_BYTES_MAX {
-            return Err(RpcError::TooMuchToFollow);
+            return Err(RpcError::FollowLimitExceeded);
         }
         let settings = found.kvs.iter().filter_map(|kv| setting(prefix, kv));
         let values = settings

@@ -9,7 +9,7 @@ use baton_recipes_core::{parse_decimal, txn};
 use baton_state_machine::KeyRange;
 use tokio::time::timeout;
 
-use super::dedup::{self, noting};
+use super::dedup::{self, with_note};
 use super::wait_queue::ChangeListener;
 use super::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_segment, read};
 use crate::core::scan;
@@ -22,7 +22,9 @@ pub(crate) async fn arrive(
     request: pb::ArriveAtLatchRequest,
 ) -> Result<pb::ArriveAtLatchResponse, RpcError> {
     let arrival = record_arrival(coordinator, caller, request);
-    let (count, response) = coordinator.once_or(caller, dedup::txn, arrival).await?;
+    let (count, response) = coordinator
+        .deduplicate_with(caller, dedup::txn, arrival)
+        .await?;
     let missing = match response
         .responses
         .last()
@@ -51,7 +53,10 @@ async fn record_arrival(
     loop {
         let (count, created) = agreed_count(coordinator, caller, latch, request.count).await?;
         let txn = latch.arrive_and_count(&who, count, created);
-        let response = coordinator.rpc.write(&noting(caller, &count), txn).await?;
+        let response = coordinator
+            .rpc
+            .write(&with_note(caller, &count), txn)
+            .await?;
         if response.succeeded {
             return Ok((count, response));
         }
@@ -109,11 +114,11 @@ async fn agreed_count(
     let Some(stored) = read(coordinator, caller, &latch.count_key()).await? else {
         return (requested != 0)
             .then_some((requested, 0))
-            .ok_or(RpcError::LatchCount);
+            .ok_or(RpcError::LatchCountMismatch);
     };
-    let count = parse_decimal(&stored.value).ok_or(RpcError::StoredNumber)?;
+    let count = parse_decimal(&stored.value).ok_or(RpcError::NotAnInteger)?;
     match requested == 0 || requested == count {
         true => Ok((count, stored.create_revision)),
-        false => Err(RpcError::LatchCount),
+        false => Err(RpcError::LatchCountMismatch),
     }
 }

@@ -18,7 +18,7 @@ pub(crate) mod permission;
 pub(crate) mod presence;
 pub(crate) mod retention;
 pub(crate) mod session;
-pub(crate) mod wait_queue;
+pub mod wait_queue;
 pub(crate) mod write_guards;
 
 use std::sync::Arc;
@@ -36,7 +36,7 @@ use crate::core::{Core, scan};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::validate::{check_unreserved, check_unreserved_lock};
-use job_queue::Taking;
+use job_queue::JobQueues;
 use wait_queue::WaitQueues;
 
 /// The state that a member's recipe calls share. Cloning is cheap.
@@ -44,19 +44,19 @@ use wait_queue::WaitQueues;
 pub(crate) struct Coordinator {
     pub rpc: Context,
     pub core: Core,
-    pub line: WaitQueues,
-    pub taking: Arc<Taking>,
+    pub wait_queues: WaitQueues,
+    pub job_queues: Arc<JobQueues>,
 }
 
 impl Coordinator {
     /// Returns the coordinator and its background work, which the caller must poll.
     pub(crate) fn new(rpc: Context) -> (Self, impl Future<Output = ()> + Send + 'static) {
-        let (line, work) = WaitQueues::new(rpc.core.clone());
+        let (wait_queues, work) = WaitQueues::new(rpc.core.clone());
         let coordinator = Self {
             core: rpc.core.clone(),
             rpc,
-            line,
-            taking: Arc::default(),
+            wait_queues,
+            job_queues: Arc::default(),
         };
         (coordinator, work)
     }

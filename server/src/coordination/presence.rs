@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::wait_queue::{ChangeListener, Claim, KeyRef};
 use super::{Coordinator, check_name, check_segment};
-use crate::base::core_thread::patient;
+use crate::base::core_thread::pausable;
 use crate::rpc::error::RpcError;
 
 /// The key and value of an instance or a member. Another registration of the same key replaces it.
@@ -74,7 +74,7 @@ impl Presence {
         };
         let (coordinator, caller, key) = (coordinator.clone(), caller.clone(), self.key.clone());
         // A separate task, so that the key is deleted again if the call is cancelled during the write.
-        let putting = tokio::spawn(patient(async move {
+        let putting = tokio::spawn(pausable(async move {
             let answer = coordinator.rpc.write(&caller, put).await?;
             let mod_revision = answer.header.map_or(0, |header| header.revision);
             let claim = Claim {
@@ -85,7 +85,7 @@ impl Presence {
             Ok(Present {
                 lease,
                 claim,
-                stay: coordinator.line.own(&key, claim),
+                stay: coordinator.wait_queues.own(&key, claim),
                 key,
             })
         }));

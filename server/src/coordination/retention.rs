@@ -31,7 +31,7 @@ impl Retention {
             Retained {
                 key: key.clone(),
                 create_revision,
-                _key_ref: coordinator.line.retain(key),
+                _key_ref: coordinator.wait_queues.retain(key),
             }
         };
         Self {

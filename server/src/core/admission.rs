@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RequestOp, TxnRequest};
 
-use super::proposal::ITSELF;
+use super::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 
 /// Entries committed and not yet applied at which writes are refused.
@@ -93,7 +93,7 @@ impl Admission {
                 alarm: AlarmType::Nospace.into(),
             };
             // Boxed, so that requests that are admitted don't reserve space for it.
-            if let Err(error) = Box::pin(self.core.propose(ITSELF, alarm)).await {
+            if let Err(error) = Box::pin(self.core.propose(INTERNAL_CALLER, alarm)).await {
                 tracing::warn!(%error, "the alarm could not be raised");
             }
         }

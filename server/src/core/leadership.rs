@@ -12,7 +12,7 @@ use super::{Core, Leadership};
 use crate::apply::lessor::Lessor;
 use crate::base::chaos::{Mutant, Point, planted, reach};
 use crate::peer::CallError;
-use crate::raft::{Asker, TransferFailure};
+use crate::raft::{ReadRequester, TransferFailure};
 
 /// How long a renewal waits for the apply loop before it reads the unapplied entries itself.
 const APPLY_WAIT: Duration = Duration::from_millis(10);
@@ -283,7 +283,12 @@ impl Core {
     ///    before it sets deadlines.
     /// 4. Leadership is confirmed last. The next leader is therefore elected after the client sent the renewal, and gives the
     ///    lease its full TTL from then on.
-    pub async fn renew_here(&self, lessor: &Lessor, id: i64, asker: Option<Asker>) -> Option<i64> {
+    pub async fn renew_here(
+        &self,
+        lessor: &Lessor,
+        id: i64,
+        asker: Option<ReadRequester>,
+    ) -> Option<i64> {
         if planted(Mutant::RenewalBehindApply) {
             self.caught_up().await?;
         }

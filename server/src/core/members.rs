@@ -157,7 +157,7 @@ impl Core {
     }
 
     /// While this member leads, gives every new member its vote as soon as it has the log. Never returns.
-    pub async fn give_votes(self) {
+    pub async fn promote_new_members(self) {
         let mut tick = tokio::time::interval(self.shared.identity.election_timeout / 5);
         loop {
             tick.tick().await;

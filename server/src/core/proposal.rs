@@ -9,7 +9,7 @@ use baton_proto::log::{
 use baton_state_machine::Response;
 
 /// Who asks where a member acts by itself: nobody, and nothing is forbidden.
-pub const ITSELF: Option<&Caller> = None;
+pub const INTERNAL_CALLER: Option<&Caller> = None;
 
 /// A change of the replicated state.
 pub trait Proposal {

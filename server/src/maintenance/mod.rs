@@ -3,8 +3,6 @@
 pub mod compaction;
 pub mod corruption_check;
 
-pub use compaction::{auto as auto_compact, defrag as reclaimer, rewrite}; // TEMP-ALIAS
-
 use crate::config::{AutoCompaction, DataChecks};
 use crate::core::Core;
 use crate::core::admission::Admission;

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::apply::lessor::Lessor;
 use crate::base::chaos::{Mutant, Point, planted, reach};
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, Leadership, ProposeError};
 use crate::storage::FAILED_DISK_HELP;
 
@@ -136,7 +136,7 @@ pub(super) async fn run_lessor(core: Core, lessor: Arc<Lessor>) {
                 };
                 // Never a second time while the first may still take effect: the lease may have been
                 // granted again by then.
-                core.propose_until_known(ITSELF, expire, superseded)
+                core.propose_until_known(INTERNAL_CALLER, expire, superseded)
                     .await
                     .map(|_| ())
             }

@@ -21,7 +21,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use baton_proto::log::{Publish, StoredMembership};
-use baton_state_machine::{Effect, State, Table, ValuesKept};
+use baton_state_machine::{Effect, State, Table, ValueCacheLimits};
 use parking_lot::{Mutex, RwLock};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -32,10 +32,10 @@ use crate::api::v2;
 use crate::apply::apply_loop::{ApplyLoop, ApplyTimes, OnEffects};
 use crate::apply::apply_thread::ApplyThread;
 use crate::apply::lessor::{LeaseView, Lessor};
-use crate::apply::pending_proposals::Waiters;
+use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::{Auth, AuthOptions};
 use crate::base::chaos::{Mutant, planted};
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::read_index::{ReadRounds, Rounds};
 use crate::core::{Core, Identity, Leadership, Shared};
 use crate::node::peer_handler::Acceptor;
@@ -87,7 +87,7 @@ pub struct NodeOptions {
     /// Changes that take longer to apply are logged.
     pub warning_apply_duration: Duration,
     /// The values that are kept in memory.
-    pub values: ValuesKept,
+    pub values: ValueCacheLimits,
     /// Times and sizes of consensus.
     pub raft: RaftOptions,
     /// How users are known.
@@ -201,7 +201,7 @@ impl Node {
             Arc::clone(&fatal),
         )
         .await?;
-        let keep_time = raft.clone().keep_time(peers.clone());
+        let run_timers = raft.clone().run_timers(peers.clone());
         let (core, leadership, run_rounds) = core(
             identity,
             Arc::clone(&auth),
@@ -227,10 +227,10 @@ impl Node {
             tasks: vec![
                 compute_digests,
                 tokio::spawn(run_rounds),
-                tokio::spawn(raft::seeded(seed ^ 0xc10c, keep_time)),
+                tokio::spawn(raft::seeded(seed ^ 0xc10c, run_timers)),
                 tokio::spawn(watch_leadership),
                 tokio::spawn(leadership::run_lessor(core.clone(), Arc::clone(&lessor))),
-                tokio::spawn(core.clone().give_votes()),
+                tokio::spawn(core.clone().promote_new_members()),
                 tokio::spawn(peers.be_reached(acceptor.clone().into_accept())),
             ],
             core,
@@ -295,7 +295,7 @@ impl Node {
                 client_urls: options.client_urls.clone(),
                 version: options.version.clone(),
             };
-            if let Err(error) = core.propose(ITSELF, publish).await {
+            if let Err(error) = core.propose(INTERNAL_CALLER, publish).await {
                 tracing::warn!(%error, "cannot publish this member yet; trying again");
             }
         }
@@ -313,7 +313,7 @@ impl Node {
             alarm: AlarmType::Corrupt.into(),
         };
         while core.state().read().differs(member_id) && !*core.differs().borrow() {
-            match core.propose(ITSELF, cleared).await {
+            match core.propose(INTERNAL_CALLER, cleared).await {
                 Ok(_) => tracing::info!("this member is consistent with the majority again"),
                 Err(error) => tracing::warn!(%error, "cannot clear the CORRUPT alarm; retrying"),
             }
@@ -433,7 +433,7 @@ fn apply_loop(
         hub: WatchHub::new(Arc::clone(&ring), revision),
         history: Arc::new(History::new(ring, Box::new(read_row))),
         wakes: Arc::default(),
-        waiters: Arc::new(Waiters::new(options.raft.seed << 24)),
+        waiters: Arc::new(PendingProposals::new(options.raft.seed << 24)),
         flusher,
         store: Arc::clone(store),
         hashes: Arc::new(hashes),

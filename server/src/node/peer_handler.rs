@@ -18,12 +18,12 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 
 use crate::apply::lessor::Lessor;
 use crate::base::chaos::{Mutant, Point, apply_twice, planted, reach};
-use crate::base::core_thread::patient;
-use crate::base::log_throttle::Told;
+use crate::base::core_thread::pausable;
+use crate::base::log_throttle::LogThrottle;
 use crate::core::{Core, Shared};
 use crate::maintenance::corruption_check::{kv_hash, monitor};
 use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
-use crate::raft::{self, Asker, NotChanged, Proposed};
+use crate::raft::{self, NotChanged, Proposed, ReadRequester};
 use crate::storage::LOST_MEMBER_HELP;
 
 /// How long whoever asks for the members waits for a majority. It does not wait for an answer for much longer.
@@ -65,12 +65,12 @@ impl Acceptor {
     /// As the network wants it.
     pub fn into_accept(self) -> Accept {
         // A member that is refused comes again and again.
-        let told = Told::default();
+        let told = LogThrottle::default();
         Arc::new(move |hello, stream| {
             let accepted = self.accept(hello, stream);
             match &accepted {
                 Ok(()) => {}
-                Err(_) if !told.is_news(hello.from) => {}
+                Err(_) if !told.should_log(hello.from) => {}
                 Err(refusal) if refusal.kind() == REMOVED => tracing::info!(
                     from = format!("{:x}", hello.from),
                     "told a member that it was removed from the cluster"
@@ -94,7 +94,7 @@ impl Acceptor {
         let _context = self.runtime.enter();
         if (hello.cluster_id, hello.from, hello.to) == (0, 0, 0) {
             self.runtime
-                .spawn(patient(self.clone().introduce_members(stream)));
+                .spawn(pausable(self.clone().introduce_members(stream)));
             return Ok(());
         }
         let refused = |why: String| Err(io::Error::other(why));
@@ -281,7 +281,7 @@ impl Acceptor {
         serial: u64,
     ) {
         let id = call.id;
-        let asker = |term| Asker {
+        let asker = |term| ReadRequester {
             id: member.id,
             term,
         };
@@ -316,10 +316,10 @@ impl Acceptor {
                 Box::pin(self.state_hash(monitor::Kind::Digest, asked.index)).await
             }
             Some(call::Question::TookPart(asked)) => {
-                patient(async { self.took_part(asked.member_id) }).await
+                pausable(async { self.took_part(asked.member_id) }).await
             }
             Some(call::Question::ChangeMembers(request)) => {
-                match Box::pin(patient(self.change_members(request))).await {
+                match Box::pin(pausable(self.change_members(request))).await {
                     Some(answer) => answer,
                     // Another member leads by now, which tells the caller that the outcome is not known.
                     None => return,
@@ -342,7 +342,7 @@ impl Acceptor {
             .unwrap_or_else(|| refuse(refused::Reason::Invalid, "the question has no answer here"))
     }
 
-    async fn read_index(&self, asker: Asker) -> reply::Answer {
+    async fn read_index(&self, asker: ReadRequester) -> reply::Answer {
         let shared = &self.core.shared;
         let index = shared.raft.read_index(&shared.peers, Some(asker)).await;
         reach(Point::ReadIndexAnswer).await;
@@ -415,9 +415,10 @@ impl Acceptor {
 
     async fn data_hash(&self, revision: i64) -> reply::Answer {
         let core = self.core.clone();
-        let hashed = self
-            .background
-            .spawn(patient(async move { kv_hash::hash(&core, revision).await }));
+        let hashed =
+            self.background.spawn(pausable(
+                async move { kv_hash::hash(&core, revision).await },
+            ));
         match hashed.await {
             Ok(Ok(hash)) => reply::Answer::DataHash(hash),
             Ok(Err(error)) => refuse(refused::Reason::Unavailable, &error.to_string()),
@@ -432,7 +433,7 @@ impl Acceptor {
         }
     }
 
-    async fn renew(&self, id: i64, asker: Asker) -> reply::Answer {
+    async fn renew(&self, id: i64, asker: ReadRequester) -> reply::Answer {
         match self.core.renew_here(&self.lessor, id, Some(asker)).await {
             Some(ttl) => reply::Answer::LeaseRenew(LeaseRenewResponse { ttl }),
             None => not_leader(),

@@ -26,7 +26,7 @@ use crate::api::transport::{
 };
 use crate::api::ui;
 use crate::api::v2::{self, V2};
-use crate::base::core_thread::patient;
+use crate::base::core_thread::pausable;
 use crate::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
 use crate::core::Core;
 use crate::maintenance::corruption_check::kv_hash;
@@ -298,9 +298,9 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     background.spawn(upkeep(metrics));
     background.spawn(give_back_memory());
     background.spawn(count_leader_changes(core.clone()));
-    background.spawn(patient(v2::expire(core, v2_watchers)));
+    background.spawn(pausable(v2::expire(core, v2_watchers)));
 
-    background.spawn(patient(async move { services.run().await }));
+    background.spawn(pausable(async move { services.run().await }));
 
     let handlers = Handlers {
         routes,
@@ -321,7 +321,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
         if config.data_checks.at_start {
             let core = member.node.core().clone();
             let _ = background
-                .spawn(patient(kv_hash::check_at_start(core)))
+                .spawn(pausable(kv_hash::check_at_start(core)))
                 .await;
         }
     };
@@ -332,7 +332,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
             member.stop().await;
             return Ok(exit.unless(&stop_asked));
         }
-        () = patient(ready) => {}
+        () = pausable(ready) => {}
     }
     tracing::info!("ready to serve client requests");
     for (listener, protocols) in &clients {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use baton_proto::log::{self, StoredMembership};
 use baton_proto::peer::{FetchSnapshot, Frame, Purpose, frame};
-use baton_state_machine::{Loading, State, Table, ValuesKept};
+use baton_state_machine::{Loading, State, Table, ValueCacheLimits};
 use tokio::sync::oneshot;
 
 use super::NodeOptions;
@@ -217,7 +217,7 @@ fn invalid(error: impl ToString) -> io::Error {
 }
 
 /// Reads the applied state back from its store: the next rows while the last ones are taken in.
-pub(crate) async fn load(store: &dyn StateStore, values: ValuesKept) -> io::Result<State> {
+pub(crate) async fn load(store: &dyn StateStore, values: ValueCacheLimits) -> io::Result<State> {
     let view = store.snapshot();
     let mut loading = Loading::keeping(values);
     for table in [Table::Rev, Table::Meta] {

@@ -33,7 +33,7 @@ enum PreVoteResult {
 
 impl Raft {
     /// Keeps the time of consensus until it stops.
-    pub async fn keep_time(self, peers: Peers) {
+    pub async fn run_timers(self, peers: Peers) {
         let mut chance = SmallRng::seed_from_u64(self.seed ^ 0xc10c);
         let mut changed = self.inner.server_metrics();
         let mut ended = peers.ended();

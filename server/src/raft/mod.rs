@@ -17,7 +17,7 @@ mod timers;
 mod types;
 
 pub use membership::NotChanged;
-pub use reads::Asker;
+pub use reads::ReadRequester;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;

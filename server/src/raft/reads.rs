@@ -24,7 +24,7 @@ use crate::peer::Peers;
 
 /// Another member, and the term it was in after its client had asked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Asker {
+pub struct ReadRequester {
     /// The member.
     pub id: u64,
     /// Its term.
@@ -52,7 +52,11 @@ impl Raft {
     }
 
     /// The entry that a linearizable read must wait for. `None` where this member does not lead, or no majority says so.
-    pub async fn read_index(&self, peers: &Peers, asker: Option<Asker>) -> Option<log::LogId> {
+    pub async fn read_index(
+        &self,
+        peers: &Peers,
+        asker: Option<ReadRequester>,
+    ) -> Option<log::LogId> {
         let leads = self.established().await?;
         let is_followed = is_followed_by(&leads, self.member_id, asker)
             || self.finds_majority(peers, &leads).await;
@@ -60,7 +64,7 @@ impl Raft {
     }
 
     /// Whether the term of `asker` alone shows that this member still leads.
-    pub async fn is_confirmed_by(&self, asker: Asker) -> bool {
+    pub async fn is_confirmed_by(&self, asker: ReadRequester) -> bool {
         let leads = self.leads().await;
         leads.is_some_and(|leads| is_followed_by(&leads, self.member_id, Some(asker)))
     }
@@ -153,7 +157,7 @@ impl Raft {
     }
 }
 
-fn is_followed_by(leads: &EstablishedLeader, leader: u64, asker: Option<Asker>) -> bool {
+fn is_followed_by(leads: &EstablishedLeader, leader: u64, asker: Option<ReadRequester>) -> bool {
     let term = leads.vote.leader_id.term.0;
     let asker = asker.filter(|asker| asker.term == term);
     let follow = asker.map(|asker| asker.id).into_iter().chain([leader]);
@@ -181,7 +185,7 @@ mod tests {
 
     #[test]
     fn whoever_asks_counts_while_in_the_term_of_the_leader() {
-        let asker = |term| Some(Asker { id: 2, term });
+        let asker = |term| Some(ReadRequester { id: 2, term });
         assert!(is_followed_by(&leads(3), 1, asker(7)));
         assert!(!is_followed_by(&leads(5), 1, asker(7)));
         for other_term in [0, 6, 8] {

@@ -33,7 +33,7 @@ pub enum RpcError {
     TtlTooShort,
     TimeLimitTooShort,
     HistoryTooLong,
-    NothingToHold,
+    MissingHoldTarget,
     NoElection,
     InvalidName,
     ReservedName(Arc<str>),
@@ -44,8 +44,8 @@ pub enum RpcError {
     InvalidSegment,
     InvalidLimit,
     NoAddress,
-    UnfitOption,
-    TooMuchToFollow,
+    InapplicableOption,
+    FollowLimitExceeded,
     InvalidGroup,
     DelayInGroup,
     RangeStreamSorted,
@@ -64,23 +64,23 @@ pub enum RpcError {
     ElectionExpired,
     ElectionNotLeader,
     ElectionNoLeader,
-    HeldByAnother,
-    NoFreeJob,
+    AlreadyHeld,
+    NoAvailableJob,
     /// The same call has come again, and is answered there.
-    SentAgain,
+    SupersededByRetry,
     JobNotHeld,
     NotHeld(Arc<NotHeld>),
     GuardLocksOut,
     GuardNotFound,
-    InLineAlready,
+    AlreadyInWaitQueue,
     Circle(Arc<str>),
-    StoredNumber,
+    NotAnInteger,
     CounterOverflow,
-    LatchCount,
+    LatchCountMismatch,
     TooManyPermits,
-    StoredLimit,
+    InvalidStoredLimit,
     TokenNotFound,
-    NotLeadersToken,
+    StaleLeaderToken,
     NoSuccessor,
     RetryDiffers,
     AnswerTooLong,
@@ -198,7 +198,7 @@ impl RpcError {
                 InvalidArgument,
                 "baton: at most 100000 holds are remembered",
             ),
-            Self::NothingToHold => (
+            Self::MissingHoldTarget => (
                 InvalidArgument,
                 "baton: say what to hold: name a `lock`, `semaphore`, `election`, `queue`, `service` or `group`",
             ),
@@ -242,12 +242,12 @@ impl RpcError {
                 InvalidArgument,
                 "baton: an instance needs an address, such as 10.0.0.7:8080",
             ),
-            Self::UnfitOption => (
+            Self::InapplicableOption => (
                 InvalidArgument,
                 "baton: `read` and `also` are for locks, `permits` and `limit` for semaphores, `priority` is for elections, \
                  `instance` for services and `member` for groups, which have no `time_limit_ms`",
             ),
-            Self::TooMuchToFollow => (
+            Self::FollowLimitExceeded => (
                 InvalidArgument,
                 "baton: more than 1000 keys or 1 MiB are under this prefix; use a watch",
             ),
@@ -295,9 +295,9 @@ impl RpcError {
             Self::ElectionExpired => (Unknown, "election: session is expired"),
             Self::ElectionNotLeader => (Unknown, "election: not leader"),
             Self::ElectionNoLeader => (Unknown, "election: no leader"),
-            Self::HeldByAnother => (Aborted, "baton: somebody else holds it"),
-            Self::NoFreeJob => (Aborted, "baton: no job is free"),
-            Self::SentAgain => (
+            Self::AlreadyHeld => (Aborted, "baton: somebody else holds it"),
+            Self::NoAvailableJob => (Aborted, "baton: no job is free"),
+            Self::SupersededByRetry => (
                 Aborted,
                 "baton: this request was sent again, and is answered there",
             ),
@@ -324,17 +324,17 @@ impl RpcError {
                 "baton: this request took effect when it was first sent; its answer was too long to be remembered",
             ),
             Self::GuardNotFound => (NotFound, "baton: there is no guard for this prefix"),
-            Self::InLineAlready => (
+            Self::AlreadyInWaitQueue => (
                 FailedPrecondition,
                 "baton: this session already holds one of these locks, or waits for it",
             ),
             Self::Circle(_) => (Aborted, "baton: this session would wait for itself"),
-            Self::StoredNumber => (
+            Self::NotAnInteger => (
                 FailedPrecondition,
                 "baton: somebody else wrote this key, and no number",
             ),
             Self::CounterOverflow => (OutOfRange, "baton: this would make the counter overflow"),
-            Self::LatchCount => (
+            Self::LatchCountMismatch => (
                 FailedPrecondition,
                 "baton: nobody has said to how many this latch counts, or it was another number: give all the same, or reset it",
             ),
@@ -342,7 +342,7 @@ impl RpcError {
                 FailedPrecondition,
                 "baton: the semaphore has fewer permits than that: ask for fewer, or raise its limit",
             ),
-            Self::StoredLimit => (
+            Self::InvalidStoredLimit => (
                 FailedPrecondition,
                 "baton: the stored limit of the semaphore is no number: set it anew",
             ),
@@ -350,7 +350,7 @@ impl RpcError {
                 FailedPrecondition,
                 "baton: nobody has this fencing token any more",
             ),
-            Self::NotLeadersToken => (FailedPrecondition, "election: not leader"),
+            Self::StaleLeaderToken => (FailedPrecondition, "election: not leader"),
             Self::NoSuccessor => (
                 FailedPrecondition,
                 "baton: there is no such candidate with a priority, or others stand in line before it",

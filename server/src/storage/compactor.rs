@@ -168,7 +168,7 @@ impl Compactor {
     /// removals for the state store; it is called under the state's lock, so that they are ordered with
     /// a replacement of the state. `room` is awaited before, for as long as the queue is long.
     ///
-    /// Before that, `write_anew` may have the store keep only what the compaction leaves. What it returns, `remove_rows`
+    /// Before that, `rewrite_store` may have the store keep only what the compaction leaves. What it returns, `remove_rows`
     /// is given.
     pub async fn run<R: Future<Output = ()>, W: Future<Output = Option<u64>>>(
         &self,
@@ -176,7 +176,7 @@ impl Compactor {
         mut wanted: watch::Receiver<i64>,
         room: impl Fn() -> R,
         remove_rows: impl Fn(Vec<RowChange>, Option<u64>),
-        write_anew: impl Fn(i64) -> W,
+        rewrite_store: impl Fn(i64) -> W,
     ) {
         wanted.mark_changed();
         while wanted.changed().await.is_ok() {
@@ -194,7 +194,7 @@ impl Compactor {
                 *done = (*done).min(revision - 1);
                 false
             });
-            let rewritten = write_anew(revision).await;
+            let rewritten = rewrite_store(revision).await;
             let started = Instant::now();
             let mut cursor = CompactCursor::new();
             while !cursor.is_done() {
@@ -227,7 +227,7 @@ impl Compactor {
             );
             if rewritten.is_none() {
                 // What stood in the way may be gone, as a full quota.
-                write_anew(revision).await;
+                rewrite_store(revision).await;
             }
             self.removed.send_replace(revision);
         }

@@ -420,7 +420,7 @@ impl DataDir {
     ///
     /// # Errors
     /// What the system says.
-    pub fn set_state_aside(&self) -> io::Result<()> {
+    pub fn quarantine_state(&self) -> io::Result<()> {
         FjallStore::set_aside(&self.path.join("member"))
     }
 
@@ -428,7 +428,7 @@ impl DataDir {
     ///
     /// # Errors
     /// What the system says.
-    pub fn forget_state_set_aside(&self) -> io::Result<()> {
+    pub fn remove_quarantined_state(&self) -> io::Result<()> {
         FjallStore::forget_set_aside(&self.path.join("member"))
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
-use baton_state_machine::{Copies, RowChange, Table};
+use baton_state_machine::{Arena, RowChange, Table};
 use bytes::Bytes;
 use fjall::config::BlockSizePolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
@@ -676,7 +676,7 @@ impl Snapshot for FjallSnapshot {
     fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows> {
         let range = (from, Bound::Unbounded);
         let mut rows = Rows::new();
-        let mut copies = Copies::default();
+        let mut copies = Arena::default();
         let mut bytes = 0;
         let found = self.view.range::<&[u8], _>(self.open.table(table), range);
         for row in found.take(limit) {

@@ -15,7 +15,7 @@ use baton_proto::mvccpb::KeyValue;
 use baton_snapshot::{
     Change, Contents, Database, Error, Extensions, NotRestored, Restored, Safeguards,
 };
-use baton_state_machine::{Beginning, Table};
+use baton_state_machine::{InitialState, Table};
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::oneshot;
@@ -181,7 +181,7 @@ fn replace(
         configs: vec![log::membership::Voters { ids }],
         nodes: nodes.collect(),
     };
-    let beginning = Beginning {
+    let beginning = InitialState {
         compact_revision: match restored.bump_revision {
             0 => keys.compact_revision,
             // Nobody has seen it, so nobody sees revisions go back; and who asks for one in between learns that it is gone.

@@ -10,7 +10,8 @@ use baton_proto::etcdserverpb::{
 use baton_proto::log::{Command, command::Op};
 use baton_proto::mvccpb;
 use baton_state_machine::{
-    CompactCursor, Event, EventKind, Loading, RevisionEvents, RowChange, State, Table, ValuesKept,
+    CompactCursor, Event, EventKind, Loading, RevisionEvents, RowChange, State, Table,
+    ValueCacheLimits,
 };
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -40,7 +41,7 @@ struct Member {
 
 /// An empty state with little in memory.
 fn loading() -> Loading {
-    Loading::keeping(ValuesKept {
+    Loading::keeping(ValueCacheLimits {
         long_bytes: 4,
         short: 0,
     })

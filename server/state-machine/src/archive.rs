@@ -36,13 +36,13 @@ impl Archive for NoArchive {
 
 /// How the answer to an entry is made.
 #[derive(Clone, Copy)]
-pub(crate) struct Answering<'a> {
+pub(crate) struct ResponseContext<'a> {
     pub archive: &'a dyn Archive,
     /// Otherwise nobody sees it, and what only reads is left out.
     pub is_awaited: bool,
 }
 
-impl Answering<'_> {
+impl ResponseContext<'_> {
     pub fn pair(&self, previous: &Previous) -> Option<KeyValue> {
         previous.pair(|rev| self.is_awaited.then(|| self.archive.read(rev)))
     }

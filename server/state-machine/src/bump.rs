@@ -7,7 +7,7 @@ use baton_proto::etcdserverpb::PutRequest;
 pub use baton_recipes_core::REVISION_BUMP_KEY;
 use bytes::Bytes;
 
-use crate::archive::Answering;
+use crate::archive::ResponseContext;
 use crate::revision::{Changes, NextRevision};
 use crate::{RevisionEvents, State};
 
@@ -20,7 +20,7 @@ impl State {
         &mut self,
         by: u64,
         member: u64,
-        answering: Answering<'_>,
+        answering: ResponseContext<'_>,
         changes: &mut Changes,
     ) {
         if by == 0 {

@@ -158,7 +158,7 @@ impl State {
     }
 
     /// Whether `caller` may change keys of a range, as far as guards are concerned.
-    pub(crate) fn admit_change(
+    pub(crate) fn admit_write(
         &self,
         caller: Option<&Caller>,
         key: &Bytes,

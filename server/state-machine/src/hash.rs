@@ -4,8 +4,8 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::arena::Arena;
 use crate::changes::Change;
-use crate::copies::Arena;
 use crate::index::visit;
 use crate::key_range::KeyRange;
 use crate::{Archive, State, rows};

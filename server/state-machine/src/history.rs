@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::copies::Arena;
+use crate::arena::Arena;
 use crate::index::visit;
 use crate::key_range::KeyRange;
 use crate::{EventKind, Rev, State};

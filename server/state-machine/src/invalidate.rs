@@ -6,7 +6,7 @@ use baton_recipes_core::wait_queue::keys;
 use baton_recipes_core::{RESERVED, counter, parse_decimal, txn};
 use bytes::Bytes;
 
-use crate::archive::Answering;
+use crate::archive::ResponseContext;
 use crate::entry::with_value;
 use crate::revision::{Changes, NextRevision};
 use crate::{ApplyError, KeyRange, Lease, Response, State};
@@ -16,7 +16,7 @@ impl State {
     pub(crate) fn invalidate(
         &mut self,
         request: &Invalidate,
-        answering: Answering<'_>,
+        answering: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         if request.bump_counters > 0 {
@@ -34,7 +34,12 @@ impl State {
     }
 
     /// Skips values that are not integers. A counter saturates, so that further additions fail instead of repeating.
-    fn bump_counters(&mut self, amount: i64, answering: Answering<'_>, changes: &mut Changes) {
+    fn bump_counters(
+        &mut self,
+        amount: i64,
+        answering: ResponseContext<'_>,
+        changes: &mut Changes,
+    ) {
         let all = txn::prefix(&counter::PREFIX.into());
         let all = KeyRange::new(all.key, all.range_end);
         let counters = self.index.live(&all);

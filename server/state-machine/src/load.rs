@@ -7,10 +7,10 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::changes::Change;
+use crate::index_builder::IndexBuilder;
 use crate::planted::{Mutant, planted};
-use crate::restoring::IndexBuilder;
 use crate::rows::name_of;
-use crate::{Rev, RowChange, State, Table, ValuesKept, rows, v2};
+use crate::{Rev, RowChange, State, Table, ValueCacheLimits, rows, v2};
 
 /// The rows are not those of a state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -54,7 +54,7 @@ pub struct Loading {
 
 impl Loading {
     /// Of a state that keeps no more values in memory. The default keeps all.
-    pub fn keeping(values: ValuesKept) -> Self {
+    pub fn keeping(values: ValueCacheLimits) -> Self {
         Self {
             keys: IndexBuilder::keeping(values),
             ..Self::default()

@@ -7,8 +7,8 @@ use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use baton_proto::etcdserverpb::{RangeRequest, RangeResponse};
 use bytes::Bytes;
 
+use crate::arena::Arena;
 use crate::changes::Change;
-use crate::copies::Arena;
 use crate::entry::{KeyEntry, Visible};
 use crate::index::Index;
 use crate::key_range::KeyRange;

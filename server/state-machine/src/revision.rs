@@ -6,7 +6,7 @@ use std::sync::Arc;
 use baton_proto::etcdserverpb::{DeleteRangeRequest, DeleteRangeResponse, PutRequest, PutResponse};
 use bytes::Bytes;
 
-use crate::archive::Answering;
+use crate::archive::ResponseContext;
 use crate::index::Written;
 use crate::key_range::KeyRange;
 use crate::{Effect, Event, EventKind, Rev, RevisionEvents, RowChange, State};
@@ -55,7 +55,7 @@ impl<'a> NextRevision<'a> {
         }
     }
 
-    pub fn put(&mut self, request: &PutRequest, answering: Answering<'_>) -> PutResponse {
+    pub fn put(&mut self, request: &PutRequest, answering: ResponseContext<'_>) -> PutResponse {
         let rev = self.next_rev();
         let State { index, leases, .. } = &mut *self.state;
         let Written {
@@ -84,7 +84,7 @@ impl<'a> NextRevision<'a> {
     pub fn delete_range(
         &mut self,
         request: &DeleteRangeRequest,
-        answering: Answering<'_>,
+        answering: ResponseContext<'_>,
     ) -> DeleteRangeResponse {
         let before = self.events.len();
         self.delete(&KeyRange::new(

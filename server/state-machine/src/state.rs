@@ -16,9 +16,9 @@ use baton_proto::log::{
 use bytes::Bytes;
 
 use crate::alarm::Alarms;
-use crate::answers::{DedupTable, RetryableRequest};
-use crate::archive::{Answering, NoArchive};
+use crate::archive::{NoArchive, ResponseContext};
 use crate::auth::Auth;
+use crate::dedup::{DedupTable, RetryableRequest};
 use crate::guards::Guards;
 use crate::holds::Holds;
 use crate::index::{Index, Size};
@@ -111,7 +111,7 @@ impl State {
         if let Some(first) = named.as_ref().and_then(|named| self.answers.find(named)) {
             return first;
         }
-        let answering = Answering {
+        let answering = ResponseContext {
             archive,
             // Every member remembers the answer.
             is_awaited: is_awaited || named.is_some(),
@@ -139,7 +139,7 @@ impl State {
         &mut self,
         term: u64,
         command: &Command,
-        answering: Answering<'_>,
+        answering: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         let caller = command.caller.as_ref();
@@ -233,11 +233,11 @@ impl State {
         &mut self,
         caller: Option<&Caller>,
         request: &PutRequest,
-        answering: Answering<'_>,
+        answering: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         self.alarms.admit_growth()?;
-        self.admit_change(caller, &request.key, &Bytes::new())?;
+        self.admit_write(caller, &request.key, &Bytes::new())?;
         self.check_lease(request)?;
         if txn::keeps_something(request) && !self.exists(&request.key) {
             return Err(ApplyError::KeyNotFound);
@@ -252,11 +252,11 @@ impl State {
         &mut self,
         caller: Option<&Caller>,
         request: &DeleteRangeRequest,
-        answering: Answering<'_>,
+        answering: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         self.alarms.admit()?;
-        self.admit_change(caller, &request.key, &request.range_end)?;
+        self.admit_write(caller, &request.key, &request.range_end)?;
         let mut next = NextRevision::begin(self, changes);
         let response = next.delete_range(request, answering);
         next.commit();
@@ -267,7 +267,7 @@ impl State {
         &mut self,
         caller: Option<&Caller>,
         request: &TxnRequest,
-        answering: Answering<'_>,
+        answering: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         if txn::may_grow(request) {
@@ -420,7 +420,7 @@ impl State {
     fn data_differs(
         &mut self,
         found: &DataDiffers,
-        answering: Answering<'_>,
+        answering: ResponseContext<'_>,
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         let member = found.member_id;

@@ -8,7 +8,7 @@ use baton_proto::etcdserverpb::{
     TxnRequest, TxnResponse,
 };
 
-use crate::archive::{Answering, NoArchive};
+use crate::archive::{NoArchive, ResponseContext};
 use crate::entry::{Visible, with_value};
 use crate::key_range::KeyRange;
 use crate::planted::{Mutant, planted};
@@ -260,7 +260,7 @@ pub(crate) fn run(
     next: &mut NextRevision<'_>,
     txn: &TxnRequest,
     branches: &Branches,
-    answering: Answering<'_>,
+    answering: ResponseContext<'_>,
 ) -> TxnResponse {
     run_one(next, txn, &mut branches.walk(), answering)
 }
@@ -269,7 +269,7 @@ fn run_one(
     next: &mut NextRevision<'_>,
     txn: &TxnRequest,
     branches: &mut impl Iterator<Item = bool>,
-    answering: Answering<'_>,
+    answering: ResponseContext<'_>,
 ) -> TxnResponse {
     let succeeded = branches.next().unwrap_or_default();
     let ops = taken(txn, succeeded);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 /// How much of the newest values a state keeps in memory. It reads the others from the [`Archive`](crate::Archive).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ValuesKept {
+pub struct ValueCacheLimits {
     /// Bytes of long values, more or less.
     pub long_bytes: u64,
     /// Up to this length a value is short, and stays.
@@ -15,7 +15,7 @@ pub struct ValuesKept {
 }
 
 /// All of them.
-impl Default for ValuesKept {
+impl Default for ValueCacheLimits {
     fn default() -> Self {
         Self {
             long_bytes: u64::MAX,
@@ -27,7 +27,7 @@ impl Default for ValuesKept {
 /// The values in memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Values {
-    kept: ValuesKept,
+    kept: ValueCacheLimits,
     long_bytes: u64,
     /// The archive alone has some, or had.
     some_are_gone: bool,
@@ -43,7 +43,7 @@ impl PartialEq for Values {
 }
 
 impl Values {
-    pub fn new(kept: ValuesKept) -> Self {
+    pub fn new(kept: ValueCacheLimits) -> Self {
         Self {
             kept,
             ..Self::default()
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
     use crate::{KeyRange, Loading, RowChange, State, Table};
 
-    const KEPT: ValuesKept = ValuesKept {
+    const KEPT: ValueCacheLimits = ValueCacheLimits {
         long_bytes: 1000,
         short: 10,
     };

@@ -13,7 +13,7 @@ use baton_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, RangeRequest,
     WatchCreateRequest, WatchRequest, WatchResponse,
 };
-use batond::api::grpc::Guarded;
+use batond::api::grpc::AuthInterceptor;
 use batond::node::sim::runtime;
 use batond::raft::seeded;
 use futures_util::future::join_all;
@@ -109,7 +109,7 @@ fn cost(runtime: &Runtime, count: u32, work: impl Future<Output = ()>) -> [f64; 
     [all.count_total, all.bytes_total].map(|all| all as f64 / f64::from(count))
 }
 
-async fn puts(member: Guarded, count: usize, clients: usize) {
+async fn puts(member: AuthInterceptor, count: usize, clients: usize) {
     let put = |number: usize| {
         let mut client = KvClient::new(member.clone());
         async move {
@@ -125,7 +125,7 @@ async fn puts(member: Guarded, count: usize, clients: usize) {
     puts.buffer_unordered(clients).collect::<()>().await;
 }
 
-async fn gets(member: Guarded, count: usize) {
+async fn gets(member: AuthInterceptor, count: usize) {
     let get = |number: usize| {
         let mut client = KvClient::new(member.clone());
         async move {
@@ -142,7 +142,7 @@ async fn gets(member: Guarded, count: usize) {
 }
 
 /// Watches all keys, each time on a stream of its own.
-async fn watchers(member: Guarded, count: usize) -> Vec<Streaming<WatchResponse>> {
+async fn watchers(member: AuthInterceptor, count: usize) -> Vec<Streaming<WatchResponse>> {
     let mut watchers = Vec::new();
     for _ in 0..count {
         let create = WatchCreateRequest {
@@ -177,7 +177,7 @@ struct Renewed {
     answers: Streaming<LeaseKeepAliveResponse>,
 }
 
-async fn leases(member: Guarded, count: i64) -> Vec<Renewed> {
+async fn leases(member: AuthInterceptor, count: i64) -> Vec<Renewed> {
     let mut leases = Vec::new();
     let mut client = LeaseClient::new(member);
     for lease in 1..=count {

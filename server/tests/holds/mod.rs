@@ -13,7 +13,7 @@ use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::{
     HoldRequest, HoldResponse, NewJob, PushJobsRequest, ReleaseRequest, release_request,
 };
-use batond::api::grpc::Guarded;
+use batond::api::grpc::AuthInterceptor;
 use batond::base::clock;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
@@ -50,7 +50,7 @@ fn lock() -> HoldRequest {
 struct Call(Streaming<HoldResponse>);
 
 impl Call {
-    async fn of(member: &Guarded, request: HoldRequest) -> Self {
+    async fn of(member: &AuthInterceptor, request: HoldRequest) -> Self {
         let call = BatonClient::new(member.clone()).hold(request).await;
         Self(call.expect("a stream").into_inner())
     }
@@ -165,7 +165,7 @@ fn one_of_all_who_try_holds(request: HoldRequest, of: fn(String) -> release_requ
         wait_ms,
         ..request.clone()
     };
-    let try_it = async |member: &Guarded| {
+    let try_it = async |member: &AuthInterceptor| {
         let mut call = Call::of(member, wanted(Some(0))).await;
         match call.held().await {
             Ok(_) => Some(call),
@@ -174,7 +174,7 @@ fn one_of_all_who_try_holds(request: HoldRequest, of: fn(String) -> release_requ
         }
     };
     with_cluster(1, |cluster| async move {
-        let members: Vec<Guarded> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
+        let members: Vec<AuthInterceptor> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
         for round in 0..50 {
             let mut holder = Call::of(&members[0], wanted(None)).await;
             let release = ReleaseRequest {
@@ -230,7 +230,7 @@ fn of_two_who_try_to_lead_with_a_priority_after_a_leader_that_resigned_one_leads
 #[test]
 fn all_who_try_a_queue_at_once_get_a_job_if_there_are_so_many() {
     with_cluster(1, |cluster| async move {
-        let members: Vec<Guarded> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
+        let members: Vec<AuthInterceptor> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
         let push = PushJobsRequest {
             queue: "jobs".to_owned(),
             jobs: members.iter().map(|_| NewJob::default()).collect(),

@@ -13,7 +13,7 @@ use baton_state_machine::KeyRange;
 use batond::base::chaos::{Mutant, Point, plant, simulate};
 use batond::coordination::wait_queue::{Line, NoPlace, Place, Spot};
 use batond::core::Core;
-use batond::core::proposal::ITSELF;
+use batond::core::proposal::INTERNAL_CALLER;
 use batond::node::NodeOptions;
 use batond::node::sim::{CLUSTER_ID, Disks, Mishaps, options, start};
 use batond::peer::{PROTOCOL_VERSIONS, PeerStream};
@@ -48,7 +48,7 @@ fn put_request(key: &str, lease: i64) -> pb::PutRequest {
 
 async fn put(core: &Core, key: &str) -> i64 {
     let committed = core
-        .propose(ITSELF, put_request(key, 0))
+        .propose(INTERNAL_CALLER, put_request(key, 0))
         .await
         .expect("a put");
     committed.revision
@@ -60,12 +60,14 @@ async fn grant(core: &Core, id: i64) {
 
 async fn grant_for(core: &Core, id: i64, ttl: i64) {
     let grant = pb::LeaseGrantRequest { id, ttl };
-    core.propose(ITSELF, grant).await.expect("a lease");
+    core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
 }
 
 async fn revoke(core: &Core, id: i64) {
     let revoke = pb::LeaseRevokeRequest { id };
-    core.propose(ITSELF, revoke).await.expect("it is revoked");
+    core.propose(INTERNAL_CALLER, revoke)
+        .await
+        .expect("it is revoked");
 }
 
 fn leader(cluster: &Cluster) -> Core {
@@ -90,7 +92,7 @@ fn a_leader_that_is_cut_off_acknowledges_nothing() {
             let cut_off = cluster.leader();
             cluster.net.cut(|a, b| a == cut_off || b == cut_off);
             let core = leader(&cluster);
-            let answer = core.propose(ITSELF, put_request("k", 0));
+            let answer = core.propose(INTERNAL_CALLER, put_request("k", 0));
             let answer = tokio::time::timeout(Duration::from_millis(200), answer).await;
             !matches!(answer, Ok(Ok(_)))
         })
@@ -318,7 +320,7 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
                     value,
                     ..put_request(&format!("big/{number}"), 0)
                 };
-                core.propose(ITSELF, put).await.expect("a put");
+                core.propose(INTERNAL_CALLER, put).await.expect("a put");
             }
             grant_for(&core, 7, 3).await;
             tokio::time::sleep(ELECTION / 10).await;
@@ -337,7 +339,7 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
                 }
                 cluster.disks(id).hang_flusher(false);
             };
-            let _ = tokio::join!(core.propose(ITSELF, delete), renew);
+            let _ = tokio::join!(core.propose(INTERNAL_CALLER, delete), renew);
             tokio::time::sleep(ELECTION).await;
             core.state().read().lease(7).is_some()
         })
@@ -454,7 +456,9 @@ async fn settled(cluster: &Cluster) {
             client_urls: options.client_urls,
             version: options.version,
         };
-        core.propose(ITSELF, publish).await.expect("it is known");
+        core.propose(INTERNAL_CALLER, publish)
+            .await
+            .expect("it is known");
     }
     tokio::time::sleep(6 * ELECTION).await;
 }
@@ -555,7 +559,7 @@ fn is_detected(mutant: Mutant, on_leader: bool) {
         // The first member to apply a put after `plant` is the victim.
         let victim = if on_leader {
             plant(Some(mutant));
-            let _ = core.propose(ITSELF, put_request("k", 0)).await;
+            let _ = core.propose(INTERNAL_CALLER, put_request("k", 0)).await;
             core.member_id()
         } else {
             let victim = follower(&cluster);

@@ -12,7 +12,7 @@ use baton_proto::etcdserverpb::watch_client::WatchClient;
 use baton_proto::etcdserverpb::watch_request::RequestUnion;
 use baton_proto::v3electionpb::LeaderRequest;
 use baton_proto::v3electionpb::election_client::ElectionClient;
-use batond::api::grpc::Guarded;
+use batond::api::grpc::AuthInterceptor;
 use batond::base::chaos::Mutant;
 use tonic::Streaming;
 
@@ -65,7 +65,10 @@ fn a_member_that_is_cut_off_answers_no_linearizable_read() {
 }
 
 /// Opens a watch of all keys from revision 1 on, followed by `then`.
-async fn watch(routes: Guarded, then: Option<RequestUnion>) -> Streaming<pb::WatchResponse> {
+async fn watch(
+    routes: AuthInterceptor,
+    then: Option<RequestUnion>,
+) -> Streaming<pb::WatchResponse> {
     let create = pb::WatchCreateRequest {
         key: [0].to_vec().into(),
         range_end: [0].to_vec().into(),

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::RangeRequest;
-use batond::api::grpc::Guarded;
+use batond::api::grpc::AuthInterceptor;
 use batond::api::grpc::Services;
 use batond::config::{self, Action, Config};
-use batond::coordination::wait_queue::Line;
+use batond::coordination::wait_queue::WaitQueues;
 use batond::core::Core;
 use batond::node::sim::{Disks, SimNet, options, runtime, start};
 use batond::node::{Node, NodeOptions};
@@ -28,7 +28,7 @@ pub struct Member {
     /// Why it could not go on, each time.
     pub failed: Arc<Mutex<Vec<String>>>,
     pub node: Option<Node>,
-    pub line: Option<Line>,
+    pub line: Option<WaitQueues>,
 }
 
 pub struct Cluster {
@@ -96,7 +96,7 @@ impl Cluster {
         let failed = self.members.lock()[&id].failed.clone();
         let fatal = Arc::new(move |why| failed.lock().push(why));
         let (node, _) = start(&self.options(id, seed), &disks, &self.net, fatal).await?;
-        let (line, clean) = Line::new(node.core().clone());
+        let (line, clean) = WaitQueues::new(node.core().clone());
         tokio::spawn(seeded(seed ^ 0x11fe, clean));
         let mut members = self.members.lock();
         let member = members.get_mut(&id).unwrap();
@@ -172,12 +172,12 @@ impl Cluster {
 }
 
 /// The services of a member.
-pub fn services(cluster: &Cluster, member: u64) -> Guarded {
+pub fn services(cluster: &Cluster, member: u64) -> AuthInterceptor {
     services_of(cluster, member).routes()
 }
 
 /// The same with all that they do besides answering.
-pub fn serve(cluster: &Cluster, member: u64) -> Guarded {
+pub fn serve(cluster: &Cluster, member: u64) -> AuthInterceptor {
     let services = services_of(cluster, member);
     let routes = services.routes();
     tokio::spawn(async move { services.run().await });

@@ -7,7 +7,7 @@ use baton_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
 };
 use batond::core::Core;
-use batond::core::proposal::{ITSELF, Proposal};
+use batond::core::proposal::{INTERNAL_CALLER, Proposal};
 use futures_util::{FutureExt, stream};
 use tokio::time::{sleep, timeout};
 
@@ -36,7 +36,11 @@ async fn renew(cluster: &Cluster, member: u64, id: i64) -> Option<i64> {
 
 /// Hands a proposal to Raft without waiting for its outcome.
 fn submit(core: &Core, proposal: impl Proposal) {
-    assert!(core.propose(ITSELF, proposal).now_or_never().is_none());
+    assert!(
+        core.propose(INTERNAL_CALLER, proposal)
+            .now_or_never()
+            .is_none()
+    );
 }
 
 /// Grants [`LEASE`] and stalls the apply loop of `member`: a heavy entry is applied by the flusher, which hangs. What `then`
@@ -50,9 +54,9 @@ async fn stall(cluster: &Cluster, member: u64, then: impl FnOnce(&Core)) {
             value: vec![0; 1024].into(),
             ..PutRequest::default()
         };
-        leader.propose(ITSELF, put).await.unwrap();
+        leader.propose(INTERNAL_CALLER, put).await.unwrap();
     }
-    leader.propose(ITSELF, grant(LEASE)).await.unwrap();
+    leader.propose(INTERNAL_CALLER, grant(LEASE)).await.unwrap();
     sleep(ELECTION / 10).await;
     cluster.disks(member).hang_flusher(true);
     let delete = DeleteRangeRequest {

@@ -11,9 +11,9 @@ use baton_recipes_core::GRANT_RECORDS;
 use clap::{Args, ValueEnum};
 
 use super::recipe_keys::{Kind, Range, Scope, key};
-use crate::cli::Context;
-use crate::failure::{Failure, Result};
-use crate::output::Answer;
+use crate::context::Context;
+use crate::error::{Failure, Result};
+use crate::output::Reply;
 
 /// A role, and the recipes that it may use.
 #[derive(Args, Debug)]
@@ -58,7 +58,7 @@ impl RecipeGrant {
         let text = format!("Recipe {scope} is granted to role {role}");
         context
             .output
-            .print(&Answer::Done(response.header.as_ref(), text))
+            .print(&Reply::Done(response.header.as_ref(), text))
     }
 
     pub async fn revoke(self, context: &Context) -> Result<()> {
@@ -96,7 +96,7 @@ impl RecipeGrant {
         let text = format!("Recipe {scope} is revoked from role {role}");
         context
             .output
-            .print(&Answer::Done(response.header.as_ref(), text))
+            .print(&Reply::Done(response.header.as_ref(), text))
     }
 }
 

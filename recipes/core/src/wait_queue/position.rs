@@ -43,11 +43,6 @@ impl Position {
         Self::new(name, keys::waiter(name, lease), Rule::Exclusive)
     }
 
-    #[doc(hidden)]
-    pub fn alone(name: &[u8], lease: i64) -> Self {
-        Self::exclusive(name, lease)
-    } // TEMP-ALIAS
-
     /// The position of a reader. `number` distinguishes the readers of one session.
     pub fn shared(name: &str, lease: i64, number: u32) -> Self {
         let key = lock::reader(name, number, lease);

@@ -29,7 +29,7 @@ use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 use super::http::{Answer, Pages, RequestBody};
-use crate::base::ack_timeout::SilenceMax;
+use crate::base::ack_timeout::AckTimeout;
 use crate::rpc::metadata::parse_timeout;
 use error::CallError;
 
@@ -57,7 +57,7 @@ pub struct Gateway {
 /// What a call is answered with.
 struct Responses {
     metadata: HeaderMap,
-    silence_max: Option<SilenceMax>,
+    silence_max: Option<AckTimeout>,
     first: Option<Bytes>,
     rest: Streaming<Bytes>,
     permit: Option<OwnedSemaphorePermit>,

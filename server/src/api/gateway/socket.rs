@@ -23,14 +23,14 @@ use tonic::Status;
 
 use super::{Gateway, requests};
 use crate::api::http::{Answer, RequestBody, UpgradeGuard};
-use crate::base::ack_timeout::SilenceMax;
+use crate::base::ack_timeout::AckTimeout;
 
 /// What a connection has in memory while nothing is said.
 const BUFFER_BYTES: usize = 4 << 10;
 /// How long a client may take to close its side after the last answer.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A browser's machine that reads nothing for so long has vanished.
-const SILENCE_MAX: SilenceMax = SilenceMax(Duration::from_secs(120));
+const SILENCE_MAX: AckTimeout = AckTimeout(Duration::from_secs(120));
 /// Stands before a token among the protocols that a client offers: browsers can send no other header.
 const BEARER: &str = "Bearer";
 

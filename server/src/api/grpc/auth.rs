@@ -7,7 +7,7 @@ use tonic::{Request, Response, Status};
 
 use crate::auth::{Draft, Passwords, Tokens};
 use crate::core::ProposeError;
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
@@ -95,7 +95,7 @@ impl Auth {
                 token_hash: token.hash().into(),
                 auth_revision,
             };
-            match core.propose(ITSELF, assign).await {
+            match core.propose(INTERNAL_CALLER, assign).await {
                 Ok(_) => {
                     // The proposal may complete before the applied index advances. With an earlier index in the token, other
                     // members would not wait to learn of it.

@@ -3,19 +3,18 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use baton_proto::v1::{new_job, push_job_request, why_request};
+use baton_proto::v1::why_request;
 use baton_state_machine::{Remembered, State};
-use bytes::Bytes;
 use futures_util::TryFutureExt;
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::base::ack_timeout::SilenceMax;
-use crate::base::core_thread::patient;
+use crate::base::ack_timeout::AckTimeout;
+use crate::base::core_thread::pausable;
 use crate::coordination::hold::Hold;
-use crate::coordination::job_queue::{New, Queue, poll};
+use crate::coordination::job_queue::{Queue, poll};
 use crate::coordination::{
     Coordinator, barrier, check_segment, counter, discovery, follow, history, latch, write_guards,
 };
@@ -80,7 +79,7 @@ macro_rules! spawn_stream {
     ($end:expr, |$responses:ident| $call:expr) => {{
         let ($responses, receiver) = mpsc::channel(RESPONSE_BUFFER);
         let end = $end;
-        tokio::spawn(patient(async move {
+        tokio::spawn(pausable(async move {
             let ended = tokio::select! {
                 biased;
                 () = $responses.closed() => return,
@@ -107,13 +106,13 @@ impl pb::baton_server::Baton for Baton {
         let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         // A separate task, so that the lease is revoked again if the call is cancelled during the grant.
-        let opening = tokio::spawn(patient(Hold::open(
+        let opening = tokio::spawn(pausable(Hold::open(
             self.coordinator.clone(),
             caller,
             request.into_inner(),
         )));
         let hold = opening.await.unwrap_or(Err(RpcError::Stopped))?;
-        let silence_max = SilenceMax(hold.session.ttl);
+        let silence_max = AckTimeout(hold.session.ttl);
         let (responses, receiver) = mpsc::channel(RESPONSE_BUFFER);
         tokio::spawn(hold.serve(responses, end));
         let mut response = Response::new(ReceiverStream::new(receiver));
@@ -150,7 +149,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::ReleaseRequest>,
     ) -> Result<Response<pb::ReleaseResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("Release", request)?;
+        let (caller, request) = self.coordinator.admit_write("Release", request)?;
         let pb::ReleaseRequest { of, fencing_token } = request;
         let released = self.coordinator.free(&caller, of.into(), fencing_token);
         self.once(&caller, released).await
@@ -160,7 +159,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::AskToReleaseRequest>,
     ) -> Result<Response<pb::AskToReleaseResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("AskToRelease", request)?;
+        let (caller, request) = self.coordinator.admit_write("AskToRelease", request)?;
         let pb::AskToReleaseRequest {
             of,
             reason,
@@ -175,7 +174,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::ProclaimRequest>,
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("Proclaim", request)?;
+        let (caller, request) = self.coordinator.admit_write("Proclaim", request)?;
         let pb::ProclaimRequest {
             of,
             fencing_token,
@@ -192,10 +191,13 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::HandOverRequest>,
     ) -> Result<Response<pb::HandOverResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("HandOver", request)?;
+        let (caller, request) = self.coordinator.admit_write("HandOver", request)?;
         let handed = self.coordinator.hand_over(&caller, request);
         let again = |first: Remembered| Some(first.revision);
-        let fencing_token = self.coordinator.once_or(&caller, again, handed).await?;
+        let fencing_token = self
+            .coordinator
+            .deduplicate_with(&caller, again, handed)
+            .await?;
         Ok(Response::new(pb::HandOverResponse { fencing_token }))
     }
 
@@ -214,7 +216,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::SetLimitRequest>,
     ) -> Result<Response<pb::SetLimitResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("SetLimit", request)?;
+        let (caller, request) = self.coordinator.admit_write("SetLimit", request)?;
         let set = self.coordinator.set_limit(&caller, request);
         self.once(&caller, set.map_ok(|()| pb::SetLimitResponse {}))
             .await
@@ -224,7 +226,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::CountRequest>,
     ) -> Result<Response<pb::CountResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("Count", request)?;
+        let (caller, request) = self.coordinator.admit_write("Count", request)?;
         let counted = counter::count(&self.coordinator, &caller, request);
         self.once(&caller, counted).await
     }
@@ -233,7 +235,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::ArriveAtLatchRequest>,
     ) -> Result<Response<pb::ArriveAtLatchResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("ArriveAtLatch", request)?;
+        let (caller, request) = self.coordinator.admit_write("ArriveAtLatch", request)?;
         Ok(Response::new(
             latch::arrive(&self.coordinator, &caller, request).await?,
         ))
@@ -243,7 +245,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::ResetLatchRequest>,
     ) -> Result<Response<pb::ResetLatchResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("ResetLatch", request)?;
+        let (caller, request) = self.coordinator.admit_write("ResetLatch", request)?;
         let reset = latch::reset(&self.coordinator, &caller, &request.latch);
         self.once(&caller, reset.map_ok(|()| pb::ResetLatchResponse {}))
             .await
@@ -320,49 +322,25 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::PushJobRequest>,
     ) -> Result<Response<pb::PushJobResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("PushJob", request)?;
-        let new = New {
-            content: match request.content {
-                Some(push_job_request::Content::Text(text)) => text.into(),
-                Some(push_job_request::Content::Data(data)) => data,
-                None => Bytes::new(),
-            },
-            priority: request.priority,
-            delay_ms: request.delay_ms,
-            group: request.group,
-            key: request.key,
-        };
-        let queue = Queue::new(request.queue)?;
-        let pushed = queue.push(&self.coordinator, &caller, vec![new], request.capacity);
-        let pushed = pushed.await?.pop();
-        Ok(Response::new(pushed.unwrap_or_default()))
+        let (caller, request) = self.coordinator.admit_write("PushJob", request)?;
+        let queue = Queue::new(request.queue.clone())?;
+        let pushed = queue.push_one(&self.coordinator, &caller, request);
+        Ok(Response::new(pushed.await?))
     }
 
     async fn push_jobs(
         &self,
         request: Request<pb::PushJobsRequest>,
     ) -> Result<Response<pb::PushJobsResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("PushJobs", request)?;
+        let (caller, request) = self.coordinator.admit_write("PushJobs", request)?;
         let pb::PushJobsRequest {
             queue,
             jobs,
             capacity,
         } = request;
-        let new = |job: pb::NewJob| New {
-            content: match job.content {
-                Some(new_job::Content::Text(text)) => text.into(),
-                Some(new_job::Content::Data(data)) => data,
-                None => Bytes::new(),
-            },
-            priority: job.priority,
-            delay_ms: job.delay_ms,
-            group: job.group,
-            key: job.key,
-        };
         let queue = Queue::new(queue)?;
-        let jobs = jobs.into_iter().map(new).collect();
         let jobs = queue
-            .push(&self.coordinator, &caller, jobs, capacity)
+            .push_all(&self.coordinator, &caller, jobs, capacity)
             .await?;
         Ok(Response::new(pb::PushJobsResponse { jobs }))
     }
@@ -373,7 +351,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::TakeJobsResponse>, Status> {
         let core = &self.coordinator.core;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
-        let (caller, request) = self.coordinator.admit_change("TakeJobs", request)?;
+        let (caller, request) = self.coordinator.admit_write("TakeJobs", request)?;
         let taking = poll::take(&self.coordinator, caller, request);
         tokio::select! {
             biased;
@@ -396,7 +374,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::AcknowledgeJobRequest>,
     ) -> Result<Response<pb::AcknowledgeJobResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("AcknowledgeJob", request)?;
+        let (caller, request) = self.coordinator.admit_write("AcknowledgeJob", request)?;
         let pb::AcknowledgeJobRequest {
             queue,
             id,
@@ -420,7 +398,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::AcknowledgeJobsRequest>,
     ) -> Result<Response<pb::AcknowledgeJobsResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("AcknowledgeJobs", request)?;
+        let (caller, request) = self.coordinator.admit_write("AcknowledgeJobs", request)?;
         let pb::AcknowledgeJobsRequest { queue, jobs } = request;
         let queue = Queue::new(queue)?;
         let lost = queue.acknowledge(&self.coordinator, &caller, jobs).await?;
@@ -431,7 +409,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::FailJobRequest>,
     ) -> Result<Response<pb::FailJobResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("FailJob", request)?;
+        let (caller, request) = self.coordinator.admit_write("FailJob", request)?;
         let queue = Queue::new(request.queue.clone())?;
         let failed = queue.fail(&self.coordinator, &caller, &request);
         self.once(&caller, failed).await
@@ -441,14 +419,14 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::ReturnJobRequest>,
     ) -> Result<Response<pb::ReturnJobResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("ReturnJob", request)?;
+        let (caller, request) = self.coordinator.admit_write("ReturnJob", request)?;
         let pb::ReturnJobRequest {
             queue,
             id,
             fencing_token,
         } = request;
         let queue = Queue::new(queue)?;
-        let returned = queue.give_back(&self.coordinator, &caller, &id, fencing_token);
+        let returned = queue.release(&self.coordinator, &caller, &id, fencing_token);
         self.once(&caller, returned.map_ok(|()| pb::ReturnJobResponse {}))
             .await
     }
@@ -468,10 +446,10 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::ReviveJobsRequest>,
     ) -> Result<Response<pb::ReviveJobsResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("ReviveJobs", request)?;
+        let (caller, request) = self.coordinator.admit_write("ReviveJobs", request)?;
         let pb::ReviveJobsRequest { queue, ids } = request;
         let queue = Queue::new(queue)?;
-        let revived = queue.settle(&self.coordinator, &caller, &ids, true).await?;
+        let revived = queue.revive(&self.coordinator, &caller, &ids).await?;
         Ok(Response::new(pb::ReviveJobsResponse { revived }))
     }
 
@@ -479,12 +457,10 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::DiscardJobsRequest>,
     ) -> Result<Response<pb::DiscardJobsResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("DiscardJobs", request)?;
+        let (caller, request) = self.coordinator.admit_write("DiscardJobs", request)?;
         let pb::DiscardJobsRequest { queue, ids } = request;
         let queue = Queue::new(queue)?;
-        let discarded = queue
-            .settle(&self.coordinator, &caller, &ids, false)
-            .await?;
+        let discarded = queue.discard(&self.coordinator, &caller, &ids).await?;
         Ok(Response::new(pb::DiscardJobsResponse { discarded }))
     }
 
@@ -502,7 +478,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::BarrierRequest>,
     ) -> Result<Response<pb::CloseBarrierResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("CloseBarrier", request)?;
+        let (caller, request) = self.coordinator.admit_write("CloseBarrier", request)?;
         let closed = barrier::close(&self.coordinator, &caller, barrier::key(request)?);
         self.once(&caller, closed.map_ok(|()| pb::CloseBarrierResponse {}))
             .await
@@ -512,7 +488,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::BarrierRequest>,
     ) -> Result<Response<pb::OpenBarrierResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("OpenBarrier", request)?;
+        let (caller, request) = self.coordinator.admit_write("OpenBarrier", request)?;
         let opened = barrier::open(&self.coordinator, &caller, barrier::key(request)?);
         self.once(&caller, opened.map_ok(|()| pb::OpenBarrierResponse {}))
             .await
@@ -522,7 +498,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::AddGuardRequest>,
     ) -> Result<Response<pb::AddGuardResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("AddGuard", request)?;
+        let (caller, request) = self.coordinator.admit_write("AddGuard", request)?;
         let added = write_guards::add(&self.coordinator, &caller, request);
         self.once(&caller, added.map_ok(|()| pb::AddGuardResponse {}))
             .await
@@ -532,7 +508,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::RemoveGuardRequest>,
     ) -> Result<Response<pb::RemoveGuardResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("RemoveGuard", request)?;
+        let (caller, request) = self.coordinator.admit_write("RemoveGuard", request)?;
         let removed = write_guards::remove(&self.coordinator, &caller, request);
         self.once(&caller, removed.map_ok(|()| pb::RemoveGuardResponse {}))
             .await
@@ -551,7 +527,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::KeepHistoryRequest>,
     ) -> Result<Response<pb::KeepHistoryResponse>, Status> {
-        let (caller, request) = self.coordinator.admit_change("KeepHistory", request)?;
+        let (caller, request) = self.coordinator.admit_write("KeepHistory", request)?;
         let kept = history::keep(&self.coordinator, &caller, request);
         self.once(&caller, kept.map_ok(|()| pb::KeepHistoryResponse {}))
             .await

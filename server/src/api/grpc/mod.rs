@@ -38,7 +38,6 @@ use crate::coordination::Coordinator;
 use crate::core::Core;
 use crate::rpc::{Context, Limits};
 
-pub use auth_interceptor::AuthInterceptor as Guarded; // TEMP-ALIAS
 pub use auth_interceptor::{AuthInterceptor, Authenticator};
 pub use routes::Routes;
 

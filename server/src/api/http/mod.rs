@@ -120,7 +120,7 @@ impl Http {
             // Pages read the state, so they must not block this thread while a heavy entry holds its lock.
             match is_rpc {
                 true => Box::pin(answer),
-                false => Box::pin(crate::base::core_thread::patient(answer)),
+                false => Box::pin(crate::base::core_thread::pausable(answer)),
             }
         })
     }

@@ -62,7 +62,7 @@ where
     });
     let answered = match is_urgent {
         true => Either::Left(routes.dispatch(request)),
-        false => Either::Right(core_thread::patient(routes.dispatch(request))),
+        false => Either::Right(core_thread::pausable(routes.dispatch(request))),
     };
     let answered = match timeout {
         None => Either::Left(answered),

@@ -15,7 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::either::Either;
 
 use super::thread_placement::Placement;
-use crate::base::ack_timeout::Silence;
+use crate::base::ack_timeout::ConnectionAckTimeout;
 use crate::config::Url;
 
 /// Connections that wait to be accepted.
@@ -169,7 +169,7 @@ type Registration = Either<tokio::net::TcpStream, tokio::net::UnixStream>;
 pub(super) struct Stream {
     /// `None` if no runtime took it.
     socket: Option<Registration>,
-    pub(super) silence: Silence,
+    pub(super) silence: ConnectionAckTimeout,
     /// What the system was told of it.
     silence_millis: u32,
     placement: Arc<Placement>,
@@ -196,7 +196,7 @@ impl Socket {
     pub(super) fn into_stream(self, placement: Arc<Placement>) -> io::Result<Stream> {
         Ok(Stream {
             socket: Some(self.register()?),
-            silence: Silence::default(),
+            silence: ConnectionAckTimeout::default(),
             silence_millis: 0,
             moves: placement.moves(),
             placement,
@@ -232,9 +232,9 @@ impl Stream {
     /// The socket, to write to.
     fn out(&mut self) -> io::Result<Pin<&mut Registration>> {
         let millis = self.silence.millis_max();
-        let is_news = std::mem::replace(&mut self.silence_millis, millis) != millis;
+        let should_log = std::mem::replace(&mut self.silence_millis, millis) != millis;
         let socket = self.socket()?;
-        if is_news && let Either::Left(socket) = socket {
+        if should_log && let Either::Left(socket) = socket {
             // The connection may be broken already, and then writing tells.
             let _ = sockopt::set_tcp_user_timeout(socket, millis);
         }

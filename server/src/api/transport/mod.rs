@@ -39,7 +39,7 @@ use tower::BoxError;
 use super::grpc::AuthInterceptor;
 use super::http::{Encrypted, Handler, Paths, RequestBody, UpgradeGuard};
 pub use crate::auth::ClientCertificate;
-use crate::base::ack_timeout::SilenceMax;
+use crate::base::ack_timeout::AckTimeout;
 use crate::config::Config;
 use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
@@ -371,7 +371,7 @@ where
             false => Either::Right(answer(protocols, &handlers, request)),
         };
         Either::Right(answer.map(move |answer| {
-            if let Some(max) = answer.extensions().get::<SilenceMax>() {
+            if let Some(max) = answer.extensions().get::<AckTimeout>() {
                 silence.limit(*max);
             }
             Ok(answer.map(|content| Body {

@@ -13,7 +13,7 @@ use tokio_util::either::Either;
 use super::listen::{Socket, Stream};
 use super::thread_placement::Placement;
 use super::{ClientCertificate, ListenerContext};
-use crate::base::ack_timeout::Silence;
+use crate::base::ack_timeout::ConnectionAckTimeout;
 
 /// For everything before the first request. As long as etcd gives.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -26,7 +26,7 @@ pub(super) struct Opened<S = Either<Stream, Box<TlsStream<Stream>>>> {
     pub(super) is_encrypted: bool,
     /// Whose it is, if certificates tell.
     pub(super) certificate: Option<ClientCertificate>,
-    pub(super) silence: Silence,
+    pub(super) silence: ConnectionAckTimeout,
 }
 
 /// `None` if the connection is not let in, which the log then tells.

@@ -30,7 +30,7 @@ use super::http::{self as pages, Answer, Pages, RequestBody};
 use crate::auth::Auth;
 use crate::core::Core;
 use crate::core::admission::Admission;
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::telemetry::logging::since_epoch;
 use stats::Counts;
 pub use watchers::Watchers;
@@ -173,7 +173,7 @@ pub async fn expire(core: Core, watchers: Arc<Watchers>) {
         let time = now();
         if core.is_leader() && next <= time {
             // What did not expire now is found again at the next look.
-            let _ = core.propose(ITSELF, V2Expire { time }).await;
+            let _ = core.propose(INTERNAL_CALLER, V2Expire { time }).await;
         }
         tokio::time::sleep(EXPIRY_INTERVAL).await;
     }

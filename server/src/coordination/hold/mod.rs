@@ -23,14 +23,14 @@ use tonic::Status;
 
 use super::Coordinator;
 use super::acquire::{Kind, Waiting};
-use super::job_queue::{Taken, Worker};
+use super::job_queue::{ClaimedJob, Worker};
 use super::presence::Present;
 use super::retention::Retention;
 use super::session::{ENDED, Session};
 use super::wait_queue::{self, ChangeListener, KeyRef, Position, WaitError, Waiter};
 use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
-use crate::base::core_thread::patient;
+use crate::base::core_thread::pausable;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 use target::Target;
@@ -104,8 +104,8 @@ impl Acquired {
     }
 }
 
-impl From<Taken> for HeldJob {
-    fn from(taken: Taken) -> Self {
+impl From<ClaimedJob> for HeldJob {
+    fn from(taken: ClaimedJob) -> Self {
         Self {
             key: taken.claim,
             create_revision: taken.job.fencing_token,
@@ -126,7 +126,7 @@ async fn sleep_or_pending(limit: Option<Duration>) {
 impl Drop for Hold {
     fn drop(&mut self) {
         if !self.is_joined {
-            self.coordinator.line.end_session(self.session.lease);
+            self.coordinator.wait_queues.end_session(self.session.lease);
         }
     }
 }
@@ -208,14 +208,14 @@ impl Hold {
     pub(crate) async fn serve(self, responses: Responses, end: impl Future<Output = RpcError>) {
         // If the channel is full, the client has unread responses anyway.
         let renewed = || drop(responses.try_send(Ok(self.response(None))));
-        // Whatever reads the state is `patient`, so that it never blocks the renewals.
+        // Whatever reads the state is `pausable`, so that it never blocks the renewals.
         let ended = tokio::select! {
             biased;
             () = responses.closed() => None,
             error = end => Some(Err(error)),
             reason = self.session.keep(&self.coordinator, renewed) => Some(Ok(reason)),
-            denied = patient(self.until_denied()) => Some(denied),
-            ended = patient(self.hold(&responses)) => Some(ended),
+            denied = pausable(self.until_denied()) => Some(denied),
+            ended = pausable(self.hold(&responses)) => Some(ended),
         };
         let last = ended.map(|ended| {
             let reason = ended?.to_owned();
@@ -254,7 +254,7 @@ impl Hold {
         if let Some(time_limit_at) = self.time_limit_at.get() {
             time = time.min(time_limit_at.saturating_sub(uptime()));
         }
-        Box::pin(patient(retention.expire_after(&self.coordinator, time))).await;
+        Box::pin(pausable(retention.expire_after(&self.coordinator, time))).await;
     }
 
     fn response(&self, event: Option<Event>) -> pb::HoldResponse {
@@ -315,7 +315,7 @@ impl Hold {
         self.send(responses, Event::Held(reported)).await;
         waiting.granted();
         drop(waiting);
-        let line = &self.coordinator.line;
+        let line = &self.coordinator.wait_queues;
         match &mut held {
             Acquired::Waiter(waiter) => line.wake_successor(waiter),
             Acquired::Claim(_) => {}
@@ -399,7 +399,7 @@ impl Hold {
         if let Target::Presence(presence) = &self.target {
             if self.is_joined {
                 let key = std::iter::once(presence.key.clone());
-                coordinator.line.take_over(key, lease).await?;
+                coordinator.wait_queues.take_over(key, lease).await?;
             }
             let present = presence.begin(coordinator, caller, lease).await?;
             return Ok(Acquired::Present(present));
@@ -409,12 +409,15 @@ impl Hold {
         {
             coordinator.core.read_barrier().await?;
             // If the session is already queued, own its key so that it is deleted with this call.
-            let _waiter = match coordinator.line.is_in(&self.target.positions(lease, 0)) {
+            let _waiter = match coordinator
+                .wait_queues
+                .is_in(&self.target.positions(lease, 0))
+            {
                 true => Some(self.enter().await?),
                 false => None,
             };
-            let taken = queue.take(coordinator, &worker, 1).await?.pop();
-            let taken = taken.ok_or(RpcError::NoFreeJob)?;
+            let taken = queue.claim(coordinator, &worker, 1).await?.pop();
+            let taken = taken.ok_or(RpcError::NoAvailableJob)?;
             return Ok(Acquired::Claim(taken.into()));
         }
         let waiter = self.enter().await?;
@@ -427,7 +430,9 @@ impl Hold {
         {
             let value = Some(self.value.clone());
             let lead = async {
-                let leader = coordinator.line.lead(caller, name, &waiter, lease, value);
+                let leader = coordinator
+                    .wait_queues
+                    .lead(caller, name, &waiter, lease, value);
                 let leader = leader.await?;
                 coordinator.turn(caller, Kind::Election, &leader).await?;
                 Ok(leader)
@@ -451,10 +456,10 @@ impl Hold {
         if let Some(taken) = left.into_iter().next() {
             return Ok(Acquired::Claim(taken.into()));
         }
-        let news = queue.news(coordinator, &self.caller);
+        let news = queue.listen(coordinator, &self.caller);
         let mut is_reported = false;
         loop {
-            if let Some(taken) = queue.take(coordinator, &worker, 1).await?.pop() {
+            if let Some(taken) = queue.claim(coordinator, &worker, 1).await?.pop() {
                 return Ok(Acquired::Claim(taken.into()));
             }
             if !is_reported {
@@ -465,7 +470,7 @@ impl Hold {
             tokio::select! {
                 biased;
                 news = news.next() => news?,
-                () = &mut timeout => return Err(RpcError::NoFreeJob),
+                () = &mut timeout => return Err(RpcError::NoAvailableJob),
             }
         }
     }
@@ -489,7 +494,7 @@ impl Hold {
         self.retention.lock().take();
         let mut reported = 0;
         loop {
-            let ahead = self.coordinator.line.ahead(waiter);
+            let ahead = self.coordinator.wait_queues.ahead(waiter);
             // A try gets only the error, without a position.
             if ahead != 0 && ahead != reported && !self.is_try() {
                 reported = ahead;
@@ -501,7 +506,7 @@ impl Hold {
             tokio::select! {
                 biased;
                 turn = &mut turn => return turn,
-                () = &mut timeout => return Err(RpcError::HeldByAnother),
+                () = &mut timeout => return Err(RpcError::AlreadyHeld),
                 () = sleep(PROGRESS_INTERVAL * factor) => {}
             }
         }
@@ -528,7 +533,7 @@ impl Hold {
         for position in &positions {
             coordinator.make_room(&position.key, value.as_ref()).await?;
         }
-        let (line, lease) = (&coordinator.line, self.session.lease);
+        let (line, lease) = (&coordinator.wait_queues, self.session.lease);
         let entering = async {
             if self.is_joined {
                 let keys = positions.iter().map(|position| position.key.clone());

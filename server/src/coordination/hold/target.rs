@@ -67,7 +67,7 @@ impl Target {
             && (is_group || request.member.is_empty())
             && (request.time_limit_ms == 0 || !(is_service || is_group));
         if !is_valid {
-            return Err(RpcError::UnfitOption);
+            return Err(RpcError::InapplicableOption);
         }
         Ok(match what {
             Some(What::Lock(name)) => {
@@ -109,7 +109,7 @@ impl Target {
                 let value = request.value.clone().into();
                 Self::Presence(Presence::member(name, &request.member, value)?)
             }
-            None => return Err(RpcError::NothingToHold),
+            None => return Err(RpcError::MissingHoldTarget),
         })
     }
 

@@ -10,10 +10,10 @@ use baton_recipes_core::wait_queue::txn::{force_release, put_if_created, request
 use baton_recipes_core::wait_queue::{election, semaphore};
 
 use super::{Of, QueueSnapshot, candidates, semaphore_directory};
-use crate::coordination::dedup::noting;
+use crate::coordination::dedup::with_note;
 use crate::coordination::{Coordinator, wait_queue};
 use crate::core::admission::txn_cost;
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
@@ -54,7 +54,7 @@ impl Coordinator {
             txn.success
                 .push(delete(&semaphore::slots_key(&name, fencing_token)));
         }
-        let caller = noting(caller, &pb::ReleaseResponse { released: true });
+        let caller = with_note(caller, &pb::ReleaseResponse { released: true });
         let released = self.rpc.write(&caller, txn).await?.succeeded;
         Ok(pb::ReleaseResponse { released })
     }
@@ -88,7 +88,12 @@ impl Coordinator {
             };
             self.rpc.admission.space(txn_cost(&txn)).await?;
             self.rpc.admission.backlog()?;
-            let responses = self.core.propose(ITSELF, txn).await?.response.responses;
+            let responses = self
+                .core
+                .propose(INTERNAL_CALLER, txn)
+                .await?
+                .response
+                .responses;
             let written = responses.iter().filter(
                 |response| matches!(&response.response, Some(Response::ResponseTxn(txn)) if txn.succeeded),
             );
@@ -101,7 +106,7 @@ impl Coordinator {
             // The server wrote the requests in its own name, so an empty write records the call for deduplication. If the member
             // stops before that write, a retry asks the holders again.
             self.rpc
-                .write(&noting(caller, &asked), TxnRequest::default())
+                .write(&with_note(caller, &asked), TxnRequest::default())
                 .await?;
         }
         Ok(asked)
@@ -162,7 +167,7 @@ impl Coordinator {
         let snapshot = QueueSnapshot::read_for_write(self, caller, of).await?;
         let leader = snapshot.pairs.first();
         let leader = leader.filter(|leader| leader.create_revision == fencing_token);
-        let leader = &leader.ok_or(RpcError::NotLeadersToken)?.key;
+        let leader = &leader.ok_or(RpcError::StaleLeaderToken)?.key;
         let mut waiting = candidates(self, caller, &election).await?.into_iter();
         let candidate = waiting.find(|candidate| match &to {
             Some(To::Session(session)) => candidate.lease == *session,

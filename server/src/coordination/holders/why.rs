@@ -18,7 +18,7 @@ impl Coordinator {
     /// Returns a queue's holders and waiters, and the waits that involve their sessions elsewhere.
     pub(crate) async fn why(&self, caller: &Caller, of: Of) -> Result<pb::WhyResponse, RpcError> {
         let snapshot = QueueSnapshot::read(self, caller, of).await?;
-        let line = &self.line;
+        let line = &self.wait_queues;
         let since_ms = |revision| line.since(revision).as_millis();
         let since_ms = |revision| u64::try_from(since_ms(revision)).unwrap_or(u64::MAX);
         let shown = snapshot.pairs.iter().take(SHOWN_MAX);
@@ -56,12 +56,17 @@ impl Coordinator {
     ) -> Result<pb::WhyResponse, RpcError> {
         let sessions: Vec<i64> = places.iter().map(|place| place.session).collect();
         let mut waits = Vec::new();
-        for wait in self.line.waits_around(&sessions, name).await? {
+        for wait in self.wait_queues.waits_around(&sessions, name).await? {
             // Omit waits that the caller may not read.
             waits.extend(self.wait(caller, &wait).await);
         }
         let mut deadlock = Vec::new();
-        for wait in self.line.deadlock(&sessions).await?.unwrap_or_default() {
+        for wait in self
+            .wait_queues
+            .deadlock(&sessions)
+            .await?
+            .unwrap_or_default()
+        {
             let hidden = pb::Wait {
                 session: wait.session,
                 behind: wait.behind,

@@ -80,7 +80,7 @@ impl Queue {
 
     /// Reserves the first `limit` available jobs or, under contention, a random batch further back.
     pub(super) fn reserve(&self, coordinator: &Coordinator, limit: usize) -> Reservation {
-        let shared = &coordinator.taking;
+        let shared = &coordinator.job_queues;
         let spread = shared.spread.get();
         let mut head = shared.head(self);
         let mut before = head.reserve(self, &coordinator.core, limit * spread);
@@ -115,7 +115,7 @@ impl Queue {
         caller: &Caller,
     ) -> Result<Head, RpcError> {
         let first = {
-            let mut head = coordinator.taking.head(self);
+            let mut head = coordinator.job_queues.head(self);
             let mut first = head.reserve(self, &coordinator.core, 1);
             head.unreserve(first.clone());
             first.pop()
@@ -153,7 +153,7 @@ impl Queue {
         if !is_due(self.next_due(coordinator, caller).await?) {
             return Ok(());
         }
-        let _promoting = coordinator.taking.promoting.lock().await;
+        let _promoting = coordinator.job_queues.promoting.lock().await;
         while is_due(self.next_due(coordinator, caller).await?) {
             let first = self.keys.first(Dir::Later, BATCH_MAX);
             let (range, _) = scan::range(&coordinator.core, caller, &first).await?;
@@ -167,8 +167,4 @@ impl Queue {
         }
         Ok(())
     }
-
-    pub(crate) fn news<'a>(&'a self, c: &'a Coordinator, caller: &'a Caller) -> JobListener<'a> {
-        self.listen(c, caller)
-    } // TEMP-ALIAS
 }

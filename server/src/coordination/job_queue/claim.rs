@@ -54,7 +54,7 @@ impl Queue {
                     .await
             }));
             let (jobs, won) = task.await.map_err(|_| RpcError::Stopped)??;
-            coordinator.taking.spread.record(won);
+            coordinator.job_queues.spread.record(won);
             // Each lost race leaves fewer available jobs, so the loop ends.
             if !jobs.is_empty() {
                 return Ok(jobs);
@@ -107,7 +107,10 @@ impl Queue {
         held.sort();
         // The call that made the claims may be on another member and about to release them.
         let claims = held.iter().map(|job| self.keys.key(Dir::Claim, &job.id));
-        coordinator.line.take_over(claims, worker.lease).await?;
+        coordinator
+            .wait_queues
+            .take_over(claims, worker.lease)
+            .await?;
         Ok(self.propose_claims(coordinator, worker, &held).await?.0)
     }
 
@@ -141,7 +144,7 @@ impl Queue {
                 mod_revision: committed.revision,
                 held_before: false,
             };
-            let stay = coordinator.line.own(&claim, revisions);
+            let stay = coordinator.wait_queues.own(&claim, revisions);
             // A resumed claim is not a new attempt.
             if candidate.is_available()
                 && let Some(dead) = claimed.exhausted(worker.attempts, now())
@@ -161,13 +164,4 @@ impl Queue {
         }
         Ok((jobs, won))
     }
-
-    pub(crate) async fn take(
-        &self,
-        c: &Coordinator,
-        w: &Worker,
-        n: usize,
-    ) -> Result<Vec<ClaimedJob>, RpcError> {
-        self.claim(c, w, n).await
-    } // TEMP-ALIAS
 }

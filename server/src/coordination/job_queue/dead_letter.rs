@@ -7,7 +7,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive};
 
 use super::queue::Queue;
-use crate::coordination::dedup::{noting, part};
+use crate::coordination::dedup::{part, with_note};
 use crate::coordination::{Coordinator, read};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -68,19 +68,6 @@ impl Queue {
         self.for_each_dead(coordinator, caller, ids, discard).await
     }
 
-    pub(crate) async fn settle(
-        &self,
-        c: &Coordinator,
-        caller: &Caller,
-        ids: &[String],
-        is_back: bool,
-    ) -> Result<u32, RpcError> {
-        match is_back {
-            true => self.revive(c, caller, ids).await,
-            false => self.discard(c, caller, ids).await,
-        }
-    } // TEMP-ALIAS
-
     /// Runs one deduplicated transaction for each job that is dead, and returns how many succeeded.
     async fn for_each_dead(
         &self,
@@ -100,7 +87,10 @@ impl Queue {
                     return Ok(0);
                 };
                 let txn = transition(&self.keys, id, &entry);
-                let response = coordinator.rpc.write(&noting(&caller, &1_u32), txn).await?;
+                let response = coordinator
+                    .rpc
+                    .write(&with_note(&caller, &1_u32), txn)
+                    .await?;
                 Ok(u32::from(response.succeeded))
             };
             count += coordinator.once::<u32>(&caller, one).await?;

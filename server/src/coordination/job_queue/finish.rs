@@ -14,7 +14,7 @@ use prost::Message;
 
 use super::queue::{Queue, millis, now, random};
 use crate::base::chaos::{Mutant, planted};
-use crate::coordination::dedup::{noting, part};
+use crate::coordination::dedup::{part, with_note};
 use crate::coordination::{Coordinator, read};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -122,16 +122,6 @@ impl Queue {
         }
     }
 
-    pub(crate) async fn give_back(
-        &self,
-        c: &Coordinator,
-        caller: &Caller,
-        id: &str,
-        token: i64,
-    ) -> Result<(), RpcError> {
-        self.release(c, caller, id, token).await
-    } // TEMP-ALIAS
-
     /// Looks up the job that is claimed with this fencing token. The payload of a plain job is left empty.
     async fn held(
         &self,
@@ -199,7 +189,7 @@ impl Queue {
                 }
             }
             let txn = finish(&self.keys, &jobs, Shape::Server);
-            let caller = noting(caller, &note(&lost));
+            let caller = with_note(caller, &note(&lost));
             let response = coordinator.rpc.write(&caller, txn).await?;
             if response.succeeded {
                 break;

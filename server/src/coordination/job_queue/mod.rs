@@ -15,7 +15,3 @@ mod workers;
 pub(crate) use claim::{ClaimedJob, Worker};
 pub(crate) use head_cache::JobQueues;
 pub(crate) use queue::Queue;
-
-pub(crate) use ClaimedJob as Taken; // TEMP-ALIAS
-pub(crate) use JobQueues as Taking; // TEMP-ALIAS
-pub(crate) use push::New; // TEMP-ALIAS

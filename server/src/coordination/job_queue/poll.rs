@@ -20,7 +20,7 @@ use super::queue::Queue;
 use crate::base::core_thread::pausable;
 use crate::coordination::Coordinator;
 use crate::coordination::acquire::{Kind, Waiting};
-use crate::coordination::dedup::noting;
+use crate::coordination::dedup::with_note;
 use crate::coordination::duplicate_calls::CallAttempt;
 use crate::coordination::session::Session;
 use crate::coordination::wait_queue::Position;
@@ -47,7 +47,7 @@ async fn record_start(
     let lease = session.lease;
     let mut revision = 0;
     if identified.call.is_some() {
-        let caller = noting(identified, &lease);
+        let caller = with_note(identified, &lease);
         let start = coordinator
             .rpc
             .write(&caller, TxnRequest::default())
@@ -109,7 +109,7 @@ pub(crate) async fn take(
             .map(Some)
     };
     let start = coordinator
-        .once_or(&identified, replay_start, starting)
+        .deduplicate_with(&identified, replay_start, starting)
         .await?;
     let Some(start) = start else {
         return Ok(Response::new(reply));
@@ -155,7 +155,7 @@ pub(crate) async fn take(
             biased;
             claimed = wait(coordinator, &queue, &worker, max_jobs) => claimed?,
             error = denied => return Err(error),
-            () = superseded => return Err(RpcError::SentAgain),
+            () = superseded => return Err(RpcError::SupersededByRetry),
             () = sleep(timeout) => Vec::new(),
             // The lease has ended. The next call gets a new one.
             _ = renewing.join_next() => {
@@ -168,7 +168,7 @@ pub(crate) async fn take(
         session = Session::open(coordinator, &worker.caller, worker.lease, limit).await?;
     }
     if attempt.as_ref().is_some_and(CallAttempt::is_superseded) {
-        return Err(RpcError::SentAgain);
+        return Err(RpcError::SupersededByRetry);
     }
     reply.session = session.lease;
     reply.safe_ms = millis(session.safe_for());
@@ -244,7 +244,7 @@ async fn wait(
     coordinator.make_room(&position.key, value.as_ref()).await?;
     // The lease may still have a waiter key from a call whose member stopped. This call takes the key over, in a task so that
     // the key is removed even if the call is cancelled.
-    let (line, for_task) = (coordinator.line.clone(), worker.clone());
+    let (line, for_task) = (coordinator.wait_queues.clone(), worker.clone());
     let entering = tokio::spawn(pausable(async move {
         let Worker { caller, lease, .. } = for_task;
         line.take_over([position.key.clone()].into_iter(), lease)

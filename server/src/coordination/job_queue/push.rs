@@ -9,38 +9,13 @@ use baton_recipes_core::txn;
 use super::queue::{Queue, now};
 use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
-use crate::coordination::dedup::{self, noting, part};
+use crate::coordination::dedup::{self, part, with_note};
 use crate::rpc::error::RpcError;
 
 /// The dedup note of a push is the random part of its ids, or this value if the queue was full. A draw is never 0.
 const FULL: i64 = 0;
 
-pub(crate) struct New {
-    pub content: bytes::Bytes,
-    pub priority: Option<u32>,
-    pub delay_ms: u64,
-    pub group: String,
-    pub key: String,
-} // TEMP-ALIAS
-
 impl Queue {
-    pub(crate) async fn push(
-        &self,
-        c: &Coordinator,
-        caller: &Caller,
-        jobs: Vec<New>,
-        capacity: u64,
-    ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
-        let jobs = jobs.into_iter().map(|j| pb::NewJob {
-            content: Some(pb::new_job::Content::Data(j.content)),
-            priority: j.priority,
-            delay_ms: j.delay_ms,
-            group: j.group,
-            key: j.key,
-        });
-        self.push_all(c, caller, jobs.collect(), capacity).await
-    } // TEMP-ALIAS
-
     /// Pushes the job of a PushJob request.
     pub(crate) async fn push_one(
         &self,
@@ -87,7 +62,9 @@ impl Queue {
             let capacity = if number == 0 { capacity } else { 0 };
             let caller = part(caller, number);
             let batch = self.push_batch(coordinator, &caller, &jobs, capacity);
-            let (random, response) = coordinator.once_or(&caller, dedup::txn, batch).await?;
+            let (random, response) = coordinator
+                .deduplicate_with(&caller, dedup::txn, batch)
+                .await?;
             if random == FULL {
                 return Err(RpcError::QueueFull);
             }
@@ -120,7 +97,7 @@ impl Queue {
             if !stats::has_room(len, jobs.len(), capacity) {
                 if !caller.retry_id.is_empty() {
                     // Record the rejection: a duplicate of this call may have found room on another member.
-                    rpc.write(&noting(caller, &FULL), TxnRequest::default())
+                    rpc.write(&with_note(caller, &FULL), TxnRequest::default())
                         .await?;
                 }
                 return Ok((FULL, TxnResponse::default()));
@@ -133,7 +110,7 @@ impl Queue {
             Some(job.push(&self.keys, &job_id(job, random, index), is_blocked))
         });
         let txn = txn::when(Vec::new(), pushes.collect());
-        Ok((random, rpc.write(&noting(caller, &random), txn).await?))
+        Ok((random, rpc.write(&with_note(caller, &random), txn).await?))
     }
 }
 

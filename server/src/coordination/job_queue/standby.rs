@@ -35,7 +35,7 @@ impl Queue {
     ) -> Result<Vec<ClaimedJob>, RpcError> {
         let mut previous = (None, None);
         loop {
-            let ahead = coordinator.line.ahead(waiter);
+            let ahead = coordinator.wait_queues.ahead(waiter);
             sleep(standby_interval(ahead)).await;
             let head = self.peek(coordinator, &worker.caller).await?;
             if head != (None, None) && head == previous {

@@ -46,7 +46,7 @@ impl Queue {
                 value: String::from_utf8_lossy(&pair.value).replace('\u{fffd}', "?"),
                 holds: job.is_some(),
                 job: job.unwrap_or_default().to_owned(),
-                since_ms: millis(coordinator.line.since(pair.create_revision)),
+                since_ms: millis(coordinator.wait_queues.since(pair.create_revision)),
                 ..pb::Place::default()
             }
         };

@@ -11,7 +11,7 @@ use metrics::counter;
 use tokio::sync::mpsc;
 
 use super::key_refs::Removal;
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 
 /// Maximum number of keys per log entry, which keeps applying it short.
@@ -42,7 +42,7 @@ pub async fn run(core: Core, mut removals: mpsc::UnboundedReceiver<Removal>) {
         if batch.is_empty() {
             continue;
         }
-        match core.propose(ITSELF, delete_each(&batch)).await {
+        match core.propose(INTERNAL_CALLER, delete_each(&batch)).await {
             Ok(_) => pause = RETRY.0,
             Err(ProposeError::Stopped) => return,
             Err(error) => {

@@ -10,7 +10,7 @@ use baton_recipes_core::wait_queue::keys;
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
-use crate::base::log_throttle::{TELL_AGAIN, Told};
+use crate::base::log_throttle::{LOG_THROTTLE_INTERVAL, LogThrottle};
 use crate::core::Core;
 
 /// Delay before the first check. Most waits end sooner.
@@ -19,7 +19,7 @@ const FIRST_CHECK: Duration = Duration::from_secs(2);
 /// Throttles the warnings per key, across all waiters.
 #[derive(Debug, Default)]
 pub struct ForeignKeys {
-    logged: Told<Bytes>,
+    logged: LogThrottle<Bytes>,
 }
 
 impl ForeignKeys {
@@ -28,9 +28,9 @@ impl ForeignKeys {
         let mut pause = FIRST_CHECK;
         loop {
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(TELL_AGAIN);
+            pause = (pause * 2).min(LOG_THROTTLE_INTERVAL);
             let first = first_if_foreign(&core.state().read(), directory);
-            if let Some(key) = first.filter(|key| self.logged.is_news(key.clone())) {
+            if let Some(key) = first.filter(|key| self.logged.should_log(key.clone())) {
                 let name = directory.start().strip_suffix(b"/").unwrap_or_default();
                 tracing::warn!(
                     name = %String::from_utf8_lossy(name),

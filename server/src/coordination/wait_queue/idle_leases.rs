@@ -10,7 +10,7 @@ use baton_proto::log::{EndLeases, EndedLease};
 use baton_recipes_core::wait_queue::keys::is_marker;
 use tokio::sync::mpsc;
 
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 
 /// Minimum time that a lease must be without keys.
@@ -38,7 +38,10 @@ pub async fn run(core: Core, mut finished: mpsc::UnboundedReceiver<i64>) {
             continue;
         }
         // Leases that survive are retried in the next round.
-        match core.propose(ITSELF, EndLeases { leases: ended }).await {
+        match core
+            .propose(INTERNAL_CALLER, EndLeases { leases: ended })
+            .await
+        {
             Ok(_) => {}
             Err(ProposeError::Stopped) => return,
             // Leave the leases to expire.

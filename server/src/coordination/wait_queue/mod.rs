@@ -44,7 +44,7 @@ use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 use enqueue::Enqueue;
 use foreign_keys::ForeignKeys;
@@ -60,21 +60,6 @@ pub use key_refs::{Claim, KeyRef};
 pub use position::{first_created, resumed};
 pub use semaphore::limit_of;
 pub use waiter::{WaitError, Waiter};
-
-#[allow(unused_imports)] // TEMP-ALIAS
-pub use baton_recipes_core::{
-    RESERVED,
-    txn::{delete, if_created, if_modified, op},
-    wait_queue::{
-        keys::{taken_over, waiter as key},
-        txn::{delete_if_created, found},
-    },
-};
-#[allow(unused_imports)] // TEMP-ALIAS
-pub use {
-    ChangeListener as News, KeyRef as Stay, Position as Spot, WaitError as NoPlace,
-    WaitQueues as Line, Waiter as Place,
-}; // TEMP-ALIAS // TEMP-ALIAS
 
 /// Number of keys scanned per acquisition of the state lock.
 const HISTORY_STEP: usize = 512;
@@ -237,7 +222,7 @@ impl WaitQueues {
             .map(|position| position.key.clone());
         let refs = keys.map(|key| self.refs.join(key)).collect();
         let (mut caller, entered) = oneshot::channel();
-        tokio::spawn(core_thread::patient(async move {
+        tokio::spawn(core_thread::pausable(async move {
             let waiter = enqueue.run(refs, &mut caller).await;
             // If the caller has gone, dropping the waiter deletes its keys.
             let _ = caller.send(waiter);
@@ -278,7 +263,7 @@ impl WaitQueues {
     ) -> Result<i64, ProposeError> {
         let mark = |key: &Bytes| put(&keys::taken_over(key), Bytes::new(), lease);
         let txn = when(Vec::new(), keys.map(mark).collect());
-        Ok(self.core.propose(ITSELF, txn).await?.revision)
+        Ok(self.core.propose(INTERNAL_CALLER, txn).await?.revision)
     }
 
     /// Returns a lower bound on the age of a revision.

@@ -20,8 +20,8 @@ use super::WaitQueues;
 use super::change_listener::ChangeListener;
 use super::position::queue_of;
 use super::waiter::{WaitError, Waiter};
-use crate::base::core_thread::patient;
-use crate::core::proposal::ITSELF;
+use crate::base::core_thread::pausable;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::scan;
 
 /// Parses a stored limit.
@@ -195,8 +195,8 @@ impl WaitQueues {
         if is_client {
             let core = self.core.clone();
             let put = put_again(&position.key, waiter.create_revision);
-            tokio::spawn(patient(async move {
-                if let Err(error) = core.propose(ITSELF, put).await {
+            tokio::spawn(pausable(async move {
+                if let Err(error) = core.propose(INTERNAL_CALLER, put).await {
                     tracing::debug!(%error, "the next in line for permits is not told to look");
                 }
             }));

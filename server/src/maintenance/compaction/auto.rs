@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use crate::config::AutoCompaction;
 use crate::core::Core;
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 
 /// Pause between two compactions by number of revisions.
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
@@ -35,7 +35,7 @@ pub async fn run(mode: AutoCompaction, core: Core) {
         };
         let physical = false;
         let compact = CompactionRequest { revision, physical };
-        match core.propose(ITSELF, compact).await {
+        match core.propose(INTERNAL_CALLER, compact).await {
             Ok(_) => tracing::info!(revision, "completed auto compaction"),
             Err(error) => tracing::warn!(revision, %error, "auto compaction failed"),
         }

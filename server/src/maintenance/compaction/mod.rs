@@ -32,7 +32,7 @@ pub(super) async fn run(
             core.compacted(),
             || core.room_to_apply(),
             |rows, rewritten| rewrite::remove(core, rows, rewritten),
-            |revision| rewrite::write_anew(core, compactor, admission, revision),
+            |revision| rewrite::rewrite_store(core, compactor, admission, revision),
         ),
         defrag::run(core, compactor),
         auto::run(mode, core.clone()),

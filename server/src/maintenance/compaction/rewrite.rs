@@ -27,7 +27,7 @@ const KEYS_AT_A_TIME: usize = 1000;
 
 /// Has the state store keep only what a compaction at `revision` leaves, where that is little and before anything is removed from
 /// the state. Returns the generation of the state in which nothing needs to be removed from the store any more.
-pub async fn write_anew(
+pub async fn rewrite_store(
     core: &Core,
     compactor: &Compactor,
     admission: &Admission,

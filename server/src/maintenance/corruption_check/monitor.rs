@@ -13,7 +13,7 @@ use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, ask_all};
 use crate::base::feature_level;
 use crate::config::DataChecks;
 use crate::core::Core;
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 
 /// Interval between comparisons of the running hashes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -168,7 +168,7 @@ async fn collect_digests(
     restart_hash: bool,
 ) -> Option<(Responses, Duration)> {
     let compare = Some(CompareState { restart_hash });
-    core.propose(ITSELF, BeginStateHash { compare })
+    core.propose(INTERNAL_CALLER, BeginStateHash { compare })
         .await
         .ok()?;
     let (index, started) = (core.shared.digests.latest_index(), Instant::now());

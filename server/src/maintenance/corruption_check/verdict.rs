@@ -9,7 +9,7 @@ use baton_proto::log::DataDiffers;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
-use crate::core::proposal::ITSELF;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 
 /// Revisions to skip beyond a diverged member's lead. The lead can grow by one per log entry until the alarm is applied, which
@@ -157,7 +157,7 @@ pub(super) async fn evict(core: &Core, member_id: u64, lead: u64) {
             member_id,
             bump_revision_by,
         };
-        core.propose(ITSELF, found)
+        core.propose(INTERNAL_CALLER, found)
     };
     let mut raised = propose(lead + BUMP_MARGIN).await;
     if matches!(raised, Err(ProposeError::MembersTooOld)) {
@@ -198,7 +198,7 @@ async fn set_cluster_alarm(core: &Core, action: AlarmAction) {
         member_id: WHOLE_CLUSTER,
         alarm: AlarmType::Corrupt.into(),
     };
-    if let Err(error) = core.propose(ITSELF, alarm).await {
+    if let Err(error) = core.propose(INTERNAL_CALLER, alarm).await {
         tracing::warn!(%error, ?action, "cannot change the CORRUPT alarm");
     }
 }

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_state_machine::{State, Table, ValuesKept};
+use baton_state_machine::{State, Table, ValueCacheLimits};
 use tokio::runtime::Handle;
 
 use crate::api::http::Handler;
@@ -287,7 +287,7 @@ pub async fn start(
         .await
         .map_err(BootError::Start)?;
     // A member only starts with a state that is complete, or that its log completes.
-    if let Err(error) = data_dir.forget_state_set_aside() {
+    if let Err(error) = data_dir.remove_quarantined_state() {
         tracing::warn!(%error, "cannot remove the damaged state");
     }
     let data_dir = Arc::new(data_dir);
@@ -398,7 +398,7 @@ type Opened = (FjallStore, Option<io::Result<State>>);
 #[allow(clippy::disallowed_methods, reason = "reading blocks")]
 fn read_state(
     data_dir: PathBuf,
-    values: ValuesKept,
+    values: ValueCacheLimits,
     background: &Handle,
 ) -> tokio::task::JoinHandle<Result<Opened, StateError>> {
     let runtime = background.clone();
@@ -423,7 +423,7 @@ fn usable(
         }
         Err(error @ StateError::Damaged { .. }) => {
             tracing::warn!(%error, "the applied state is damaged; rebuilding it");
-            data_dir.set_state_aside().map_err(BootError::Start)?;
+            data_dir.quarantine_state().map_err(BootError::Start)?;
             let store = data_dir.open_state().map_err(BootError::State)?;
             Ok((store, None))
         }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use baton_state_machine::ValuesKept;
+use baton_state_machine::ValueCacheLimits;
 use futures_util::FutureExt;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -159,7 +159,7 @@ pub fn options(config: &Config, id: u64, members: u64, seed: u64) -> NodeOptions
         name: format!("m{id}"),
         client_urls: vec![url(id)],
         // Little is written, and some of it has to be read back.
-        values: ValuesKept {
+        values: ValueCacheLimits {
             long_bytes: 2 << 10,
             short: 0,
         },

@@ -1,9 +1,9 @@
 //! Tests of the state machine, rule by rule and against a reference model.
 
 mod alarms;
-mod answers;
 mod auth;
 mod compaction;
+mod dedup;
 mod guards;
 mod hash;
 mod holds;

@@ -15,7 +15,7 @@ use baton_proto::log::{
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{
     Applied, ApplyError, Archive, CompactCursor, Event, EventKind, HashKv, KeyRange, Loading,
-    PastEvent, Rev, RowChange, State, Table, ValuesKept, rows_before,
+    PastEvent, Rev, RowChange, State, Table, ValueCacheLimits, rows_before,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -93,7 +93,7 @@ pub struct World {
     pub time: u64,
     /// Feature level of the commands.
     pub level: u32,
-    pub values: ValuesKept,
+    pub values: ValueCacheLimits,
 }
 
 impl World {
@@ -103,7 +103,7 @@ impl World {
 
     /// With few values in memory.
     pub fn frugal() -> Self {
-        let values = ValuesKept {
+        let values = ValueCacheLimits {
             long_bytes: 8,
             short: 1,
         };

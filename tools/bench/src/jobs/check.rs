@@ -59,7 +59,7 @@ fn once(job: PlannedJob, result: &KeyValue) -> Result<i64> {
 
 /// Checks that no job, claim or waiter key remains in the queue.
 pub async fn nothing_is_left(client: &Client, queue: &str) -> Result<()> {
-    let all = Get::prefix(format!("baton.recipes/queue/{queue}/"));
+    let all = Get::prefix(format!("{}{queue}/", baton_recipes_core::job_queue::PREFIX));
     let started = Instant::now();
     loop {
         let left = client.get(all.clone().limit(10).keys_only()).await?;

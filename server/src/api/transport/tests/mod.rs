@@ -17,7 +17,7 @@ use tonic_health::pb::health_client::HealthClient;
 use super::*;
 use crate::api::grpc::Routes;
 use crate::api::http::{Http, Probe};
-use crate::base::ack_timeout::Silence;
+use crate::base::ack_timeout::ConnectionAckTimeout;
 use crate::config::Url;
 use crate::telemetry::metrics::{Facts, Metrics};
 
@@ -85,7 +85,7 @@ fn opened<S>(stream: S) -> Opened<S> {
         stream,
         is_encrypted: false,
         certificate: None,
-        silence: Silence::default(),
+        silence: ConnectionAckTimeout::default(),
     }
 }
 

@@ -534,7 +534,7 @@ mod tests {
         let threads = Threads::start(1).unwrap();
         let runtime = threads.runtimes().next();
         let paused = core_thread::pause_readers().await;
-        let reader = runtime.spawn(core_thread::patient(async {}));
+        let reader = runtime.spawn(core_thread::pausable(async {}));
         core_thread::drain().await;
         assert!(!reader.is_finished());
         drop(paused);

@@ -144,7 +144,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{Loading, ValuesKept};
+    use crate::{Loading, ValueCacheLimits};
 
     fn command(op: Op) -> Command {
         Command {
@@ -242,7 +242,7 @@ mod tests {
 
     #[test]
     fn a_value_that_has_to_be_read_counts_many_times() {
-        let nothing = ValuesKept {
+        let nothing = ValueCacheLimits {
             long_bytes: 0,
             short: 0,
         };

@@ -16,7 +16,7 @@ use crate::directories::Listing;
 use crate::entry::KeyEntry;
 use crate::index::{Index, Size};
 use crate::sorted::Sorted;
-use crate::values::{Values, ValuesKept};
+use crate::values::{ValueCacheLimits, Values};
 
 /// As many as a processor fetches at a time, and some more.
 const FETCHED: usize = 32;
@@ -35,7 +35,7 @@ pub(crate) struct IndexBuilder {
 }
 
 impl IndexBuilder {
-    pub fn keeping(values: ValuesKept) -> Self {
+    pub fn keeping(values: ValueCacheLimits) -> Self {
         Self {
             values: Values::new(values),
             ..Self::default()

@@ -29,5 +29,3 @@ impl Arena {
         self.piece.split().freeze()
     }
 }
-
-pub use Arena as Copies; // TEMP-ALIAS

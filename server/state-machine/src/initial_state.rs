@@ -79,5 +79,3 @@ impl InitialState {
         all
     }
 }
-
-pub use InitialState as Beginning; // TEMP-ALIAS
