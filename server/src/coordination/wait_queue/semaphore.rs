@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use baton_proto::etcdserverpb::Compare;
 use baton_recipes_core::wait_queue::Position;
@@ -54,22 +55,27 @@ fn fits(
     ))
 }
 
-/// This member's calls that wait for permits, by queue and create revision.
+/// Queue, create revision and call number. A resumed call shares the first two with the call that it replaces.
+type Entry = (Bytes, i64, u64);
+
+/// This member's calls that wait for permits.
 #[derive(Debug, Default)]
 pub(super) struct Turnstiles {
-    waiting: Mutex<BTreeMap<(Bytes, i64), Arc<Notify>>>,
+    waiting: Mutex<BTreeMap<Entry, Arc<Notify>>>,
+    calls: AtomicU64,
 }
 
 /// A call's entry in [`Turnstiles`]. Dropping it wakes the next call.
 struct Turnstile<'a> {
     turnstiles: &'a Turnstiles,
-    entry: (Bytes, i64),
+    entry: Entry,
     woken: Arc<Notify>,
 }
 
 impl Turnstiles {
     fn wait(&self, position: &Position, create_revision: i64) -> Turnstile<'_> {
-        let entry = (position.queue.0.clone(), create_revision);
+        let call = self.calls.fetch_add(1, Ordering::Relaxed);
+        let entry = (position.queue.0.clone(), create_revision, call);
         let woken = Arc::new(Notify::new());
         self.waiting
             .lock()
@@ -86,7 +92,8 @@ impl Turnstile<'_> {
     /// Resolves when no older call of this member waits in the same queue.
     async fn first(&self, waiter: &Waiter) {
         loop {
-            let before = (self.entry.0.clone(), i64::MIN)..self.entry.clone();
+            let (queue, create_revision, _) = &self.entry;
+            let before = (queue.clone(), i64::MIN, 0)..(queue.clone(), *create_revision, 0);
             if self
                 .turnstiles
                 .waiting
@@ -107,9 +114,14 @@ impl Drop for Turnstile<'_> {
     fn drop(&mut self) {
         let mut waiting = self.turnstiles.waiting.lock();
         waiting.remove(&self.entry);
-        let behind = self.entry.clone()..=(self.entry.0.clone(), i64::MAX);
-        if let Some((_, next)) = waiting.range(behind).next() {
-            next.notify_one();
+        let (queue, create_revision, _) = &self.entry;
+        let behind = (queue.clone(), *create_revision, 0)..=(queue.clone(), i64::MAX, u64::MAX);
+        let mut next = None;
+        for ((_, revision, _), woken) in waiting.range(behind) {
+            if next.get_or_insert(revision) != &revision {
+                break;
+            }
+            woken.notify_one();
         }
     }
 }
@@ -201,5 +213,26 @@ impl WaitQueues {
                 }
             }));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn a_resumed_call_is_woken_after_the_call_it_replaced_has_ended() {
+        let turnstiles = Turnstiles::default();
+        let position = Position::exclusive(b"s", 1);
+        let older = turnstiles.wait(&position, 5);
+        let replaced = turnstiles.wait(&position, 6);
+        let resumed = turnstiles.wait(&position, 6);
+        drop(replaced);
+        // Discard the wake-up that the replaced call may have caused.
+        resumed.woken.notified().now_or_never();
+        drop(older);
+        assert!(resumed.woken.notified().now_or_never().is_some());
     }
 }
