@@ -36,4 +36,7 @@ extract_release() {
     git archive "$release" | tar -x -C "$release_tree" || return
     # The release shares the target directory with the current crates, and their names. Cargo tells them apart by version.
     sed -i 's/"0\.1\.0"/"0.0.0"/' "$release_tree/Cargo.toml"
+    # With the same features as the current tree (see server/Cargo.toml), the release reuses its compiled dependencies.
+    sed -i '/^\[dependencies\]/a byteorder = "1"\nfutures-channel = { version = "0.3", features = ["sink"] }' \
+        "$release_tree/server/Cargo.toml" "$release_tree/features/Cargo.toml"
 }
