@@ -7,7 +7,7 @@ pub mod base;
 pub mod config;
 pub mod coordination;
 pub mod core;
-pub mod maintenance;
+mod maintenance;
 pub mod node;
 pub mod peer;
 pub mod raft;

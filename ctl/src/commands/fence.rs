@@ -10,9 +10,7 @@ use pb::response_op::Response;
 use crate::context::Context;
 use crate::error::{Failure, LOST, Result};
 use crate::go;
-
-/// Environment variable with the keys of a multi-lock's other locks, one per line.
-pub const OTHER_KEYS: &str = "BATON_OTHER_LOCK_KEYS";
+use crate::supervise::OTHER_KEYS;
 
 /// Makes a write conditional on a fencing token.
 #[derive(Args, Debug)]

@@ -11,7 +11,6 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_recipes::{LockInfo, Token, Waiter};
 use clap::{Args, Subcommand};
 
-use super::fence::OTHER_KEYS;
 use super::hold::{Holding, Options, Words, who};
 use super::stray::{self, name_of};
 use super::text;
@@ -20,6 +19,7 @@ use crate::error::{Failure, Result};
 use crate::help::is_typo;
 use crate::output::{self, Column, complain, json_line, table_or_columns, word};
 use crate::signals::Signals;
+use crate::supervise::OTHER_KEYS;
 use crate::supervisor::HoldKind;
 
 /// Run a command while holding a lock

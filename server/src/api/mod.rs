@@ -4,5 +4,5 @@ pub mod gateway;
 pub mod grpc;
 pub mod http;
 pub mod transport;
-pub mod ui;
+pub(crate) mod ui;
 pub mod v2;

@@ -1,7 +1,7 @@
 //! Applies committed Raft entries to the state machine and notifies the parts that wait for their effects.
 
-pub mod apply_loop;
-pub mod apply_thread;
-pub mod delete_notify;
+pub(crate) mod apply_loop;
+pub(crate) mod apply_thread;
+pub(crate) mod delete_notify;
 pub mod lessor;
-pub mod pending_proposals;
+pub(crate) mod pending_proposals;

@@ -1,13 +1,13 @@
 //! [`Core`], the handle through which services propose, read and query the cluster. Each group of operations has its own file.
 
-pub mod admission;
+pub(crate) mod admission;
 mod leadership;
 mod members;
 pub mod proposal;
 mod propose;
 mod read_barrier;
-pub mod read_index;
-pub mod scan;
+pub(crate) mod read_index;
+pub(crate) mod scan;
 mod status;
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! Background jobs: compaction and divergence detection.
 
-pub mod compaction;
-pub mod corruption_check;
+pub(crate) mod compaction;
+pub(crate) mod corruption_check;
 
 use crate::config::{AutoCompaction, DataChecks};
 use crate::core::Core;

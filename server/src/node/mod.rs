@@ -3,9 +3,9 @@
 //! Raft, the apply loop, peer traffic and the lessor's timer run on the core runtime, where the node is started. Only the WAL
 //! writer, the state flusher and the application of heavy entries use other threads, and not even those in simulation.
 
-pub mod boot;
+pub(crate) mod boot;
 mod leadership;
-pub mod peer_handler;
+pub(crate) mod peer_handler;
 pub mod process;
 pub(crate) mod recovery;
 #[cfg(tokio_unstable)]

@@ -1,13 +1,13 @@
 //! The steps that all client calls share: admission, validation, proposing, response headers and the error table.
 
-pub mod error;
-pub mod header;
+pub(crate) mod error;
+pub(crate) mod header;
 mod lease;
 mod limits;
-pub mod metadata;
-pub mod receipt;
-pub mod validate;
-pub mod write;
+pub(crate) mod metadata;
+pub(crate) mod receipt;
+pub(crate) mod validate;
+pub(crate) mod write;
 
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 //! The [`wal`] holds Raft votes and entries. It is synced before anything is acknowledged and cannot be rebuilt. The [`StateStore`]
 //! holds the applied state. It is written after the response and can always be rebuilt from the WAL or from a peer.
 
-pub mod backup;
+pub(crate) mod backup;
 pub mod compactor;
 mod data_dir;
 mod disk;
@@ -14,10 +14,10 @@ mod inspect;
 mod mem_store;
 mod meta;
 mod real_disk;
-pub mod restore;
-pub mod salvage;
+pub(crate) mod restore;
+pub(crate) mod salvage;
 mod sim_disk;
-pub mod state_digest;
+pub(crate) mod state_digest;
 pub mod state_hash;
 mod state_store;
 pub mod wal;

@@ -1,4 +1,4 @@
 //! Metrics and the server log, with etcd's names and formats.
 
-pub mod logging;
+pub(crate) mod logging;
 pub mod metrics;

@@ -11,11 +11,11 @@
 //! The [`ring`] caches recent revisions, [`history`] looks up older ones, the [`hub`] matches changes to watchers, and a [`cursor`]
 //! tracks what a watcher has been sent. Watchers have no event buffers: a slow watcher is just a cursor that lags.
 
-pub mod cursor;
-pub mod history;
-pub mod hub;
+pub(crate) mod cursor;
+pub(crate) mod history;
+pub(crate) mod hub;
 pub(crate) mod ranges;
-pub mod ring;
+pub(crate) mod ring;
 
 pub use cursor::{Batch, Cursor, Read, Source};
 pub use history::{History, HistoryView};

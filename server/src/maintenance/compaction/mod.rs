@@ -10,9 +10,9 @@
 //!
 //! Only the first two steps are replicated. Each member runs the others at its own pace.
 
-pub mod auto;
-pub mod defrag;
-pub mod rewrite;
+pub(crate) mod auto;
+pub(crate) mod defrag;
+pub(crate) mod rewrite;
 
 use crate::config::AutoCompaction;
 use crate::core::Core;
