@@ -43,81 +43,81 @@ use crate::storage::{
 };
 use crate::watch::{History, WatchHub};
 
-/// What an entry holds.
+/// The payload of a Raft log entry.
 #[allow(clippy::large_enum_variant, reason = "nearly all hold a command")]
 pub enum Payload {
-    /// Opens a term.
+    /// The no-op entry that a new leader appends at the start of its term.
     Blank,
-    /// A change.
+    /// A state machine command.
     Command(Command),
-    /// A new membership.
+    /// A membership change.
     Membership(log::Membership),
 }
 
-/// Takes the effects of a batch.
+/// Callback that receives the effects of a batch.
 pub type OnEffects = Box<dyn Fn(&[Effect]) + Send + Sync>;
 
 /// A committed entry.
 pub struct Entry {
-    /// Its place in the log.
+    /// Term and index.
     pub id: log::LogId,
-    /// What it holds.
+    /// The entry's payload.
     pub payload: Payload,
 }
 
-/// The one writer of the state.
+/// The only writer of the state machine.
 pub struct ApplyLoop {
-    /// This member.
+    /// ID of the local member.
     pub member_id: u64,
-    /// The state. Written here only.
+    /// The state machine. Only the apply loop writes to it.
     pub state: Arc<RwLock<State>>,
     /// The part of the state that renewals read.
     pub lease_view: Arc<LeaseView>,
-    /// Recent events, and values that are not in memory.
+    /// Recent events, and access to values that are not cached in memory.
     pub history: Arc<History>,
-    /// Where watchers are told.
+    /// Publishes events to watchers.
     pub hub: Arc<WatchHub>,
-    /// Who waits in line.
+    /// Wakes waiters when keys are deleted.
     pub wakes: Arc<DeleteNotifier>,
-    /// Where effects go.
+    /// Receives the effects of each batch.
     pub effects: OnEffects,
-    /// Who waits for outcomes.
+    /// Local proposals that await their outcome.
     pub waiters: Arc<PendingProposals>,
-    /// Where rows go.
+    /// Writes changed rows to the state store.
     pub flusher: Flusher,
-    /// Where they end up.
+    /// The state store.
     pub store: Arc<dyn StateStore>,
-    /// What the state hashes to after each entry.
+    /// The state hash after each entry.
     pub hashes: Arc<StateHashes>,
     /// Digests of the whole store, for full comparisons.
     pub digests: Arc<StateDigests>,
-    /// Where a state that a snapshot contradicts is saved. `None` in simulation.
+    /// Directory for saving a local state that contradicts an incoming snapshot. `None` in simulation.
     pub salvage_dir: Option<PathBuf>,
     /// Becomes true when an entry declares that this member has diverged.
     pub diverged: watch::Sender<bool>,
-    /// The last applied entry, told after each batch.
+    /// The last applied entry, updated after each batch.
     pub applied: watch::Sender<Option<log::LogId>>,
     /// The membership as of the last applied entry.
     pub membership: Arc<Mutex<log::StoredMembership>>,
-    /// How long entries take.
+    /// Apply latency metrics.
     pub times: ApplyTimes,
-    /// The values that are kept in memory.
+    /// Limits of the in-memory value cache.
     pub values: ValueCacheLimits,
-    /// Where entries are applied that take long; in simulation there is none.
+    /// Thread for applying heavy batches. `None` in simulation.
     pub thread: Option<ApplyThread>,
 }
 
 /// A batch that takes longer to apply than this counts as slow.
 const SLOW: Duration = Duration::from_millis(100);
-/// A batch that visits as many keys is never applied on the core thread: some milliseconds' work.
+/// A batch that visits at least this many keys (a few milliseconds of work) is never applied on the core thread.
 const KEYS_MANY: usize = 4096;
-/// So many entries are worth another thread's wake-up.
+/// Minimum batch size that justifies waking the apply thread.
 const ENTRIES_MANY: usize = 64;
 /// Retry interval of readers while a Raft snapshot replaces the state.
 pub(crate) const REPLACING_PAUSE: Duration = Duration::from_millis(20);
 
-/// How long entries took to apply, by operation and outcome. What a member does on its own account (the
-/// end of leases, its name) is not among etcd's operations and not measured, nor are the rare changes of users and roles.
+/// Apply latency histograms, by operation and outcome. Internal operations that etcd does not report (lease expiry, publishing a
+/// member's name) are not measured, nor are the rare changes to users and roles.
 pub struct ApplyTimes {
     puts: [Histogram; 2],
     deletes: [Histogram; 2],
@@ -131,7 +131,7 @@ pub struct ApplyTimes {
 }
 
 impl ApplyTimes {
-    /// Of the recorder that is installed.
+    /// Registers the histograms with the installed metrics recorder.
     pub fn new() -> Self {
         let of = |op: &'static str| {
             ["false", "true"].map(|success| {
@@ -153,7 +153,7 @@ impl ApplyTimes {
         }
     }
 
-    /// Has entries logged that take longer than `slow`.
+    /// Logs a warning for each entry that takes longer than `slow` to apply.
     #[must_use]
     pub fn warn_above(self, slow: Duration) -> Self {
         Self { slow, ..self }
@@ -189,11 +189,11 @@ impl Default for ApplyTimes {
 }
 
 impl ApplyLoop {
-    /// Applies a batch of consecutive entries: here, or on another thread where that takes long.
+    /// Applies a batch of consecutive entries. A heavy batch is offloaded to another thread.
     ///
     /// # Errors
-    /// If the other thread ended, or something came out of its order. This member must apply nothing more then: it would
-    /// differ from the others, and spread that.
+    /// The other thread has exited, or an entry or revision is out of order. The member must then stop applying entries, or it
+    /// would diverge and spread the damage.
     pub async fn apply(self: &Arc<Self>, entries: Vec<Entry>) -> io::Result<()> {
         self.check_order(&entries)?;
         let are_many = entries.len() >= ENTRIES_MANY;
@@ -203,7 +203,7 @@ impl ApplyLoop {
                 let locked = core_thread::pause_this_thread();
                 let brief = thread.run(move || this.apply_if_brief(entries)).await;
                 drop(locked);
-                // Whoever waited for the state has it before the next batch does.
+                // Let tasks that waited for the state's lock acquire it before the next batch does.
                 tokio::task::yield_now().await;
                 brief?
             }
@@ -320,7 +320,7 @@ impl ApplyLoop {
             self.wakes.deleted(&events);
         }
         point(Point::ApplyBeforeAnswer);
-        // Whoever sees `applied` relies on it that everyone up to there was answered.
+        // Respond first: observers of `applied` assume that all proposals up to that entry have their outcome.
         for (id, outcome) in answers {
             self.waiters.answer(id, outcome);
         }
@@ -404,11 +404,11 @@ impl ApplyLoop {
         }
     }
 
-    /// Does whatever takes longer the larger a snapshot is, beside the state in use: consensus neither votes nor takes entries
-    /// while a snapshot is being installed.
+    /// Loads a snapshot into a staged state and store, leaving the live state untouched. All work that grows with the snapshot's
+    /// size belongs here, because Raft neither votes nor accepts entries during [`install`](Self::install).
     ///
     /// # Errors
-    /// If its rows make no state, or cannot be stored.
+    /// The rows do not form a valid state, or cannot be stored.
     pub async fn prepare(&self, last: log::LogId, rows: AllRows) -> io::Result<Prepared> {
         self.save_if_contradicted(last, &rows).await?;
         let (store, values) = (Arc::clone(&self.store), self.values);
@@ -443,10 +443,10 @@ impl ApplyLoop {
         self.flusher.run(save).await?
     }
 
-    /// Takes over a snapshot: the state, the store and every position become the snapshot's.
+    /// Installs a prepared snapshot, replacing the state, the state store and the applied position.
     ///
     /// # Errors
-    /// If it is older than what was applied, or the store cannot be replaced.
+    /// The snapshot is older than the last applied entry, or the store cannot be replaced.
     pub async fn install(&self, last: log::LogId, mut prepared: Prepared) -> io::Result<()> {
         let applied = *self.applied.borrow();
         if applied.is_some_and(|applied| last.index < applied.index) {
@@ -478,8 +478,8 @@ impl ApplyLoop {
         let compacted = Effect::Compacted {
             revision: compact_revision,
         };
-        // Some may have been ended by entries that the snapshot stands for. As with those, who may not read any more is told
-        // nothing that follows.
+        // The entries that the snapshot covers may have invalidated tokens. As with applied entries, the effects go first, so
+        // that a watcher that lost a permission gets no later event.
         (self.effects)(&[
             compacted,
             Effect::MembersChanged,
@@ -530,7 +530,7 @@ pub(crate) async fn state_view(
 /// A Raft snapshot that is loaded and ready to install.
 pub struct Prepared {
     flusher: Flusher,
-    /// `None` once it was.
+    /// `None` once the snapshot is installed.
     parts: Option<Parts>,
 }
 
@@ -538,7 +538,7 @@ struct Parts {
     state: State,
     membership: log::StoredMembership,
     hash: Option<log::StoredStateHash>,
-    /// The rows, in the state store.
+    /// The rows, staged in the state store.
     content: Replacement,
     rows: AllRows,
 }
@@ -551,7 +551,7 @@ impl Drop for Prepared {
     }
 }
 
-/// The state that the rows of a snapshot make, the membership among them, and the state's hash if it has one.
+/// Builds the state, the membership and the state hash (if present) from the rows of a snapshot.
 fn load(
     rows: &AllRows,
     last: log::LogId,
@@ -570,7 +570,7 @@ fn load(
     Ok((state, membership, hash))
 }
 
-/// The revision of the changes that an entry made, which must be the one after `revision`.
+/// Returns the revision of an entry's changes, after checking that it directly follows `revision`.
 fn next_revision(revision: i64, id: log::LogId, changes: &RevisionEvents) -> io::Result<i64> {
     let made = changes.revision;
     if changes.follows(revision) {
@@ -635,7 +635,7 @@ mod tests {
         }))
     }
 
-    /// Over `state`, and what the flusher has to do.
+    /// Returns an apply loop over `state`, and the flusher's work queue.
     fn applying(state: State) -> (Arc<ApplyLoop>, Work) {
         let revision = state.revision();
         let store = Arc::new(MemStore::new());
@@ -766,7 +766,7 @@ mod tests {
         assert!(refused.is_err());
     }
 
-    /// Or they would be told of keys that the roles of that snapshot don't let them read.
+    /// Otherwise watchers would receive events for keys that the snapshot's roles do not let them read.
     #[tokio::test]
     async fn watchers_hear_of_a_snapshot_after_those_who_know_users() {
         let rows = State::new().apply(1, &put(0), None).rows.into_iter();
@@ -801,7 +801,7 @@ mod tests {
             ..PutRequest::default()
         };
         drop(state.apply(1, &command(Op::Put(put)), None));
-        // The state has it, too.
+        // The state shares this key's buffer.
         let lease = state.lease(7).expect("granted above");
         let key = lease.keys.first().expect("attached above").clone();
         let (apply_loop, work) = applying(state);

@@ -8,22 +8,22 @@ use std::sync::mpsc::{self, Sender};
 
 use crate::storage::flusher::answered;
 
-/// Serving clients takes four times as long as applying what they ask for. With fewer threads, this one would only take turns
-/// with them.
+/// Minimum number of client threads for offloading large batches. Serving a request costs four times as much as applying it, so
+/// with fewer client threads the apply thread would only compete with them for CPU.
 const CLIENT_THREADS_MIN: usize = 4;
 
-/// Ends when it is dropped.
+/// Handle to the apply thread. Dropping it stops the thread.
 pub struct ApplyThread {
     work: Sender<Box<dyn FnOnce() + Send>>,
     helps: bool,
 }
 
 impl ApplyThread {
-    /// One beside so many threads for clients.
+    /// Spawns the thread for a server with `client_threads` client threads.
     ///
     /// # Errors
-    /// The system refuses a thread.
-    #[allow(clippy::disallowed_methods)] // In simulation there is none.
+    /// The OS cannot spawn a thread.
+    #[allow(clippy::disallowed_methods)] // Not used in simulation.
     pub fn beside(client_threads: usize) -> io::Result<Self> {
         let (work, queue) = mpsc::channel::<Box<dyn FnOnce() + Send>>();
         std::thread::Builder::new()
@@ -35,15 +35,15 @@ impl ApplyThread {
         })
     }
 
-    /// Whether it is worthwhile to apply many entries there that take no time each.
+    /// Returns whether large batches of cheap entries are worth offloading to this thread.
     pub fn helps(&self) -> bool {
         self.helps
     }
 
-    /// Does `work` there.
+    /// Runs `work` on the apply thread and returns its result.
     ///
     /// # Errors
-    /// If earlier work, or this, made it panic.
+    /// The thread panicked in this or earlier work.
     pub async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -12,23 +12,23 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// Everyone who waits on this member.
+/// Registry of the local waiters for key deletions.
 #[derive(Debug, Default)]
 pub struct DeleteNotifier {
     ids: AtomicU64,
-    /// By key and by a number of their own.
+    /// Indexed by key and registration ID.
     waiting: Mutex<BTreeMap<(Bytes, u64), Arc<Signal>>>,
 }
 
 #[derive(Debug, Default)]
 struct Signal {
-    /// The revision of the deletion, 0 where it is not known.
+    /// Revision of the deletion, or 0 if unknown.
     revision: AtomicI64,
     notify: Notify,
 }
 
 impl DeleteNotifier {
-    /// Tells those who wait for a deletion among `revisions`, which the state shows already.
+    /// Wakes the waiters of the keys deleted in `revisions`. The deletions must already be visible in the state.
     pub fn deleted(&self, revisions: &[Arc<RevisionEvents>]) {
         let waiting = self.waiting.lock();
         if waiting.is_empty() {
@@ -46,14 +46,14 @@ impl DeleteNotifier {
         }
     }
 
-    /// Tells everyone to look again: the state was replaced.
+    /// Wakes all waiters, after a snapshot has replaced the state.
     pub fn all(&self) {
         for signal in self.waiting.lock().values() {
             signal.notify.notify_one();
         }
     }
 
-    /// Waits for the deletion of any of `keys`. Call it under the state's read lock.
+    /// Registers a waiter for the deletion of any of `keys`. Call it under the state's read lock.
     pub fn register(self: &Arc<Self>, keys: impl Into<Vec<Bytes>>) -> Registered {
         let keys = keys.into();
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
@@ -72,7 +72,7 @@ impl DeleteNotifier {
     }
 }
 
-/// One who waits. Dropped, it waits no more.
+/// A waiter's registration. Dropping it unregisters the waiter.
 #[derive(Debug)]
 pub struct Registered {
     wakes: Arc<DeleteNotifier>,
@@ -82,8 +82,8 @@ pub struct Registered {
 }
 
 impl Registered {
-    /// Returns once one of the keys was deleted or the state was replaced since the registration. Gives
-    /// the revision of the last deletion told of, where there was one. Safe to drop half-way.
+    /// Waits until one of the keys is deleted or the state is replaced, counting from the registration. Returns the revision of
+    /// the last notified deletion, if any. Cancel safe.
     pub async fn woken(&self) -> Option<i64> {
         self.signal.notify.notified().await;
         match self.signal.revision.load(Ordering::Relaxed) {

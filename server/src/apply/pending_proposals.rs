@@ -7,28 +7,28 @@ use baton_state_machine::{Applied, ApplyError, Response};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// A command that was applied.
+/// The result of a successfully applied command.
 #[derive(Debug)]
 pub struct Committed<T = Response> {
-    /// What the state machine answered.
+    /// The state machine's response.
     pub response: T,
-    /// Revision of the store after it.
+    /// Store revision after the command.
     pub revision: i64,
 }
 
-/// What became of a command.
+/// The outcome of a proposal.
 #[derive(Debug)]
 pub enum Outcome {
-    /// It was applied, or refused when it was.
+    /// The command was applied, or the state machine rejected it.
     Applied(Result<Committed, ApplyError>),
-    /// It can never take effect: it never entered the log, or lost its place in it for good.
+    /// The command can never take effect: it was never appended to the log, or its entry can no longer be committed.
     NotProposed,
-    /// It may be part of a snapshot that was installed in place of the log.
+    /// The command may or may not have taken effect, for example as part of an installed snapshot.
     Unknown,
 }
 
 impl Outcome {
-    /// The part of `applied` a proposer is told.
+    /// Takes the proposer's result out of `applied`.
     pub fn of(applied: &mut Applied) -> Self {
         let response = std::mem::replace(&mut applied.outcome, Ok(Response::Done));
         let revision = applied.revision;
@@ -41,26 +41,25 @@ struct Pending {
     tx: oneshot::Sender<Outcome>,
 }
 
-/// Waiting proposers by request id.
+/// Pending proposals by request ID.
 ///
-/// Each is bound to the term its command was proposed in: a leader takes a command only while it leads
-/// that term. Once an entry of a later term is committed, no entry of the earlier term can be committed
-/// any more behind it (Raft's log terms never go back), so a waiter of an earlier term that has not been
-/// answered by then never will be, and its command may safely be proposed anew.
+/// Each proposal is bound to a term, and a leader accepts the command only in that term. Terms never decrease along the Raft log,
+/// so once an entry of a later term is committed, no entry of the earlier term can follow it. A proposal of an earlier term that
+/// has no outcome by then will never be applied, and is safe to retry.
 pub struct PendingProposals {
     next_id: AtomicU64,
     waiting: Mutex<BTreeMap<u64, Pending>>,
     proposers: AtomicUsize,
 }
 
-/// Somebody with a command to propose, as often as it takes.
+/// RAII guard for one proposal, across all of its retries.
 pub struct Proposer<'a> {
     waiters: &'a PendingProposals,
     id: u64,
 }
 
 impl Proposer<'_> {
-    /// The id of its command.
+    /// Returns the command's request ID.
     pub fn id(&self) -> u64 {
         self.id
     }
@@ -74,8 +73,8 @@ impl Drop for Proposer<'_> {
 }
 
 impl PendingProposals {
-    /// `first_id` differs for every start of a member, so that a command of an earlier start, applied
-    /// late, is not taken for one of this start.
+    /// Creates an empty registry. `first_id` must differ on every restart, so that a command from an earlier run that is applied
+    /// late is not mistaken for one of this run.
     pub fn new(first_id: u64) -> Self {
         Self {
             next_id: AtomicU64::new(first_id),
@@ -84,12 +83,12 @@ impl PendingProposals {
         }
     }
 
-    /// An id no other command of this member has.
+    /// Allocates a request ID that is unique on this member.
     pub fn next_id(&self) -> u64 {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Begins a proposal; its command gets an id of its own.
+    /// Starts a proposal with a new request ID.
     pub fn enter(&self) -> Proposer<'_> {
         self.proposers.fetch_add(1, Ordering::Relaxed);
         Proposer {
@@ -98,24 +97,24 @@ impl PendingProposals {
         }
     }
 
-    /// Waits for the command `id`, which is about to be proposed in `term`.
+    /// Registers a waiter for the command `id`, which is about to be proposed in `term`.
     pub fn wait(&self, id: u64, term: u64) -> oneshot::Receiver<Outcome> {
         let (tx, rx) = oneshot::channel();
         self.waiting.lock().insert(id, Pending { term, tx });
         rx
     }
 
-    /// Whether anybody waits for the command `id`.
+    /// Returns whether the command `id` has a waiter.
     pub fn is_waiting(&self, id: u64) -> bool {
         self.waiting.lock().contains_key(&id)
     }
 
-    /// Nobody waits for `id` any more.
+    /// Removes the waiter for the command `id`.
     pub fn forget(&self, id: u64) {
         self.waiting.lock().remove(&id);
     }
 
-    /// Tells whoever waits for `id`.
+    /// Sends `outcome` to the waiter for the command `id`, if there is one.
     pub fn answer(&self, id: u64, outcome: Outcome) {
         let waiter = self.waiting.lock().remove(&id);
         if let Some(waiter) = waiter {
@@ -123,8 +122,8 @@ impl PendingProposals {
         }
     }
 
-    /// The command `id`, proposed in `term`, did not enter the log. Such news may come late: a later
-    /// attempt, in another term, goes on waiting.
+    /// Reports that the command `id`, proposed in `term`, was not appended to the log. The report may arrive late, so it does not
+    /// affect a retry in another term.
     pub fn refused(&self, id: u64, term: u64) {
         let mut waiting = self.waiting.lock();
         if waiting.get(&id).is_some_and(|waiter| waiter.term == term)
@@ -135,22 +134,22 @@ impl PendingProposals {
         }
     }
 
-    /// An entry of `term` was applied, and everything before it.
+    /// Fails the proposals of terms before `term` with [`Outcome::NotProposed`]. Call it once an entry of `term` is applied.
     pub fn term_applied(&self, term: u64) {
         self.end(|waiter| (waiter.term < term).then_some(Outcome::NotProposed));
     }
 
-    /// A snapshot whose last entry is of `term` took the place of the log.
+    /// Completes the proposals of terms up to `term`, the last term of an installed snapshot, with [`Outcome::Unknown`].
     pub fn snapshot_installed(&self, term: u64) {
         self.end(|waiter| (waiter.term <= term).then_some(Outcome::Unknown));
     }
 
-    /// This member is stopping, and nobody here will learn any more.
+    /// Completes all proposals with [`Outcome::Unknown`], because this member is stopping.
     pub fn stopped(&self) {
         self.end(|_| Some(Outcome::Unknown));
     }
 
-    /// The number of those who have something to propose.
+    /// Returns the number of proposals in flight.
     pub fn count(&self) -> usize {
         self.proposers.load(Ordering::Relaxed)
     }

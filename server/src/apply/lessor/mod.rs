@@ -34,48 +34,48 @@ use tokio::time::Instant;
 use crate::base::chaos::{Mutant, delay_expiry, now, planted};
 use crate::base::core_thread;
 
-/// What a lease lives on beyond its time, so that the answer that promised the time can travel and
-/// a client that counts from its arrival is not betrayed.
+/// Time that a lease outlives its TTL. It covers the transit of the response, so the lease does not expire early for a client
+/// that counts the TTL from the response's arrival.
 const GRACE: Duration = Duration::from_millis(100);
-/// Leases ended by one entry: each may have many keys, and applying must stay short.
+/// Maximum number of leases that one entry expires. Each may have many keys, and applying an entry must stay fast.
 const EXPIRE_BATCH_MAX: usize = 500;
-/// Wait after a proposal that failed.
+/// Delay before a failed proposal is retried.
 const RETRY: Duration = Duration::from_millis(200);
-/// The part of its time, in percent, after which a lease that was not renewed counts as quiet.
+/// Percentage of its TTL after which an unrenewed lease counts as quiet.
 const QUIET_PERCENT: u32 = 40;
-/// Election timeouts by which a blocked thread, which may have unread renewals, can postpone an expiry.
+/// Maximum delay of an expiry, in election timeouts, while a blocked thread may have unread renewals.
 const DRAIN_TIMEOUTS: u32 = 30;
 
-/// The leader's clock for leases. On a follower it knows nothing and answers [`NotLeading`].
+/// Tracks lease deadlines on the leader. On a follower it has no deadlines and returns [`NotLeading`].
 #[derive(Debug)]
 pub struct Lessor {
     election_timeout: Duration,
     primary: Mutex<Option<Primary>>,
     /// Locked after `primary`.
     announced: Mutex<AnnouncedDeadlines>,
-    /// An earlier deadline than before, or a new term as leader.
+    /// Signals that the next timer may be earlier, or that this member became leader.
     rearm: Notify,
-    /// An announcement was queued.
+    /// Signals that an announcement was queued.
     queued: Notify,
-    /// A lease is gone, announcements are committed, or leadership is lost.
+    /// Signals that a lease was removed, announcements were committed, or leadership was lost.
     ended: Notify,
     unapplied: Mutex<Unapplied>,
     renewed: Counter,
 }
 
-/// This member does not lead, or its first entry of the term is not applied yet.
+/// This member is not the leader, or has not yet applied the first entry of its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a primary lessor")]
 pub struct NotLeading;
 
-/// The announced deadlines of quiet leases. An announcement counts only for the leader that comes next: one
-/// that has led in between may have renewed the lease.
+/// The announced deadlines of quiet leases. An announcement is valid only for the next leader, because any intervening leader may
+/// have renewed the lease.
 #[derive(Debug, Default)]
 struct AnnouncedDeadlines {
     in_term: BTreeMap<i64, Instant>,
     in_term_before: BTreeMap<i64, Instant>,
-    /// Leases that this member renewed as the leader of a term before it had taken them in, with that term. They get their full
-    /// TTL, whatever was announced.
+    /// Leases that this member renewed as leader before it had loaded them, with the term of the renewal. They get their full TTL
+    /// regardless of announcements.
     renewed: BTreeMap<i64, u64>,
 }
 
@@ -90,10 +90,11 @@ impl AnnouncedDeadlines {
 #[derive(Debug, Default)]
 struct Primary {
     term: u64,
-    /// Every lease is known. Until then none is renewed, and none ends.
+    /// Whether all leases are loaded. Until then, no timer fires and `renew` fails.
     complete: bool,
     leases: BTreeMap<i64, Lease>,
-    /// Lease IDs by their next timer, at most one each. A keepalive changes nothing here: a lease that comes up early is put back.
+    /// Lease IDs ordered by their next timer, at most one each. A renewal leaves the timer alone: a timer that fires early is
+    /// rescheduled.
     timers: BTreeSet<(Instant, i64)>,
     announcements: Announcements,
 }
@@ -102,12 +103,12 @@ struct Primary {
 #[derive(Debug, Default)]
 struct Announcements {
     uncommitted: VecDeque<LeaseTime>,
-    /// Number of earlier ones.
+    /// Number of announcements committed so far.
     committed: usize,
 }
 
 impl Announcements {
-    /// Returns the value that `committed` has once this one is committed.
+    /// Queues an announcement, or a retraction if `ms` is `None`. Returns the value of `committed` once it is committed.
     fn push(&mut self, id: i64, ms: Option<u64>) -> usize {
         self.uncommitted.push_back(LeaseTime { id, ms });
         self.committed + self.uncommitted.len()
@@ -117,23 +118,23 @@ impl Announcements {
 #[derive(Debug)]
 struct Lease {
     ttl: Duration,
-    /// For how long it may go without being renewed until it is quiet.
+    /// Time without a renewal after which the lease is quiet.
     quiet_after: Duration,
-    /// Its remaining time was announced, and no retraction is queued.
+    /// The remaining time was announced, and no retraction is queued.
     is_quiet: bool,
     /// Number of announcements that must be committed before a renewal is acknowledged.
     retracted_at: usize,
     deadline: Instant,
-    /// Time of its next check, never later than its deadline.
+    /// Time of the next check, never later than `deadline`.
     timer: Instant,
-    /// Its end is proposed; it cannot be renewed any more.
+    /// The expiry has been proposed, so the lease can no longer be renewed.
     ending: bool,
 }
 
 impl Lease {
     /// Returns when the lease becomes quiet or, if it already is, expires.
     fn next_timer(&self) -> Instant {
-        // As if it had been renewed its full time before its deadline.
+        // Assume that the last renewal was one full TTL before the deadline.
         let quiet_for = (self.ttl + GRACE).saturating_sub(self.quiet_after);
         match self.deadline.checked_sub(quiet_for) {
             Some(quiet) if !self.is_quiet => quiet,
@@ -141,9 +142,9 @@ impl Lease {
         }
     }
 
-    /// Gives it its full time again.
+    /// Resets the deadline to a full TTL from now.
     fn extend(&mut self) {
-        // A new leader's extension is not taken back.
+        // Never shorten the extension that a new leader granted.
         self.deadline = self.deadline.max(now() + self.ttl + GRACE);
     }
 }
@@ -185,7 +186,7 @@ impl Primary {
         let was_quiet = std::mem::take(&mut lease.is_quiet);
         if was_quiet {
             lease.retracted_at = self.announcements.push(id, None);
-            // Its holder renews more rarely than others.
+            // This holder renews less often than usual, so raise its threshold.
             let quiet_for = lease.deadline.duration_since(was_due);
             lease.quiet_after = lease.quiet_after.max(quiet_for * 5 / 4);
         }
@@ -222,7 +223,7 @@ impl Primary {
             if !lease.is_quiet && lease.next_timer() <= now {
                 lease.is_quiet = true;
                 let left = lease.deadline.duration_since(now).as_millis();
-                // A part of a millisecond counts as one.
+                // Round up to whole milliseconds.
                 let ms = u64::try_from(left).ok().map(|left| left.saturating_add(1));
                 self.announcements.push(id, ms);
                 quiet += 1;
@@ -235,7 +236,7 @@ impl Primary {
 }
 
 impl Lessor {
-    /// A lessor that does not lead yet.
+    /// Creates a lessor in the follower state.
     pub fn new(election_timeout: Duration) -> Self {
         Self {
             election_timeout,
@@ -249,8 +250,8 @@ impl Lessor {
         }
     }
 
-    /// Prepares to lead `term`: from now on what is [applied](Self::effects) is taken in. Call it when the first entry of
-    /// the term is applied, so that no lease of an earlier term is missing.
+    /// Prepares to lead `term`, and starts tracking the leases in applied [effects](Self::effects). Call it once the first entry
+    /// of the term is applied, so that no lease from an earlier term is missed.
     pub fn prepare(&self, term: u64) {
         *self.primary.lock() = Some(Primary {
             term,
@@ -258,18 +259,17 @@ impl Lessor {
         });
     }
 
-    /// For how long a lease may go without being renewed until the others are told.
+    /// Returns how long a lease may go unrenewed before its remaining time is announced.
     fn quiet_after(&self, ttl: Duration) -> Duration {
         match ttl > 2 * self.election_timeout {
             true => ttl * QUIET_PERCENT / 100,
-            // The next leader adds as much.
+            // Not worth announcing: the next leader's extension is about as long as the TTL.
             false => ttl + GRACE,
         }
     }
 
-    /// Takes in leases, each with its time to live: it gets that time from now on and an election timeout more, or what is
-    /// known to be left of it. Call it under the lock under which they were read, so that they are not revoked in between. Returns the id
-    /// of the last.
+    /// Loads existing leases, given as ID and TTL. Each gets its full TTL plus an election timeout, or its announced remaining
+    /// time. Call it under the lock that the leases were read under, so that none is revoked in between. Returns the last ID.
     pub fn take_in(&self, leases: impl IntoIterator<Item = (i64, Duration)>) -> Option<i64> {
         let mut primary = self.primary.lock();
         let primary = primary.as_mut()?;
@@ -279,7 +279,7 @@ impl Lessor {
         for (id, ttl) in leases {
             let deadline = match announced.in_term_before.get(&id) {
                 _ if planted(Mutant::NoLeaseExtension) => now() + ttl / 2,
-                // Whoever could not renew it while nobody led has the time to do so.
+                // Give holders that could not renew during the election the time to do so.
                 Some(end) if !announced.renewed.contains_key(&id) => (*end).clamp(from, from + ttl),
                 _ => from + ttl,
             };
@@ -289,7 +289,7 @@ impl Lessor {
         last
     }
 
-    /// Begins to keep deadlines: every lease was taken in.
+    /// Starts enforcing deadlines. Call it once all leases are loaded.
     pub fn lead(&self) {
         if let Some(primary) = self.primary.lock().as_mut() {
             primary.complete = true;
@@ -300,13 +300,13 @@ impl Lessor {
         self.ended.notify_waiters();
     }
 
-    /// Forgets all deadlines: another member leads, or none.
+    /// Drops all deadlines, because this member is no longer the leader.
     pub fn follow(&self) {
         *self.primary.lock() = None;
         self.ended.notify_waiters();
     }
 
-    /// Takes in what was applied. Called on every member, in apply order.
+    /// Processes the effects of applied entries. Called on every member, in apply order.
     pub fn effects(&self, effects: &[Effect]) {
         if !effects.iter().any(|effect| {
             matches!(
@@ -343,7 +343,7 @@ impl Lessor {
                 }
                 Effect::LeaseLeft { id, left } => {
                     match left {
-                        // Their clocks may run at slightly different rates.
+                        // Allow for clock drift between members.
                         Some(left) => announced.in_term.insert(id, now + left + left / 1000),
                         None => announced.in_term.remove(&id),
                     };
@@ -382,9 +382,8 @@ impl Lessor {
         }
     }
 
-    /// Renews a lease on the leader of `term` that has not taken in all leases yet, by making sure that the lease gets its full TTL
-    /// when it is taken in. `ttl` is `None` if the lease does not exist. Returns the same as [`renew`](Self::renew), or `None` if
-    /// all leases have been taken in.
+    /// Renews a lease while the leader of `term` is still loading leases, by ensuring that the lease is loaded with its full TTL.
+    /// `ttl` is `None` if the lease does not exist. Returns the same as [`renew`](Self::renew), or `None` if loading is complete.
     pub fn renew_before_leading(&self, term: u64, id: i64, ttl: Option<Duration>) -> Option<i64> {
         let mut primary = self.primary.lock();
         if primary
@@ -415,12 +414,12 @@ impl Lessor {
     /// *afterwards* that this member still leads.
     ///
     /// # Errors
-    /// If this member does not lead.
+    /// This member is not the leader.
     pub async fn renew(&self, id: i64) -> Result<i64, NotLeading> {
         loop {
             let ended = self.ended.notified();
             tokio::pin!(ended);
-            // Registered before looking, so that an end in between is not missed.
+            // Register before checking, so that a revocation in between is not missed.
             ended.as_mut().enable();
             {
                 let mut primary = self.primary.lock();
@@ -444,8 +443,8 @@ impl Lessor {
         }
     }
 
-    /// Returns once one of these leases, whose end was due, is gone: its id may be granted again at any moment, and the end
-    /// would be that of the new one.
+    /// Waits until one of the expiring leases `ids` is gone. The expiry is then stale: the ID may be granted again at any moment,
+    /// and the proposal would end the new lease.
     pub async fn outdated(&self, ids: &[i64]) {
         loop {
             let ended = self.ended.notified();
@@ -462,10 +461,10 @@ impl Lessor {
         }
     }
 
-    /// The time a lease has left. `None` if there is no such lease.
+    /// Returns the remaining TTL of a lease, or `None` if the lease does not exist.
     ///
     /// # Errors
-    /// If this member does not lead.
+    /// This member is not the leader.
     pub fn remaining(&self, id: i64) -> Result<Option<Duration>, NotLeading> {
         let primary = self.primary.lock();
         let primary = primary.as_ref().filter(|primary| primary.complete);
@@ -477,7 +476,7 @@ impl Lessor {
             .map(|lease| lease.deadline.saturating_duration_since(now)))
     }
 
-    /// All leases, the one that ends first in front; `None` where this member does not lead.
+    /// Returns all lease IDs, earliest deadline first, or `None` if this member is not the leader.
     pub fn by_deadline(&self) -> Option<Vec<i64>> {
         let primary = self.primary.lock();
         let mut leases: Vec<(Instant, i64)> = primary
@@ -527,7 +526,7 @@ impl Lessor {
                 tokio::task::yield_now().await;
             };
             match next {
-                // By the wall clock it may be time at any moment.
+                // The wall clock can jump at any moment, so poll.
                 Some(_) if planted(Mutant::WallClockLeases) => tokio::time::sleep(RETRY).await,
                 Some(at) => tokio::select! {
                     () = tokio::time::sleep_until(at) => {}
@@ -555,7 +554,7 @@ impl Lessor {
         (Some(due), next)
     }
 
-    /// Schedules the leases again that a proposal failed to end.
+    /// Reschedules the leases that a proposal failed to expire.
     fn retry(&self, proposed: &Expire) {
         let mut primary = self.primary.lock();
         let Some(primary) = primary
@@ -627,7 +626,7 @@ mod tests {
         vec![Effect::LeaseGranted { id, ttl }]
     }
 
-    /// What comes of a proposal when it is applied.
+    /// Returns the effects of applying a proposal.
     fn applied(expire: &Expire) -> Vec<Effect> {
         let ended = expire.lease_ids.iter();
         let ended = ended.map(|id| Effect::LeaseRevoked { id: *id });
@@ -638,7 +637,7 @@ mod tests {
         ended.chain(left).collect()
     }
 
-    /// The member leads and finds `leases`.
+    /// Makes the lessor the leader of `term`, with `leases` already in the state.
     fn lead(lessor: &Lessor, term: u64, leases: impl IntoIterator<Item = (i64, i64)>) {
         lessor.prepare(term);
         lessor.take_in(leases.into_iter().map(|(id, ttl)| (id, seconds(ttl))));
@@ -712,7 +711,7 @@ mod tests {
         assert!(ends[0].1 >= Duration::from_secs(5) + ELECTION, "{ends:?}");
     }
 
-    /// 7 is never renewed, and 8 late: shortly before the leader fails, but not before the other member could know.
+    /// Lease 7 is never renewed. Lease 8 is renewed shortly before the leader fails, after it was announced as quiet.
     #[tokio::test(start_paused = true)]
     async fn what_a_lease_has_left_survives_a_change_of_leader_and_a_renewal_counts() {
         let [leader, next] = [(); 2].map(|()| Lessor::new(ELECTION));
@@ -783,7 +782,7 @@ mod tests {
         }
     }
 
-    /// One that was never told of anything, as those of earlier releases.
+    /// The intervening leader may ignore announcements, as earlier releases do.
     #[tokio::test(start_paused = true)]
     async fn what_was_told_before_the_last_leader_does_not_count() {
         let lessor = Lessor::new(ELECTION);

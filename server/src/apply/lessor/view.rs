@@ -11,7 +11,7 @@ use baton_state_machine::{Access, ApplyError, Auth, Effect, RevisionEvents, Stat
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-/// Keys authorized under one hold of the lock.
+/// Number of keys authorized per acquisition of the lock.
 const STEP_KEYS: usize = 256;
 
 /// A copy of the leases, users and roles, maintained by the apply loop on every member.
