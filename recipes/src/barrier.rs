@@ -8,11 +8,11 @@ use crate::name::check_unreserved;
 use crate::response::{pairs, revision};
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 
-/// A gate: while it is closed, everyone waits; when it is opened, everyone goes on.
+/// A barrier that blocks all waiters while it is closed, and releases them when it opens.
 ///
-/// It is a single key with the barrier's name. While the key exists, the barrier is closed; without it, the barrier is
-/// open, so it starts open. The key has no lease, so the barrier stays closed if the process that closed it dies, and
-/// anyone can open it. etcd's own barrier recipe uses the same key, so Go programs can wait at the same barrier.
+/// The barrier is a single key with the barrier's name. It is closed while that key exists, so it starts open. The key has no
+/// lease: the barrier stays closed if the process that closed it dies, and any client can open it. etcd's barrier recipe uses the
+/// same key, so Go programs can share the barrier.
 ///
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 #[derive(Clone, Debug)]
@@ -22,7 +22,7 @@ pub struct Barrier {
 }
 
 impl Barrier {
-    /// Returns the barrier with this name. Sends nothing.
+    /// Returns the barrier with this name. Sends no request.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty, `baton.recipes`, or under `baton.recipes/`.
@@ -40,16 +40,16 @@ impl Barrier {
         })
     }
 
-    /// Its name, which is its key.
+    /// Returns the name, which is also the barrier's key.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Closes the barrier: from now on, callers of [`wait`](Self::wait) wait. Returns the revision at which it was
-    /// closed. Closing a closed barrier changes nothing.
+    /// Closes the barrier, so that [`wait`](Self::wait) blocks. Returns the revision at which it was closed. Closing a closed
+    /// barrier has no effect.
     ///
     /// # Errors
-    /// See [`Error`]. If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
+    /// See [`Error`]. The call is idempotent: retry it if the outcome is unknown or the future was dropped early.
     pub async fn close(&self) -> Result<i64, Error> {
         let key = self.name.clone().into();
         let request = txn::or_get(barrier::close(&key), &key);
@@ -59,11 +59,11 @@ impl Barrier {
         Ok(stored.map_or(revision, |pair| pair.create_revision))
     }
 
-    /// Opens the barrier: everyone who is waiting goes on. Returns a revision at which it is open. Opening an open
-    /// barrier changes nothing.
+    /// Opens the barrier, which releases all waiters. Returns a revision at which it was open. Opening an open barrier has no
+    /// effect.
     ///
     /// # Errors
-    /// See [`Error`]. If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
+    /// See [`Error`]. The call is idempotent: retry it if the outcome is unknown or the future was dropped early.
     pub async fn open(&self) -> Result<i64, Error> {
         let response = self.client.delete(Delete::key(&self.name)).await?;
         Ok(revision(response.header.as_ref()))
@@ -78,15 +78,16 @@ impl Barrier {
         Ok(!response.kvs.is_empty())
     }
 
-    /// Waits until the barrier is open. Returns a revision at which it was: the current one if it is open already,
-    /// otherwise that at which it was opened.
+    /// Waits until the barrier is open. Returns the current revision if it is already open, and otherwise the revision at which
+    /// it opened.
     ///
-    /// Only a read that finds no key, or the event of its deletion, ends the wait. After a broken watch, a failed
-    /// member or a compaction, this reads again and keeps waiting. For a time limit, use `tokio::time::timeout`:
-    /// dropping the future leaves nothing behind.
+    /// The wait ends only when a read finds no key or a watch reports its deletion. After a broken watch, a failover or a
+    /// compaction, the call reads the key again and keeps waiting.
+    ///
+    /// Cancel safe. For a timeout, use `tokio::time::timeout`.
     ///
     /// # Errors
-    /// Those that waiting can't cure, such as a missing permission, and any failure of the first read.
+    /// Any failure of the first read. After that, only permanent errors, such as a denied permission.
     pub async fn wait(&self) -> Result<i64, Error> {
         let mut backoff = Backoff::new();
         let mut first = true;
@@ -116,7 +117,7 @@ impl Barrier {
         }
     }
 
-    /// The first revision behind `revision` that removed the key.
+    /// Waits for the key's first deletion after `revision`, and returns the revision of that deletion.
     async fn opened_after(&self, revision: i64) -> Result<i64, WatchError> {
         let watch = Watch::key(&self.name)
             .from(revision + 1)

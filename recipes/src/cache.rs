@@ -19,11 +19,11 @@ use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch};
 use crate::task::Task;
 
-/// All keys that begin with a prefix, kept in memory and up to date. Reading it sends nothing.
+/// An in-memory copy of all keys under a prefix, kept current by a watch. Reads send no request.
 ///
-/// It shows the store as it was at one revision: changes that were made together appear together. It is behind the store
-/// by the time that a change takes to arrive. If the server can't be reached, it stays as it is, and catches up later.
-/// To see what you have just written, [wait for its revision](Self::wait_for).
+/// The cache always reflects the store at one revision, so the writes of a transaction appear atomically. It lags the store by
+/// the watch latency. While the server is unreachable, the cache serves stale data and catches up later. To read your own writes,
+/// [wait for their revision](Self::wait_for).
 ///
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 #[derive(Clone)]
@@ -31,7 +31,7 @@ pub struct Cache {
     handle: Arc<Handle>,
 }
 
-/// Dropped with the last clone and the last reader of changes.
+/// Dropped with the last [`Cache`] clone or [`Changes`] subscription, which aborts the watch task.
 struct Handle {
     shared: Arc<Shared>,
     _task: Task,
@@ -47,37 +47,37 @@ struct Shared {
 struct State {
     revision: i64,
     pairs: BTreeMap<Bytes, KeyValue>,
-    /// What each reader hasn't been told yet: keys, with the pairs that it knows.
+    /// For each subscriber, the keys with unreported changes and the pairs that it last saw.
     readers: BTreeMap<u64, BTreeMap<Bytes, Option<KeyValue>>>,
     next_reader: u64,
 }
 
-/// The pairs of a [`Cache`] at one revision.
+/// The contents of a [`Cache`] at one revision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Snapshot {
-    /// The store was like this at this revision.
+    /// Revision of the snapshot.
     pub revision: i64,
-    /// In the order of their keys.
+    /// The key-value pairs, in key order.
     pub pairs: Vec<KeyValue>,
 }
 
-/// What changed in a [`Cache`].
+/// A batch of changes to a [`Cache`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// With these changes, the store was like this at this revision.
+    /// Revision of the cache after these changes.
     pub revision: i64,
-    /// In the order of their keys.
+    /// The changed keys, in key order.
     pub keys: Vec<KeyChange>,
 }
 
-/// What became of a key.
+/// The change to one key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KeyChange {
     /// The key.
     pub key: Bytes,
-    /// The pair that the reader was told of before, if there was one.
+    /// The key-value pair that the subscriber last saw, or `None` if the key is new.
     pub before: Option<KeyValue>,
-    /// The pair that there is now; none if the key was deleted.
+    /// The current key-value pair, or `None` if the key was deleted.
     pub now: Option<KeyValue>,
 }
 
@@ -91,11 +91,10 @@ impl fmt::Debug for Cache {
 }
 
 impl Cache {
-    /// Reads all keys that begin with `prefix`, and follows them from then on. End the prefix with what separates it from
-    /// the rest of a key, most often a `/`.
+    /// Loads all keys under `prefix` and watches them for changes. Include the trailing separator, usually `/`, in the prefix.
     ///
     /// # Errors
-    /// See [`Error`]. Once it is open, a cache never fails: it tries again for as long as it exists.
+    /// See [`Error`]. Once open, a cache never fails: it retries for as long as it exists.
     pub async fn open(client: &Client, prefix: impl AsRef<[u8]>) -> Result<Self, Error> {
         let shared = Arc::new(Shared {
             client: client.clone(),
@@ -120,17 +119,17 @@ impl Cache {
         })
     }
 
-    /// The revision that it shows: every change up to this one is in it.
+    /// Returns the cache's revision. The cache reflects every change up to and including it.
     pub fn revision(&self) -> i64 {
         self.state().borrow().revision
     }
 
-    /// The pair with this key.
+    /// Returns the key-value pair with this key.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Option<KeyValue> {
         self.state().borrow().pairs.get(key.as_ref()).cloned()
     }
 
-    /// All pairs, at one revision.
+    /// Returns all key-value pairs, as of one revision.
     pub fn snapshot(&self) -> Snapshot {
         let state = self.state().borrow();
         Snapshot {
@@ -139,7 +138,7 @@ impl Cache {
         }
     }
 
-    /// The changes from now on, beginning with all that there is.
+    /// Subscribes to changes. The first batch reports every existing key.
     pub fn changes(&self) -> Changes {
         let mut reader = 0;
         self.state().send_if_modified(|state| {
@@ -157,13 +156,12 @@ impl Cache {
         }
     }
 
-    /// Waits until it shows everything up to this revision. Every answer of the server has one in its header.
+    /// Waits until the cache has caught up to `revision`. Every server response has a revision in its header.
     ///
-    /// While the server can't be reached, this waits, too: for a time limit, use `tokio::time::timeout`. You can drop the
-    /// future at any time.
+    /// Cancel safe. The call keeps waiting while the server is unreachable; for a timeout, use `tokio::time::timeout`.
     ///
     /// # Errors
-    /// Those that waiting can't cure, such as a missing permission.
+    /// Only permanent errors, such as a denied permission.
     pub async fn wait_for(&self, revision: i64) -> Result<(), Error> {
         let shared = &self.handle.shared;
         let mut state = shared.state.subscribe();
@@ -177,7 +175,7 @@ impl Cache {
                 () = shown => return Ok(()),
                 () = backoff.pause() => {}
             }
-            // The revision may have changed other keys only, of which nothing is heard here.
+            // The revision may have changed only keys outside the prefix, which produces no watch event.
             let newest = Get::prefix(&shared.prefix)
                 .sort(SortTarget::Mod, SortOrder::Descend)
                 .limit(1)
@@ -205,14 +203,14 @@ impl State {
         for untold in self.readers.values_mut() {
             match untold.entry(key.clone()) {
                 Entry::Vacant(entry) => drop(entry.insert(before.clone())),
-                // It came and went: else, keys that nobody was told of would pile up.
+                // Created and deleted before the subscriber saw it. Keeping such keys would leak memory.
                 Entry::Occupied(entry) if is_gone && entry.get().is_none() => drop(entry.remove()),
                 Entry::Occupied(_) => {}
             }
         }
     }
 
-    /// All pairs as they were at a revision.
+    /// Replaces the contents with a snapshot at `revision`.
     fn replace(&mut self, pairs: Vec<KeyValue>, revision: i64) {
         let pairs = pairs.into_iter().map(|pair| (pair.key.clone(), pair));
         let pairs: BTreeMap<_, _> = pairs.collect();
@@ -239,8 +237,8 @@ impl State {
         self.revision = self.revision.max(news.revision);
     }
 
-    /// Given the number of keys and the one that was changed last: if nothing was put since, and no key is missing, the
-    /// store is as it is here.
+    /// Advances to the revision of `newest` if the cache is current. `newest` has the key count and the last modified key: if the
+    /// count matches and that key is not newer than the cache, no key was put or deleted.
     fn compare(&mut self, newest: &pb::RangeResponse) {
         let is_older = |pair: &KeyValue| pair.mod_revision <= self.revision;
         if newest.count == self.pairs.len() as i64 && newest.kvs.iter().all(is_older) {
@@ -264,7 +262,7 @@ impl State {
 }
 
 impl Shared {
-    /// Reads all pairs, and watches from there.
+    /// Loads all keys and starts a watch at the next revision.
     async fn begin(&self) -> Result<Watcher, WatchError> {
         let response = self.client.get(Get::prefix(&self.prefix)).await?;
         let revision = revision(response.header.as_ref());
@@ -302,7 +300,7 @@ async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
     }
 }
 
-/// The changes of a [`Cache`]. It keeps the cache up to date for as long as it exists.
+/// A subscription to the changes of a [`Cache`]. The cache stays current for as long as the subscription exists.
 pub struct Changes {
     cache: Cache,
     state: watch::Receiver<State>,
@@ -317,10 +315,10 @@ impl fmt::Debug for Changes {
 }
 
 impl Changes {
-    /// What has changed since the last call. The first call returns all there is at once, even if that is nothing; later
-    /// ones wait for a change. Whoever asks seldom gets the difference only, not what was in between.
+    /// Returns the changes since the last call. The first call returns all existing keys immediately, even if there are none;
+    /// later calls wait for a change. Changes between two calls are coalesced, so intermediate values are not reported.
     ///
-    /// Cancel safe: nothing is lost if you drop the future.
+    /// Cancel safe: dropping the future loses no change.
     pub async fn next(&mut self) -> Change {
         loop {
             self.state.mark_unchanged();
@@ -329,7 +327,7 @@ impl Changes {
                 self.is_new = false;
                 return change;
             }
-            // The cache has the sender.
+            // Cannot fail, because `self.cache` owns the sender.
             let _ = self.state.changed().await;
         }
     }

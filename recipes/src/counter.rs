@@ -15,9 +15,9 @@ use crate::response::pairs;
 use crate::task::run_detached;
 use crate::{Error, Session};
 
-/// A number that many can change. Every addition counts exactly once, whatever happens to requests and answers.
+/// A distributed atomic counter. Each addition is applied exactly once, even if requests or responses are lost.
 ///
-/// Cheap to clone; clones share everything.
+/// Cheap to clone; clones share their state.
 #[derive(Clone, Debug)]
 pub struct Counter {
     inner: Arc<Inner>,
@@ -33,7 +33,7 @@ struct Inner {
 }
 
 impl Session {
-    /// Returns the counter with this name, which is 0 until somebody adds to it.
+    /// Returns the counter with this name. A new counter starts at 0.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
@@ -49,9 +49,9 @@ impl Session {
         })
     }
 
-    /// Returns the sequence with this name. It takes `block` ids at a time from the server, so that only one in so many
-    /// costs a request. With 1, ids grow in the order in which they are given out, by whatever process. With more, each
-    /// process has its own blocks, and the rest of a block is lost with it.
+    /// Returns the sequence with this name, which reserves `block` IDs from the server at a time. With a block size of 1, IDs
+    /// increase monotonically across all processes. Larger blocks save requests, but IDs are then ordered only within a process,
+    /// and the unused rest of a block is lost when the process exits.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`, or `block` is 0.
@@ -70,10 +70,10 @@ impl Session {
 }
 
 impl Counter {
-    /// The number now.
+    /// Returns the current value.
     ///
     /// # Errors
-    /// [`Error::Client`] if there is no answer.
+    /// [`Error::Client`] if there is no response, [`Error::Invalid`] if the counter's key holds a non-integer value.
     pub async fn get(&self) -> Result<i64, Error> {
         let response = self
             .inner
@@ -87,12 +87,12 @@ impl Counter {
     /// Adds `much` to the counter and returns the sum. Used for IDs, the call reserves the range `sum - much..sum`, which
     /// excludes the sum. A [`Sequence`], `batonctl counter add` and `/v1/counter` reserve by the same rule.
     ///
-    /// Once polled, this is carried out by a task: if you drop the future, it may or may not be added.
+    /// Once polled, the addition runs in a task: if you drop the future, it may or may not be applied.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the number would become too large; [`Error::Lost`] if the session had ended;
-    /// [`Error::Client`] if the server refuses, or with an unknown outcome if the session ended before there was an
-    /// answer.
+    /// [`Error::Invalid`] if the counter would overflow or holds a non-integer value; [`Error::Lost`] if the session had ended;
+    /// [`Error::Client`] if the server rejects the request or, with an unknown outcome, if the session ended before a response
+    /// arrived.
     pub async fn add(&self, much: i64) -> Result<i64, Error> {
         let inner = self.inner.clone();
         run_detached(async move { inner.add(much).await }).await
@@ -131,9 +131,9 @@ impl Inner {
     }
 }
 
-/// Gives out ids that nobody else gets: 0, 1, 2 and so on.
+/// A generator of cluster-wide unique IDs, starting at 0.
 ///
-/// Cheap to clone; clones share everything.
+/// Cheap to clone; clones share the current block of IDs.
 #[derive(Clone, Debug)]
 pub struct Sequence {
     counter: Counter,
@@ -142,9 +142,9 @@ pub struct Sequence {
 }
 
 impl Sequence {
-    /// The next id.
+    /// Returns the next ID.
     ///
-    /// You can drop the future at any time; an id, or a block of them, may be left out then.
+    /// Dropping the future early is safe, but may skip an ID or a whole block.
     ///
     /// # Errors
     /// The same as [`Counter::add`].

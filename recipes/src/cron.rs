@@ -14,13 +14,13 @@ use crate::response::pairs;
 use crate::wall_clock::{now, system_time};
 use crate::{Error, Grant, Mutex, MutexGuard, Name, Session};
 
-/// [`Missed::Skip`] starts what is no later than that, in seconds.
+/// Maximum delay, in seconds, with which [`Missed::Skip`] still starts a run.
 const LATE: u64 = 30;
-/// Clocks are set now and then.
+/// Bounds each sleep, because the wall clock can jump.
 const LONGEST_SLEEP: Duration = Duration::from_secs(30);
 
-/// Times as cron writes them: `minute hour day month weekday`, such as `*/5 * * * *` for every five minutes. A sixth field in
-/// front is for seconds. `@hourly`, `@daily` and the like work, too.
+/// A cron schedule: `minute hour day month weekday`, such as `*/5 * * * *` for every five minutes. An optional sixth field at the
+/// front gives the seconds. Aliases such as `@hourly` and `@daily` are supported.
 #[derive(Clone, Debug)]
 pub struct Schedule {
     pattern: croner::Cron,
@@ -28,17 +28,17 @@ pub struct Schedule {
 }
 
 impl Schedule {
-    /// Times in UTC, which are the same on all machines.
+    /// Parses a schedule in UTC, which is the same on all machines.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the pattern makes no sense, or fits no time to come.
+    /// [`Error::Invalid`] if the pattern is malformed or matches no future time.
     pub fn utc(pattern: &str) -> Result<Self, Error> {
         Self::new(pattern, false)
     }
 
-    /// Times in the time zone of this machine: that of `$TZ`, or of `/etc/localtime`. It has to be the same on all machines.
-    /// When clocks go forward, what is set to the hour that is left out starts right after it. When they go back, what is set
-    /// to the hour that comes twice starts once.
+    /// Parses a schedule in the local time zone, from `$TZ` or `/etc/localtime`. All machines must use the same zone. When
+    /// daylight saving time starts, a run in the skipped hour starts right after the gap. When it ends, a run in the repeated
+    /// hour starts once.
     ///
     /// # Errors
     /// The same as [`utc`](Self::utc).
@@ -66,12 +66,12 @@ impl Schedule {
         Ok(schedule)
     }
 
-    /// The first time after this one, in seconds since 1970.
+    /// Returns the first occurrence after `time`, in Unix seconds.
     fn after(&self, time: u64) -> Option<u64> {
         self.find(time, Direction::Forward)
     }
 
-    /// The last time that is over, or is now.
+    /// Returns the last occurrence at or before `time`, in Unix seconds.
     fn until(&self, time: u64) -> Option<u64> {
         self.find(time, Direction::Backward)
     }
@@ -97,22 +97,22 @@ impl Schedule {
     }
 }
 
-/// What becomes of times that nobody could keep, because no process was there, or the run before took too long.
+/// The catch-up policy for runs that were missed because no process was waiting or the previous run took too long.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Missed {
-    /// They are left out, if they are more than half a minute ago.
+    /// Skips missed runs. Only the latest one still starts, if it is at most 30 seconds late.
     #[default]
     Skip,
-    /// The last of them is made up for, however long ago it is.
+    /// Starts the latest missed run, however late it is.
     RunLast,
-    /// All of them are made up for, one after another.
+    /// Starts every missed run, one after another.
     RunAll,
 }
 
-/// Something that starts at set times, in one process of all that wait for it.
+/// A singleton cron job: each scheduled run starts in only one of the processes that wait for it.
 ///
-/// Each time is started at most once: if the process dies then, it isn't started again. While something runs, it holds the
-/// [lock](Mutex) with the same name, so that the next run waits, and anyone can see who runs it, or keep it from running.
+/// Runs start at most once: a run is not restarted if its process dies. A run holds the [lock](Mutex) with the same name, so runs
+/// do not overlap, and any client can inspect that lock to find the running process, or hold it to block runs.
 #[derive(Clone, Debug)]
 pub struct Cron {
     mutex: Mutex,
@@ -122,8 +122,8 @@ pub struct Cron {
 }
 
 impl Session {
-    /// Returns what starts under this name at these times. Use the same schedule everywhere. The first process to wait for it
-    /// sets the beginning: earlier times don't count as missed.
+    /// Returns the cron job with this name and schedule. All processes must use the same schedule. The job's history starts when
+    /// the first process waits for it: earlier occurrences do not count as missed.
     pub fn cron(&self, name: impl Into<Name>, schedule: Schedule) -> Cron {
         Cron {
             mutex: self.mutex(name),
@@ -134,7 +134,7 @@ impl Session {
     }
 }
 
-/// What to do.
+/// When the next run is due.
 #[derive(Debug, PartialEq, Eq)]
 enum Due {
     Now(u64),
@@ -143,21 +143,20 @@ enum Due {
 }
 
 impl Cron {
-    /// What becomes of times that nobody could keep. By default they are left out.
+    /// Sets the catch-up policy. The default is [`Missed::Skip`].
     #[must_use]
     pub fn missed(mut self, missed: Missed) -> Self {
         self.missed = missed;
         self
     }
 
-    /// Waits until it is time, and this process is the one to start. Do the work then, and
-    /// [finish](CronRun::finish) the run.
+    /// Waits until a run is due and this process has claimed it. Do the work, then [finish](CronRun::finish) the run.
     ///
-    /// You can drop the future at any time.
+    /// The future can be dropped at any time. If it is dropped while it records the start of a run, that run may be skipped.
     ///
     /// # Errors
-    /// The same as [`Mutex::lock`]; [`Error::Invalid`] if no time is left to come. If the outcome of the error is unknown, this
-    /// time may not be started by anyone.
+    /// The same as [`Mutex::lock`]; [`Error::Invalid`] if the schedule matches no future time. After an error with an unknown
+    /// outcome, the run that was due may be skipped by all processes.
     pub async fn next(&self) -> Result<CronRun, Error> {
         loop {
             match due(&self.schedule, self.missed, self.started().await?) {
@@ -172,7 +171,7 @@ impl Cron {
                 }
             }
             let guard = self.mutex.lock().await?;
-            // Another may have started it while this one waited.
+            // Another process may have started the run during the wait for the lock.
             let started = self.started().await?;
             let Due::Now(time) = due(&self.schedule, self.missed, started) else {
                 guard.release().await?;
@@ -188,7 +187,7 @@ impl Cron {
         cron::key(self.mutex.name().as_str())
     }
 
-    /// The time that was started last, or the first time somebody asked.
+    /// Returns the scheduled time of the last run that started or, before the first run, the time when the job was initialized.
     async fn started(&self) -> Result<u64, Error> {
         let shared = self.session.shared();
         let key = self.key();
@@ -242,9 +241,8 @@ fn due_at(schedule: &Schedule, missed: Missed, started: u64, now: u64) -> Due {
     }
 }
 
-/// A run that this process was chosen for. It is a hold of the [lock](Mutex) with the same name: [`lost`](Grant::lost) tells
-/// when the work has to stop, and [`put`](Grant::put) writes only while this is the current run. Dropping it ends it in the
-/// background.
+/// A run that this process has claimed. It holds the [lock](Mutex) with the job's name: [`lost`](Grant::lost) resolves when the
+/// work must stop, and [`put`](Grant::put) writes only while the run holds the lock. Dropping it ends the run in the background.
 #[derive(Debug)]
 #[must_use = "the run is over when this is dropped"]
 pub struct CronRun {
@@ -253,7 +251,7 @@ pub struct CronRun {
 }
 
 impl CronRun {
-    /// The time for which this run is.
+    /// Returns the time for which the run was scheduled.
     pub fn time(&self) -> SystemTime {
         self.time
     }

@@ -15,20 +15,20 @@ use crate::retry::{Backoff, is_transient};
 use crate::session::Shared;
 use crate::{Error, LossReason};
 
-/// What became of a transaction.
+/// The outcome of a deduplicated transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Once {
-    /// Its conditions held: it was done at this revision.
+    /// The conditions held, and the transaction committed at this revision.
     Done(i64),
-    /// A condition did not hold: it was not done. Has what its other list of operations answered.
+    /// A condition failed. Contains the response of the failure branch.
     NotDone(pb::TxnResponse),
 }
 
-/// A lane's value: what ran on it last.
+/// Values of a lane's key, which record the outcome of its last transaction.
 const DONE: &str = "done";
 const NOT_DONE: &str = "not done";
 
-/// The lanes of a session that one recipe uses: as many as it had transactions under way at the same time.
+/// A recipe's pool of lanes in one session. It grows to the peak number of concurrent transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     idle: Lock<Vec<Lane>>,
@@ -37,7 +37,7 @@ pub(crate) struct Lanes {
 #[derive(Debug)]
 struct Lane {
     key: String,
-    /// How many transactions ran on it: its key's version.
+    /// Number of transactions that ran on the lane, which equals its key's version.
     used: i64,
 }
 
@@ -52,16 +52,17 @@ impl Lane {
 }
 
 impl Lanes {
-    /// Sends a transaction, whose other list of operations only reads, until it is known whether it was done, as long as the session lives.
+    /// Retries a transaction until its outcome is known or the session ends. The failure branch must be read-only.
     ///
-    /// Dropped, it was done, or is not done, or will be: let a task own it where that matters.
+    /// Not cancel safe: if the future is dropped, the transaction may have committed or may still commit. Run it in a task where
+    /// that matters.
     ///
-    /// `must_be_known`: done without anybody knowing, it would be in the way of others while the session lives. So a
-    /// refusal is final only if no earlier copy can have been done; the session is not renewed if that takes long.
+    /// Set `must_be_known` if an unnoticed commit would block other clients for as long as the session lives. A rejection is then
+    /// final only if no earlier attempt can have committed, and lease renewal pauses if resolving the outcome takes too long.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the session ended and it certainly was not done; [`Error::Client`] if it ended and that is
-    /// not known ([`Outcome::Unknown`]), or if the server refuses.
+    /// [`Error::Lost`] if the session ended and the transaction certainly did not commit; [`Error::Client`] if the session ended
+    /// with the outcome [unknown](Outcome::Unknown), or if the server rejects the request.
     pub(crate) async fn run(
         &self,
         session: &Shared,
@@ -72,10 +73,10 @@ impl Lanes {
         ran.map(|(once, _)| once)
     }
 
-    /// The same, with what the operations answered. There is none if the answer of the copy that did them was lost.
+    /// Like [`run`](Self::run), but also returns the response of the attempt that committed, unless that response was lost.
     ///
     /// # Errors
-    /// The same.
+    /// The same as [`run`](Self::run).
     pub(crate) async fn run_and_tell(
         &self,
         session: &Shared,
@@ -84,7 +85,7 @@ impl Lanes {
     ) -> Result<(Once, Option<pb::TxnResponse>), Error> {
         let mut lane = self.idle.lock().pop().unwrap_or_else(|| Lane::new(session));
         let result = lane.run(session, txn, must_be_known).await;
-        // A lane of which it is not known what ran on it is of no further use.
+        // After an unknown outcome the lane's version is uncertain, so the lane cannot be reused.
         let is_known = result
             .as_ref()
             .map_or_else(|error| error.outcome() == Outcome::NotDone, |_| true);
@@ -96,7 +97,7 @@ impl Lanes {
 }
 
 impl Lane {
-    /// Puts the lane's key, which raises its version.
+    /// Returns a put of the lane's key, which increments its version.
     fn raise(&self, session: &Shared, what_ran: &str) -> Put {
         Put::new(&self.key, what_ran).lease(session.id.lease())
     }
@@ -109,7 +110,7 @@ impl Lane {
     ) -> Result<(Once, Option<pb::TxnResponse>), Error> {
         let is_next = Compare::version(&self.key, CompareResult::Equal, self.used);
         let lane = txn.request.failure.len();
-        // Not done counts as well, so that no copy that is still under way does it later.
+        // A failure increments the version too, so that a duplicate still in flight cannot commit later.
         let not_done = Txn::new()
             .when(is_next.clone())
             .then(self.raise(session, NOT_DONE))
@@ -120,7 +121,7 @@ impl Lane {
             .or_else(not_done);
         let mut lost = session.lost();
         let mut backoff = Backoff::new();
-        // A copy was sent of which it is not known what became of it.
+        // The error of an earlier attempt whose outcome is unknown.
         let mut unknown = None;
         let response = loop {
             if let Some(reason) = lost.now() {
@@ -129,7 +130,7 @@ impl Lane {
             let response = tokio::select! {
                 biased;
                 reason = &mut lost => {
-                    // This copy may have been done, too.
+                    // The attempt in flight may have committed, too.
                     let reason = format!("{reason} before there was an answer");
                     return Err(unknown.unwrap_or(ClientError::Unknown { reason }).into());
                 }
@@ -141,7 +142,7 @@ impl Lane {
                 Err(error) if is_transient(&error) => {
                     tracing::debug!(session = %session.id, "a transaction is sent once more: {error}");
                 }
-                // That this copy is refused does not tell what became of the other.
+                // The rejection of this attempt does not reveal the outcome of the earlier one.
                 Err(_) if must_be_known && unknown.is_some() => {
                     let again = || session.client.txn(txn.clone());
                     match session.until_settled(again).await {
@@ -181,7 +182,7 @@ impl Lane {
         }
         let ran = pairs(counted, 0).first();
         let Some(ran) = ran.filter(|ran| ran.version == self.used + 1) else {
-            // Nobody else writes it: it is gone, and it goes with the lease alone.
+            // No other client writes the lane's key, so it was deleted, which only happens when the lease ends.
             session.check_now();
             return Err(unknown_or(unknown, Error::Lost(LossReason::Revoked)));
         };
@@ -195,7 +196,7 @@ impl Lane {
     }
 }
 
-/// What a failure is, once a copy was sent that may have been done.
+/// Returns the unknown outcome of an earlier attempt if there is one, because that attempt may have committed; otherwise `error`.
 fn unknown_or(unknown: Option<ClientError>, error: Error) -> Error {
     match unknown {
         Some(unknown) => Error::Client(unknown),

@@ -18,15 +18,14 @@ use crate::session::Shared;
 use crate::task::run_detached;
 use crate::{Error, Lost, Session};
 
-/// A barrier for work that a group does together: members begin when all of them have come, and go on when all of them
+/// A barrier that synchronizes the start and the end of a computation: members enter once all have arrived, and continue once all
 /// have left.
 ///
-/// Each member has a name of its own and keeps it across restarts, so that it gets its old place back. Its key ends
-/// with its session. The barrier can be used again and again: when all have left, one *generation* is over and the next
-/// begins.
+/// Each member has a unique name that it keeps across restarts, so that a restarted member can rejoin. The member's key is
+/// deleted when its session ends. The barrier is reusable: when all members have left, one *generation* ends and the next begins.
 ///
-/// A member that dies before all have come is missing again. One that dies inside counts as having left, so that it
-/// doesn't hold up the others; if it is restarted while others are still inside, it is inside again.
+/// A member that dies before all have arrived counts as missing again. A member that dies inside counts as having left, so that
+/// it does not block the others. If it restarts while other members are still inside, it re-enters the same generation.
 ///
 /// Cheap to clone. A session is one member at a time: while it is inside, a second [`enter`](Self::enter) waits.
 #[derive(Clone)]
@@ -41,7 +40,7 @@ struct Inner {
     members: Members,
     me: String,
     lanes: Lanes,
-    /// The state read last, to tell who was missing should the server not answer.
+    /// The last state read, for reporting missing members if the server does not respond.
     last: Lock<State>,
 }
 
@@ -54,12 +53,12 @@ impl fmt::Debug for DoubleBarrier {
     }
 }
 
-/// The members that have to come.
+/// The members that a double barrier waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Members {
-    /// This many, whatever their names are.
+    /// This many members, with any names.
     Count(usize),
-    /// These. Errors can then name who is missing.
+    /// Exactly these members. A timeout error can then name the missing ones.
     Named(Vec<String>),
 }
 
@@ -124,30 +123,30 @@ impl Members {
     }
 }
 
-/// Why a member isn't inside.
+/// The error of entering a double barrier.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum EnterError {
-    /// Not all members came in time. The member that waited has left.
+    /// Not all members arrived before the timeout. This member has withdrawn.
     #[error("after {after:?} {} of {size} members had come ({}); missing: {}", here.len(), here.join(", "), missing(absent, here.len(), *size))]
     TimedOut {
-        /// How long it waited.
+        /// The timeout.
         after: Duration,
-        /// How many have to come.
+        /// Number of members required.
         size: usize,
-        /// Who had come, in order, including the member that waited.
+        /// The members that had arrived, in order, including this one.
         here: Vec<String>,
-        /// Who hadn't, if the members are named.
+        /// The missing members; empty unless the members are named.
         absent: Vec<String>,
     },
-    /// The others wait for a different number of members.
+    /// The other members expect a different member count.
     #[error(
         "this member waits for {own} members, but the others wait for {others}: give all the same number"
     )]
     Mismatch {
-        /// The number this member expects.
+        /// The count that this member expects.
         own: usize,
-        /// The number that the first one expects.
+        /// The count that the first member expects.
         others: usize,
     },
     /// The current generation is complete without this member.
@@ -156,13 +155,13 @@ pub enum EnterError {
         roster.len(), roster.join(", ")
     )]
     Full {
-        /// Who has the places.
+        /// The members of the current generation.
         roster: Vec<String>,
     },
     /// Another session entered under this member's name.
     #[error("another process came as {member:?}: each member needs a name of its own")]
     Replaced {
-        /// The name.
+        /// The member's name.
         member: String,
     },
     /// The session ended, or a request failed.
@@ -179,8 +178,8 @@ fn missing(absent: &[String], here: usize, size: usize) -> String {
 }
 
 impl Session {
-    /// Returns a barrier that `members` enter and leave together. `me` is the name of this one: no other may use it,
-    /// and it has to stay the same across restarts.
+    /// Returns a barrier that `members` enter and leave together. `me` is this member's name, which must be unique and stable
+    /// across restarts.
     ///
     /// # Errors
     /// [`Error::Invalid`] if a name is empty or contains a `/`, if there are no members, if one is named twice, or if
@@ -209,12 +208,12 @@ impl Session {
 }
 
 impl DoubleBarrier {
-    /// Waits until all members have come.
+    /// Waits until all members have arrived.
     ///
-    /// If you drop the future, at any moment, the member leaves again.
+    /// Cancel safe: dropping the future withdraws the member.
     ///
     /// # Errors
-    /// See [`EnterError`]. If the server can't be reached, this keeps waiting for as long as the session lives.
+    /// See [`EnterError`]. While the server is unreachable, the call keeps waiting for as long as the session lives.
     pub async fn enter(&self) -> Result<Inside, EnterError> {
         let inner = &self.inner;
         let (session, size) = (inner.session.shared(), inner.members.size());
@@ -224,7 +223,7 @@ impl DoubleBarrier {
             let (state, seen) = inner.state().await?;
             let own = state.own(&inner.me, session.id.lease());
             let registered = key.written.is_some();
-            // A session that was resumed has come already.
+            // A resumed session may be registered already.
             if let Some(own) = own {
                 key.written = Some(own.mod_revision);
             }
@@ -271,7 +270,7 @@ impl DoubleBarrier {
         }
     }
 
-    /// The same with a time limit. The error then says who is missing.
+    /// Like [`enter`](Self::enter), with a timeout. The timeout error reports the missing members.
     ///
     /// # Errors
     /// The same as [`enter`](Self::enter), and [`EnterError::TimedOut`].
@@ -280,7 +279,7 @@ impl DoubleBarrier {
             return entered;
         }
         let inner = &self.inner;
-        // Those who wait do not follow every arrival; if there is no answer in a second, what was seen last must do.
+        // Waiters do not watch every arrival, so refresh the state. After a second, fall back to the last one read.
         let _ = tokio::time::timeout(Duration::from_secs(1), inner.state()).await;
         let mut here: Vec<String> = {
             let last = inner.last.lock();
@@ -308,7 +307,7 @@ impl DoubleBarrier {
     }
 }
 
-/// A member that is inside. Dropping it leaves the barrier without waiting for the others.
+/// The guard of a member that has entered. Dropping it leaves the barrier without waiting for the other members.
 #[must_use = "dropped, the member leaves at once"]
 pub struct Inside {
     key: MemberKey,
@@ -327,28 +326,27 @@ impl fmt::Debug for Inside {
 }
 
 impl Inside {
-    /// The number of generations before this one.
+    /// Returns the generation number, counting from 0.
     pub fn generation(&self) -> u64 {
         self.generation
     }
 
-    /// The members of this generation, in the order in which they came.
+    /// Returns the members of this generation, in arrival order.
     pub fn members(&self) -> &[String] {
         &self.roster
     }
 
-    /// Resolves when the session has ended. The others then count this member as gone.
+    /// Resolves when the session has ended. The other members then count this member as having left.
     pub fn lost(&self) -> Lost {
         self.key.inner.session.lost()
     }
 
-    /// Leaves, and waits until all others have left or died.
+    /// Leaves the barrier, and waits until all other members have left or died.
     ///
-    /// If you drop the future early, the member still leaves, in the background. For a time limit, use
-    /// `tokio::time::timeout`.
+    /// If the future is dropped early, the member still leaves in the background. For a timeout, use `tokio::time::timeout`.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the session ended, [`Error::Client`] if the server refuses.
+    /// [`Error::Lost`] if the session ended, [`Error::Client`] if the server rejects a request.
     pub async fn leave(mut self) -> Result<(), Error> {
         let inner = self.key.inner.clone();
         let session = inner.session.shared();
@@ -380,14 +378,14 @@ impl Inside {
     }
 }
 
-/// A member's key, from before it is written. Dropped, it removes it.
+/// RAII guard of a member's key, created before the key is written. Dropping it deletes the key in the background.
 struct MemberKey {
     inner: Arc<Inner>,
-    /// The revision it was written at, once it is.
+    /// Mod revision of the key, once it is written.
     written: Option<i64>,
-    /// The guard of the generation it is inside of, once it is.
+    /// The `generation_revision` of the generation that the member has entered, if any.
     entered: Option<i64>,
-    /// A session is a member once: the next begins when this is undone.
+    /// Held until the key is cleaned up, so that the session's next `enter` starts only after that.
     turn: Option<OwnedSemaphorePermit>,
 }
 
@@ -410,7 +408,7 @@ impl MemberKey {
         })
     }
 
-    /// Writes the key, if the generation is as it was.
+    /// Writes the key, unless the generation has changed since `state` was read.
     async fn register(&mut self, state: &State) -> Result<(), Error> {
         let inner = &self.inner;
         let session = inner.session.shared();
@@ -455,7 +453,7 @@ impl Inner {
         self.session.shared()
     }
 
-    /// The state, and the revision it was read at.
+    /// Reads the state, and returns it with the revision of the read.
     async fn state(&self) -> Result<(State, i64), Error> {
         let client = self.session.client();
         let all = || client.get(Get::prefix(self.layout.prefix()));
@@ -470,7 +468,7 @@ impl Inner {
         Ok((state, revision(response.header.as_ref())))
     }
 
-    /// Sends a change after which the state is read again in any case, so that nothing depends on its outcome.
+    /// Sends a transaction once. Its outcome does not matter, because the caller always reads the state again.
     async fn attempt(&self, request: TxnRequest, backoff: &mut Backoff) -> Result<(), Error> {
         match self.session.client().txn(Txn { request }).await {
             Ok(_) => Ok(()),
@@ -483,7 +481,7 @@ impl Inner {
         }
     }
 
-    /// A watch that broke is begun again behind a new read.
+    /// Backs off after a transient watch error, so that the caller can read and watch again. Returns a permanent error.
     async fn watch_failed(&self, error: WatchError, backoff: &mut Backoff) -> Result<(), Error> {
         if !is_transient_watch(&error) {
             return Err(watch_failure(error).into());
@@ -493,7 +491,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Waits until that happens behind this revision, or the session ends, which the next read tells.
+    /// Waits for the event `until` after the revision `seen`. Also returns `Ok` when the session ends; the next read reports
+    /// that.
     async fn wait(&self, until: &Until, seen: i64) -> Result<(), WatchError> {
         let from = seen + 1;
         let put = |key| Watch::key(key).from(from).puts().progress();
@@ -532,7 +531,7 @@ impl Inner {
     }
 }
 
-/// Waits for an event.
+/// Waits for an event, skipping progress notifications.
 async fn next_event(watcher: &mut Watcher) -> Result<(), WatchError> {
     while watcher.next().await?.events.is_empty() {}
     Ok(())

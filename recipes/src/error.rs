@@ -5,48 +5,48 @@ use std::time::Duration;
 use crate::{Fence, LossReason, SessionId};
 use baton_client::Outcome;
 
-/// Why a call failed.
+/// The error type of the recipes.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// An argument is invalid. Nothing was sent.
+    /// An argument is invalid. No request was sent.
     #[error("{0}")]
     Invalid(String),
-    /// The session, the place in line or the hold has ended.
+    /// The session, the wait or the hold has ended.
     #[error("{0}")]
     Lost(LossReason),
-    /// The time limit for waiting is over. The key is being removed in the background.
+    /// The wait timed out. The waiter's key is deleted in the background.
     #[error("not obtained within {0:?}")]
     TimedOut(Duration),
-    /// A fenced write came too late, because the hold had ended. Nothing was done.
+    /// A fenced write was rejected because the hold had ended. The write had no effect.
     #[error("{fence} is not held any more: nothing was done")]
     Stale {
         /// The hold that ended.
         fence: Fence,
     },
-    /// No holder or waiter has this token. Nothing was done.
+    /// No holder or waiter has this token. The call had no effect.
     #[error(
         "nobody holds or waits for {name:?} with token {token}: it may have ended by itself; look again with inspect"
     )]
     NoSuchHold {
-        /// The name.
+        /// Name of the lock or election.
         name: String,
-        /// The token that was expected.
+        /// The expected fencing token.
         token: u64,
     },
-    /// The queue has as many jobs as it may have. None of these was pushed.
+    /// The push would exceed the queue's capacity. None of its jobs were pushed.
     #[error(
         "the queue {queue:?} is full: it has {jobs} jobs, and {capacity} at most; push again when some are done"
     )]
     Full {
-        /// The queue.
+        /// Name of the queue.
         queue: String,
-        /// How many jobs are in it.
+        /// Number of jobs in the queue.
         jobs: u64,
-        /// How many there may be.
+        /// Maximum number of jobs.
         capacity: u64,
     },
-    /// A leadership can't be handed over to this session. Nothing was done.
+    /// Leadership cannot be handed over to this session. The call had no effect.
     #[error(
         "session {session} cannot be made the leader of {election:?}: it has to campaign with a priority, and nobody may \
          wait in line without one"
@@ -54,29 +54,29 @@ pub enum Error {
     NoSuccessor {
         /// The name of the election.
         election: String,
-        /// The session that was to lead.
+        /// The intended successor.
         session: SessionId,
     },
-    /// More permits were asked for than a semaphore has. Nothing was done.
+    /// The request exceeds the semaphore's limit. No permits were acquired.
     #[error(
         "{wanted} permits can never be had at once, for the semaphore has {limit}: ask for fewer, or raise its limit"
     )]
     TooManyPermits {
-        /// How many were asked for.
+        /// Number of permits requested.
         wanted: u32,
         /// The semaphore's limit.
         limit: u32,
     },
-    /// There is no session with this id to resume.
+    /// The session to resume does not exist.
     #[error("there is no session {0}: it ran out, was closed, or never was; open a new one")]
     NoSuchSession(SessionId),
-    /// The stored configuration can't be used.
+    /// The stored configuration is invalid.
     #[error("{0}")]
     Config(String),
-    /// A transaction was given up, because others kept changing what it had read. Nothing was done.
+    /// Every attempt of a transaction conflicted with a concurrent write. Nothing was written.
     #[error("others changed what it had read, {tries} times in a row: nothing was done")]
     Contended {
-        /// How often it was tried.
+        /// Number of attempts made.
         tries: u32,
     },
     /// A request failed.
@@ -85,8 +85,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Whether the request took effect. A lock or an election that fails undoes what it did, so only fenced writes can
-    /// have an unknown outcome.
+    /// Returns whether the request took effect. A failed lock request or campaign cleans up after itself, so only writes can have
+    /// an unknown outcome.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Client(error) => error.outcome(),

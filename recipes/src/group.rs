@@ -11,9 +11,9 @@ use crate::name::{check_path, check_segment};
 use crate::presence::Presence;
 use crate::{Cache, Changes, Error, KeyChange};
 
-/// A group of programs that know of each other.
+/// A group of processes that can list and watch each other.
 ///
-/// Each member has the key `name/member`, bound to a lease that its program keeps alive.
+/// Each member has the key `name/member`, attached to a lease that its process keeps alive.
 ///
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct Group {
 }
 
 impl Group {
-    /// Returns the group with this name, such as `groups/workers`. Sends nothing.
+    /// Returns the group with this name, such as `groups/workers`. Sends no request.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under `baton.recipes/`.
@@ -38,31 +38,31 @@ impl Group {
         })
     }
 
-    /// How long a member that joins through this is still listed after it has crashed, or has lost its connection to every
-    /// server. The default is 10 s. The server rounds it up, and has a minimum.
+    /// Sets the lease TTL of members that join through this handle: how long a member stays listed after it crashes or loses its
+    /// connection to the cluster. The default is 10 s. The server rounds it up and enforces a minimum.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self
     }
 
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Joins as this member, and returns once others can know. `value` is what the member tells the others. It stays until
-    /// you [leave](Membership::leave) or drop the membership. If it expires because no server could be reached for too long,
-    /// it joins again as soon as one can be.
+    /// Joins the group as `member`, publishing `value`, and returns once the member's key is written. The member stays until you
+    /// [leave](Membership::leave) or drop the membership. If its lease expires during an outage, the member rejoins as soon as a
+    /// server is reachable.
     ///
-    /// Give each member a name that it keeps when it is started again: then it isn't listed twice. Of two that use the same
-    /// name at the same time, the others see the one that joined last.
+    /// Use a name that is stable across restarts, so that a restarted member is not listed twice. If two processes use the same
+    /// name concurrently, the later one replaces the earlier one.
     ///
-    /// You can drop the future at any time: nobody has joined then.
+    /// Cancel safe: dropping the future leaves no member behind.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the member's name is empty or contains a `/`, [`Error::Client`] if the server refuses. While no
-    /// server can be reached, this waits: for a time limit, use `tokio::time::timeout`.
+    /// [`Error::Invalid`] if `member` is empty or contains a `/`, [`Error::Client`] if the server rejects the request. The call
+    /// keeps waiting while no server is reachable; for a timeout, use `tokio::time::timeout`.
     pub async fn join(&self, member: &str, value: impl AsRef<[u8]>) -> Result<Membership, Error> {
         check_segment("group's member", member)?;
         let key = discovery::key(&self.name, member);
@@ -71,10 +71,10 @@ impl Group {
         Ok(Membership { presence })
     }
 
-    /// Finds the members, and follows them from then on.
+    /// Lists the members and watches for changes.
     ///
     /// # Errors
-    /// [`Error::Client`] if they can't be read at first. After that, it never fails.
+    /// [`Error::Client`] if the initial read fails. Later failures are retried in the background.
     pub async fn members(&self) -> Result<GroupMembers, Error> {
         let prefix = discovery::prefix(&self.name);
         let cache = Cache::open(&self.client, &prefix).await?;
@@ -86,7 +86,7 @@ impl Group {
     }
 }
 
-/// Being a member of a group. Dropping it leaves the group in the background.
+/// The guard of a group membership. Dropping it leaves the group in the background.
 #[must_use = "dropped, the group is left at once"]
 pub struct Membership {
     presence: Presence,
@@ -99,53 +99,53 @@ impl std::fmt::Debug for Membership {
 }
 
 impl Membership {
-    /// Tells the others something else. Returns once they can know.
+    /// Publishes a new value, and returns once it is written.
     ///
-    /// If you drop the future, they are told all the same.
+    /// Dropping the future doesn't stop the update.
     ///
     /// # Errors
-    /// [`Error::Client`] if the server refuses. It is asked again until it accepts.
+    /// [`Error::Client`] if the server rejects the request. The update is still retried in the background until it succeeds.
     pub async fn set_value(&self, value: impl AsRef<[u8]>) -> Result<(), Error> {
         let value = Bytes::copy_from_slice(value.as_ref());
         self.presence.set(value).await
     }
 
-    /// Leaves, and returns once the others can know.
+    /// Leaves the group, and returns once the member's key is deleted.
     ///
     /// Dropping the future doesn't stop this.
     ///
     /// # Errors
-    /// [`Error::Client`] if no server could be reached for as long as the lease lasts. Then the member is gone as well.
+    /// [`Error::Client`] if no server was reachable for a full TTL. The member then expires with its lease.
     pub async fn leave(self) -> Result<(), Error> {
         self.presence.end().await
     }
 }
 
-/// What happened in a group.
+/// A change in a group's membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberEvent {
-    /// A member came. At first, everyone who is there counts as having come.
+    /// A member joined. The first batch of events reports every existing member as joined.
     Joined {
-        /// Its name.
+        /// The member's name.
         member: String,
-        /// What it tells the others.
+        /// The member's value.
         value: Bytes,
     },
-    /// A member tells the others something else.
+    /// A member published a new value.
     Updated {
-        /// Its name.
+        /// The member's name.
         member: String,
-        /// What it tells the others.
+        /// The new value.
         value: Bytes,
     },
     /// A member left, or its lease expired.
     Left {
-        /// Its name.
+        /// The member's name.
         member: String,
     },
 }
 
-/// The members of a group, kept up to date. If no server can be reached, they stay as they were last known.
+/// A watched list of a group's members. While no server is reachable, it keeps the last known members.
 #[derive(Debug)]
 pub struct GroupMembers {
     prefix: String,
@@ -154,17 +154,17 @@ pub struct GroupMembers {
 }
 
 impl GroupMembers {
-    /// Everyone who is there, by name, with what they tell the others. Sends nothing.
+    /// Returns the value of each current member, by name. Sends no request.
     pub fn all(&self) -> BTreeMap<String, Bytes> {
         let pairs = self.cache.snapshot().pairs.into_iter();
         let members = pairs.map(|pair| (discovery::id(&self.prefix, &pair.key), pair.value));
         members.collect()
     }
 
-    /// What has happened since the last call. The first call returns everyone who is there at once, even if that is nobody;
-    /// later ones wait. Whoever asks seldom isn't told of members that came and went in between.
+    /// Returns the events since the last call. The first call returns all current members immediately, even if there are none;
+    /// later calls wait for a change. A member that joins and leaves between two calls is not reported.
     ///
-    /// Cancel safe: nothing is lost if you drop the future.
+    /// Cancel safe: dropping the future loses no event.
     pub async fn next(&mut self) -> Vec<MemberEvent> {
         loop {
             let keys = self.changes.next().await.keys;
@@ -182,7 +182,7 @@ impl GroupMembers {
         match key.now.map(|pair| pair.value) {
             None => Some(MemberEvent::Left { member }),
             Some(value) if value_before.is_none() => Some(MemberEvent::Joined { member, value }),
-            // Put again with a new lease.
+            // The key was rewritten with the same value, for example with a new lease.
             Some(value) if value_before.as_ref() == Some(&value) => None,
             Some(value) => Some(MemberEvent::Updated { member, value }),
         }

@@ -9,10 +9,11 @@ use crate::name::check_segment;
 use crate::response::{reads, revision};
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 
-/// Counts down to zero, and lets everyone go then: for waiting until ten parts are done, or three servers are up.
+/// A latch that releases all waiters once a given number of participants have arrived. Use it to wait until, for example, ten
+/// subtasks are done or three servers are up.
 ///
-/// It counts names, not calls. So whoever isn't sure whether it has arrived can say so again. Arrivals last: they don't
-/// go with the process that made them.
+/// The latch counts distinct names, not calls, so arriving is idempotent. Arrivals are persistent: they outlive the process that
+/// recorded them.
 ///
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 #[derive(Clone, Debug)]
@@ -23,8 +24,8 @@ pub struct CountdownLatch {
 }
 
 impl CountdownLatch {
-    /// Returns the latch with this name, which opens when so many have arrived. All who use it have to say the same
-    /// number. Sends nothing.
+    /// Returns the latch with this name, which opens after `count` arrivals. All clients must use the same count. Sends no
+    /// request.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
@@ -38,7 +39,7 @@ impl CountdownLatch {
         })
     }
 
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -47,12 +48,13 @@ impl CountdownLatch {
         Latch(&self.name)
     }
 
-    /// Says that this one has arrived, and returns how many are missing. If it had arrived before, nothing changes.
+    /// Records the arrival of the participant `who`, and returns the number of participants still missing.
     ///
-    /// If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
+    /// The call is idempotent: retry it if the outcome is unknown or the future was dropped early.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if `who` is empty or contains a `/`, or if others wait for another number; [`Error::Client`].
+    /// [`Error::Invalid`] if `who` is empty or contains a `/`, or if the latch has a different count; [`Error::Client`] if a
+    /// request fails.
     pub async fn arrive(&self, who: &str) -> Result<u32, Error> {
         check_segment("name that arrives", who)?;
         let request = self.keys().arrive(who, self.count);
@@ -60,15 +62,15 @@ impl CountdownLatch {
         Ok(self.look().await?.0)
     }
 
-    /// How many are missing.
+    /// Returns the number of participants that have not arrived yet.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if others wait for another number, [`Error::Client`] if there is no answer.
+    /// [`Error::Invalid`] if the latch has a different count, [`Error::Client`] if there is no response.
     pub async fn missing(&self) -> Result<u32, Error> {
         Ok(self.look().await?.0)
     }
 
-    /// How many are missing, and as of which revision.
+    /// Returns the number of missing participants and the revision of the read.
     async fn look(&self) -> Result<(u32, i64), Error> {
         let txn = Txn::new()
             .then(Get::key(self.keys().count_key()))
@@ -91,13 +93,13 @@ impl CountdownLatch {
         Ok((latch::missing(self.count, arrived), revision))
     }
 
-    /// Waits until nobody is missing.
+    /// Waits until all participants have arrived. After a broken watch, a failover or a compaction, the call reads the latch
+    /// again and keeps waiting.
     ///
-    /// After a broken watch, a failed member or a compaction, this looks again and keeps waiting. For a time limit, use
-    /// `tokio::time::timeout`: dropping the future leaves nothing behind.
+    /// Cancel safe. For a timeout, use `tokio::time::timeout`.
     ///
     /// # Errors
-    /// Those that waiting can't cure, such as another number, and any failure of the first look.
+    /// Any failure of the first read. After that, only permanent errors, such as a mismatched count.
     pub async fn wait(&self) -> Result<(), Error> {
         let mut backoff = Backoff::new();
         let (mut missing, mut seen) = self.look().await?;
@@ -120,7 +122,7 @@ impl CountdownLatch {
         Ok(())
     }
 
-    /// Waits until so many have arrived behind a revision, or it is reset.
+    /// Waits for `missing` new arrivals after the revision `seen`, or for a reset.
     async fn arrivals(&self, missing: u32, seen: i64) -> Result<(), WatchError> {
         let watch = Watch::prefix(self.keys().prefix())
             .from(seen + 1)
@@ -132,7 +134,7 @@ impl CountdownLatch {
                 if event.r#type() == EventType::Delete {
                     return Ok(());
                 }
-                // Whoever arrives again is put again.
+                // A repeated arrival rewrites its key, so only version 1 counts.
                 let is_new = event.kv.is_some_and(|pair| pair.version == 1);
                 left = left.saturating_sub(is_new.into());
             }
@@ -140,10 +142,10 @@ impl CountdownLatch {
         Ok(())
     }
 
-    /// Forgets all arrivals and the number, so that the latch can be used again.
+    /// Deletes all arrivals and the count, so that the latch can be reused.
     ///
     /// # Errors
-    /// See [`Error`]. If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
+    /// See [`Error`]. If the outcome is unknown or the future was dropped early, retry the call.
     pub async fn reset(&self) -> Result<(), Error> {
         self.client
             .delete(Delete::prefix(self.keys().prefix()))

@@ -1,32 +1,31 @@
 #![doc = include_str!("../README.md")]
 //!
 //! # What a lock guarantees
-//! The server lets one session at a time be first in line. A holder learns that it has lost the lock before the
-//! server can give it to anyone else: the session's deadline counts from the moment its last answered renewal was
-//! *sent*, and comes a margin before the lease expires, on a clock that keeps running while the machine is
-//! suspended. But no lock can stop a process that is suspended in the middle of something and resumes later. That is
-//! why each hold has a [fencing token](Token): [`Grant::put`] and [`Grant::txn`] write only if the server finds that
-//! the lock is still held.
+//! The server grants an exclusive lock to one session at a time. A holder learns that it has lost the lock before the server can
+//! grant it to another client: the session's deadline counts from when its last successful renewal was *sent*, and passes a
+//! safety margin before the lease expires, on a clock that keeps running while the machine is suspended. No lock can stop a
+//! process that is suspended inside its critical section and resumes later. Each hold therefore has a [fencing token](Token):
+//! [`Grant::put`] and [`Grant::txn`] write only if the server confirms that the lock is still held.
 //!
-//! # Dropping futures
-//! You can drop every future at any time, and wrap it in any timeout. Whatever has to be undone at the server is owned
-//! by a task of the session: if you drop a future that waits for a lock, it leaves the line, and if you drop a guard,
-//! the lock is released, in the background and in order. Only a fenced write that is dropped while it is under way has
-//! an unknown outcome, like any write. When the runtime shuts down, these tasks end with it: [close](Session::close)
-//! the session first, or what it held is only released when the lease expires.
+//! # Cancellation safety
+//! Every future can be dropped at any time or wrapped in a timeout. The session's tasks do all server-side cleanup, in the
+//! background and in order: dropping a future that waits for a lock removes the waiter from the queue, and dropping a guard
+//! releases the lock. A write that is dropped in flight, fenced or not, has an unknown outcome. The cleanup tasks end when the
+//! runtime shuts down, so [close](Session::close) the session first. Otherwise its holds are released only when the lease
+//! expires.
 //!
 //! # Metrics
-//! These go through the `metrics` crate. The label `recipe` says which recipe they are about.
+//! Metrics are reported through the `metrics` crate. The `recipe` label identifies the recipe.
 //!
 //! | Name | What it measures |
 //! | --- | --- |
-//! | `baton_recipes_wait_seconds` | Time from the request until the lock was obtained |
-//! | `baton_recipes_hold_seconds` | Time for which it was held |
+//! | `baton_recipes_wait_seconds` | Time from the request until the lock was acquired |
+//! | `baton_recipes_hold_seconds` | Time for which the lock was held |
 //! | `baton_recipes_holds_lost_total` | Holds that ended without being released, by `reason` |
 //! | `baton_recipes_dropped_releases_total` | Guards that were dropped instead of released |
 //! | `baton_recipes_sessions_ended_total` | Sessions that ended, by `reason` |
 
-/// The Rust code in the manual is compiled with the doc tests.
+/// Compiles the Rust examples in the manual as doctests.
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/recipes/lock.md")]
 #[doc = include_str!("../../docs/recipes/election.md")]

@@ -16,7 +16,7 @@ use crate::session::revoke;
 use crate::timer::Alarm;
 use crate::{Error, LossReason};
 
-/// A key that is there until this is ended or dropped.
+/// An ephemeral key that exists until this handle is ended or dropped.
 pub(crate) struct Presence {
     commands: mpsc::UnboundedSender<Command>,
 }
@@ -29,7 +29,7 @@ enum Command {
 }
 
 impl Presence {
-    /// Returns once the key is there. Dropped before that, it is ended.
+    /// Returns once the key is written. Dropping the future early deletes the key.
     pub(crate) async fn begin(
         client: &Client,
         key: String,
@@ -58,14 +58,14 @@ impl Presence {
         Ok(presence)
     }
 
-    /// The key gets this value, whether anybody awaits that or not.
+    /// Sets the key's value, even if the returned future is never polled.
     pub(crate) fn set(&self, value: Bytes) -> impl Future<Output = Result<(), Error>> + use<> {
         let (reply, response) = oneshot::channel();
         let _ = self.commands.send(Command::Set(value, reply));
         answered(response)
     }
 
-    /// Returns once the key is gone.
+    /// Revokes the lease, and returns once the key is deleted.
     pub(crate) async fn end(self) -> Result<(), Error> {
         let (reply, response) = oneshot::channel();
         let _ = self.commands.send(Command::End(reply));
@@ -74,7 +74,7 @@ impl Presence {
 }
 
 async fn answered(response: oneshot::Receiver<Result<(), ClientError>>) -> Result<(), Error> {
-    // Its task ends without an answer only if the runtime shuts down.
+    // The keeper task drops a reply channel only if the runtime shuts down.
     let response = response
         .await
         .map_err(|_| Error::Lost(LossReason::Closed))?;
@@ -87,15 +87,15 @@ struct Keeper {
     value: Bytes,
     ttl: Duration,
     lease: Option<i64>,
-    /// How long the lease lasts: the server has a minimum.
+    /// The granted TTL, which can exceed the requested one.
     lasts: Duration,
-    /// When the last renewal that was answered was sent.
+    /// When the last successful renewal was sent.
     renewed: BootInstant,
-    /// The revision at which the key was last changed, as far as is known.
+    /// Last known mod revision of the key.
     seen: i64,
-    /// Whether the key has the value and the lease.
+    /// Whether the key is stored with the current value and lease.
     is_there: bool,
-    /// Told when it is.
+    /// Callers to notify once the key is written.
     waiting: Vec<Reply>,
     alarm: Alarm,
     backoff: Backoff,
@@ -126,7 +126,7 @@ impl Keeper {
         }
     }
 
-    /// Does what is due next. Dropped at any point, it can be begun again.
+    /// Writes the key if necessary, and otherwise waits for the next renewal and sends it. Cancel safe.
     async fn keep(&mut self) {
         let error = if self.is_there {
             self.alarm.at(self.renewed.plus(self.lasts / 3)).await;
@@ -174,7 +174,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Each put depends on the one before it. So of those that arrive late, none undoes a later one.
+    /// Writes the key with a compare-and-swap on its mod revision, so that a delayed put cannot overwrite a later one.
     async fn put(&mut self) -> Result<(), ClientError> {
         loop {
             let lease = match self.lease {

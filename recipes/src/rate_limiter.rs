@@ -13,24 +13,25 @@ use crate::response::pairs;
 use crate::retry::{Backoff, is_transient};
 use crate::wall_clock::now;
 
-/// Permits that all processes share, at a steady rate. Cheap to clone.
+/// A rate limiter that all processes share. Cheap to clone.
 ///
-/// It needs no session. Time is that of the machines that ask: if their clocks differ, a process can get its first permits
-/// early by as much, but the rate stays the same.
+/// It needs no session, and uses the clients' wall clocks. Clock skew can make a process's first permits early by the amount of
+/// the skew, but does not change the rate.
 #[derive(Clone, Debug)]
 pub struct RateLimiter {
     client: Client,
     key: Bytes,
     rate: Rate,
-    /// One request at a time of this process: they would only be in each other's way.
+    /// Serializes this process's requests, which would otherwise conflict with each other.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl RateLimiter {
-    /// So many permits `per` this time. As many can be taken at once, after a pause. Use the same rate everywhere.
+    /// Returns a limiter that allows `permits` permits in each period `per`. The [burst](Self::burst) size defaults to `permits`.
+    /// All clients must use the same rate.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the name is empty, or there are no permits or no time for them.
+    /// [`Error::Invalid`] if the name is empty, `permits` is 0, or `per / permits` is zero.
     pub fn new(
         client: &Client,
         name: impl AsRef<str>,
@@ -56,7 +57,7 @@ impl RateLimiter {
         Err(Error::Invalid(format!("a rate limiter {fault}")))
     }
 
-    /// How many permits can be taken at once, after a pause.
+    /// Sets the burst size: the number of permits that can be acquired at once after an idle period. The minimum is 1.
     #[must_use]
     pub fn burst(mut self, permits: u32) -> Self {
         self.rate.burst = permits.max(1);
@@ -65,10 +66,10 @@ impl RateLimiter {
 
     /// Waits for a permit.
     ///
-    /// If you drop the future, a permit may be lost.
+    /// Dropping the future early may waste a permit.
     ///
     /// # Errors
-    /// [`Error::Client`] if the server refuses. If it can't be reached, this keeps waiting.
+    /// [`Error::Client`] if the server rejects the request. While the server is unreachable, the call keeps waiting.
     pub async fn acquire(&self) -> Result<(), Error> {
         self.acquire_many(1).await
     }
@@ -76,7 +77,7 @@ impl RateLimiter {
     /// Waits for several permits at once.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if there are never so many at once, and the same as [`acquire`](Self::acquire).
+    /// [`Error::Invalid`] if `permits` exceeds the burst size, and the same as [`acquire`](Self::acquire).
     pub async fn acquire_many(&self, permits: u32) -> Result<(), Error> {
         loop {
             let (wait, is_reserved) = self.reserve(permits, RESERVATION_MAX).await?;
@@ -88,7 +89,7 @@ impl RateLimiter {
         }
     }
 
-    /// Takes a permit if there is one now.
+    /// Acquires a permit if one is available now, and returns whether it did.
     ///
     /// # Errors
     /// The same as [`acquire`](Self::acquire).
@@ -97,8 +98,7 @@ impl RateLimiter {
         Ok(is_reserved)
     }
 
-    /// How long it takes until there are so many permits, and whether they are this caller's then: only if that is not longer
-    /// than `patience`.
+    /// Reserves `permits` unless the wait for them would exceed `patience`. Returns the wait and whether they were reserved.
     async fn reserve(&self, permits: u32, patience: Duration) -> Result<(Duration, bool), Error> {
         if permits > self.rate.burst {
             return Err(Error::Invalid(format!(
@@ -130,7 +130,7 @@ impl RateLimiter {
             };
             match response {
                 Ok(kvs) => found = Some(kvs),
-                // What was taken without an answer is lost: better too few than too many.
+                // A reservation whose response was lost is forfeited, which errs on the side of a lower rate.
                 Err(error) if is_transient(&error) || error.outcome() == Outcome::Unknown => {
                     let key = &*String::from_utf8_lossy(&self.key);
                     tracing::debug!(key, "asking for a permit once more: {error}");

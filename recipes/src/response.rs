@@ -4,7 +4,7 @@ use baton_client::mvccpb::KeyValue;
 use baton_client::pb;
 use pb::response_op::Response;
 
-/// The pairs that the operation at `index` read; none if that was no read.
+/// Returns the key-value pairs that the operation at `index` read, or an empty slice if it is not a range read.
 pub(crate) fn pairs(answer: &pb::TxnResponse, index: usize) -> &[KeyValue] {
     match answer
         .responses
@@ -16,12 +16,12 @@ pub(crate) fn pairs(answer: &pb::TxnResponse, index: usize) -> &[KeyValue] {
     }
 }
 
-/// The revision of an answer: for a read, the one of the snapshot it shows.
+/// Returns the revision of a response. For a read, this is the revision of its snapshot.
 pub(crate) fn revision(header: Option<&pb::ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-/// What each read of a transaction found.
+/// Returns the key-value pairs of each range read in a transaction.
 pub(crate) fn reads(answer: pb::TxnResponse) -> impl Iterator<Item = Vec<KeyValue>> {
     answer
         .responses
@@ -32,7 +32,7 @@ pub(crate) fn reads(answer: pb::TxnResponse) -> impl Iterator<Item = Vec<KeyValu
         })
 }
 
-/// The answer of the transaction at `index` within another; none if that was no transaction.
+/// Returns the response of the nested transaction at `index`, or `None` if that operation is not a transaction.
 pub(crate) fn nested(answer: &pb::TxnResponse, index: usize) -> Option<&pb::TxnResponse> {
     match answer.responses.get(index)?.response.as_ref()? {
         Response::ResponseTxn(nested) => Some(nested),

@@ -8,8 +8,7 @@ use crate::hold::Kind;
 use crate::name::check_segment;
 use crate::{Acquire, Error, Grant, MutexGuard, Name, Session};
 
-/// Work that is done one time, such as a migration. The first to come does it; everyone else waits for it, and gets its
-/// result.
+/// A one-time task, such as a migration. The first caller runs it; the other callers wait and receive its result.
 ///
 /// Cheap to clone.
 #[derive(Clone, Debug)]
@@ -19,7 +18,7 @@ pub struct RunOnce {
 }
 
 impl Session {
-    /// Returns the work with this name.
+    /// Returns the one-time task with this name.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
@@ -34,15 +33,15 @@ impl Session {
 }
 
 impl RunOnce {
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// The result; `None` if the work isn't done.
+    /// Returns the stored result, or `None` if the task has not completed.
     ///
     /// # Errors
-    /// [`Error::Client`] if there is no answer.
+    /// [`Error::Client`] if there is no response.
     pub async fn result(&self) -> Result<Option<Bytes>, Error> {
         let client = self.session.client();
         let found = client
@@ -53,16 +52,16 @@ impl RunOnce {
         Ok(found.map(|found| found.value))
     }
 
-    /// Does the work unless it is done, and returns its result.
+    /// Runs `work` unless the task has already completed, and returns the task's result.
     ///
-    /// `work` is begun by one caller at a time. If it fails, or its session ends before it is done, the next caller that
-    /// waits begins it anew. So effects outside the store can happen more than once, unless you send the token of the
-    /// [`Grant`] along. A result is kept once, and only while its caller is the one that does the work.
+    /// One caller at a time runs `work`. If it fails, or that caller's session ends first, the next waiter starts over. Side
+    /// effects outside the store can therefore happen more than once, unless you fence them with the token of the [`Grant`]. The
+    /// result is stored once, by a write that is fenced by the task's lock.
     ///
-    /// You can drop the future at any time: that drops `work`, and lets the next one begin.
+    /// Dropping the future drops `work` and lets the next waiter start.
     ///
     /// # Errors
-    /// Whatever `work` fails with; [`Error::Lost`] if the session ended before it was done; [`Error::Client`].
+    /// The error of `work`; [`Error::Lost`] if the session ended before the task completed; [`Error::Client`] if a request fails.
     pub async fn run<F, T, E>(&self, work: impl FnOnce(Grant) -> F) -> Result<Bytes, E>
     where
         F: Future<Output = Result<T, E>>,
@@ -75,7 +74,7 @@ impl RunOnce {
         let line = Name::from(run_once::lock(&self.name));
         let turn: Acquire<MutexGuard> = Acquire::new(&self.session, &line, Kind::Once);
         let turn = turn.await?;
-        // It may have been done while this one waited.
+        // Another caller may have completed the task during the wait.
         if let Some(result) = self.result().await? {
             return Ok(result);
         }
@@ -88,7 +87,7 @@ impl RunOnce {
         let result = Bytes::copy_from_slice(result.as_ref());
         let session = self.session.shared();
         let key = run_once::result_key(&self.name);
-        // Nobody else writes it meanwhile, so it can be written again until that is known.
+        // Only the lock holder writes the result, so the put is safe to retry.
         let keep = || async {
             match turn.put(&key, &result).await {
                 Err(Error::Client(error)) => Err(error),
@@ -99,10 +98,10 @@ impl RunOnce {
         Ok(result)
     }
 
-    /// Forgets the result, so that the work can be done again.
+    /// Deletes the stored result, so that the task can run again.
     ///
     /// # Errors
-    /// See [`Error`]. If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
+    /// See [`Error`]. If the outcome is unknown or the future was dropped early, retry the call.
     pub async fn forget(&self) -> Result<(), Error> {
         let result = Delete::key(run_once::result_key(&self.name));
         self.session.client().delete(result).await?;

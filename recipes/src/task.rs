@@ -6,8 +6,8 @@ use tokio::task::AbortHandle;
 use crate::Error;
 use crate::LossReason;
 
-/// Runs to the end whatever becomes of the caller. What it results in is dropped if the caller is gone, so that a guard
-/// undoes what was done for nobody.
+/// Runs `work` to completion in its own task, even if the caller is cancelled. The result is then dropped, so an RAII guard in it
+/// undoes the work.
 pub(crate) async fn run_detached<T: Send + 'static, E: From<Error> + Send + 'static>(
     work: impl Future<Output = Result<T, E>> + Send + 'static,
 ) -> Result<T, E> {
@@ -15,13 +15,13 @@ pub(crate) async fn run_detached<T: Send + 'static, E: From<Error> + Send + 'sta
     tokio::spawn(async move {
         let _ = sender.send(work.await);
     });
-    // The task ends without an answer only where the runtime shuts down, and this with it.
+    // The task ends without a result only if the runtime shuts down.
     receiver
         .await
         .unwrap_or_else(|_| Err(Error::Lost(LossReason::Closed).into()))
 }
 
-/// A task that ends where it stands when its owner is dropped.
+/// A task that is aborted on drop.
 pub(crate) struct Task(AbortHandle);
 
 impl Task {

@@ -8,17 +8,17 @@ use tokio::net::unix::pipe::Receiver;
 #[cfg(target_os = "linux")]
 use tokio::sync::{Semaphore, SemaphorePermit};
 
-/// How often the clock is looked at where there is no timer that counts a suspend.
+/// Polling interval when no suspend-aware timer is available.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// A process has so many timers at most: each is a descriptor, and there have to be some left.
+/// Limits the timerfds per process, so that they cannot exhaust its file descriptors.
 #[cfg(target_os = "linux")]
 static TIMERS: Semaphore = Semaphore::const_new(128);
 
-/// Wakes at an instant. On Linux a `CLOCK_BOOTTIME` timer, which is due at once when the machine wakes
-/// up behind it. Where there is none, or there are many already, the clock is looked at twice a second.
+/// Sleeps until a [`BootInstant`]. On Linux it uses a `CLOCK_BOOTTIME` timerfd, which fires immediately if the machine resumes
+/// after the deadline. On other systems, or when no timerfd is available, it polls the clock twice a second.
 pub(crate) struct Alarm {
-    /// A timer is read as a pipe is: what comes out of it is how often it fired.
+    /// The timerfd, wrapped as a pipe. A read returns the number of expirations.
     #[cfg(target_os = "linux")]
     timer: Option<(Receiver, SemaphorePermit<'static>)>,
 }
@@ -58,7 +58,7 @@ impl Alarm {
         }
     }
 
-    /// Waits for the timer, set to this time; false if there is none. It may fire early.
+    /// Arms the timerfd for `left` and waits for it. May return early. Returns false if there is no usable timer.
     #[cfg(target_os = "linux")]
     async fn timer_fired(&mut self, left: Duration) -> bool {
         use rustix::time::{Itimerspec, TimerfdTimerFlags, Timespec, timerfd_settime};
@@ -78,7 +78,7 @@ impl Alarm {
         if timer.readable().await.is_err() {
             return false;
         }
-        // Read so that it is not ready any more; it may not be, if that was an earlier setting's.
+        // Clears readiness. The read finds nothing if the readiness was left over from an earlier arming.
         let _ = timer.try_read(&mut [0; 8]);
         true
     }

@@ -17,13 +17,13 @@ use crate::dedup::{Lanes, Once};
 use crate::response::revision;
 use crate::{Error, Session};
 
-/// Between tries: a random time up to this, which doubles.
+/// Initial upper bound of the jittered backoff between attempts. The bound doubles after each attempt.
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// Runs transactions: code that reads keys, decides, and writes. See [`run`](Self::run).
+/// A runner of optimistic read-modify-write transactions. See [`run`](Self::run).
 ///
-/// Cheap to clone. Keep one for all transactions of a session.
+/// Cheap to clone. Reuse one runner for all transactions of a session.
 #[derive(Clone)]
 pub struct Transactions {
     session: Session,
@@ -41,7 +41,7 @@ impl std::fmt::Debug for Transactions {
 }
 
 impl Session {
-    /// Runs transactions that read, decide and write.
+    /// Returns a runner of optimistic read-modify-write transactions.
     pub fn transactions(&self) -> Transactions {
         Transactions {
             session: self.clone(),
@@ -52,20 +52,20 @@ impl Session {
 }
 
 impl Transactions {
-    /// How often a transaction is tried if others keep changing what it has read. The default is 50.
+    /// Sets the maximum number of attempts for a transaction that keeps conflicting. The default is 50.
     #[must_use]
     pub fn tries(mut self, tries: u32) -> Self {
         self.tries = tries.max(1);
         self
     }
 
-    /// Runs `work`, and then makes all that it wrote, at a single revision, if nothing that it read has changed since.
-    /// Otherwise nothing is written, and `work` runs again after a pause. So it must do nothing else that can't be repeated.
-    /// If `work` fails, nothing is written, and its error is returned.
+    /// Runs `work`, then commits its writes atomically if no key that it read has changed. On a conflict, nothing is written and
+    /// `work` runs again after a backoff, so any other side effects of `work` must be idempotent. If `work` fails, nothing is
+    /// written and its error is returned.
     ///
-    /// A transaction is done once or not at all, even if answers are lost.
+    /// A transaction commits at most once, even if responses are lost.
     ///
-    /// If you drop the future while it writes, the outcome is unknown.
+    /// If the future is dropped during the commit, the outcome is unknown.
     ///
     /// ```no_run
     /// # async fn example(session: baton_recipes::Session) -> Result<(), baton_recipes::Error> {
@@ -82,9 +82,9 @@ impl Transactions {
     /// ```
     ///
     /// # Errors
-    /// The error of `work`. Those of this crate arrive through `From`: [`Error::Contended`] after too many tries,
-    /// [`Error::Lost`] if the session has ended: nothing was done in both cases. [`Error::Client`] if the server refuses, or
-    /// if the session ended before the outcome was known, which [`Error::outcome`] says.
+    /// The error of `work`, or one of these, converted through `From`: [`Error::Contended`] after too many attempts, or
+    /// [`Error::Lost`] if the session has ended; nothing was written in either case. [`Error::Client`] if the server rejects the
+    /// request, or if the session ended before the outcome was known; [`Error::outcome`] distinguishes the two.
     pub async fn run<T, E, F>(&self, mut work: impl FnMut(Transaction) -> F) -> Result<T, E>
     where
         F: Future<Output = Result<T, E>>,
@@ -108,10 +108,10 @@ impl Transactions {
         Err(Error::Contended { tries: self.tries }.into())
     }
 
-    /// Whether it was done.
+    /// Returns whether the transaction committed.
     async fn commit(&self, steps: Steps) -> Result<bool, Error> {
         if steps.writes.is_empty() {
-            // What was read was all there at one moment.
+            // All reads came from one snapshot, so a read-only transaction needs no validation.
             return Ok(true);
         }
         let mut txn = Txn::new();
@@ -133,7 +133,7 @@ impl Transactions {
     }
 }
 
-/// A transaction that is being prepared. Cheap to clone; clones are the same transaction.
+/// One attempt of a transaction, with its read set and buffered writes. Cheap to clone; clones refer to the same attempt.
 #[derive(Clone)]
 pub struct Transaction {
     client: Client,
@@ -142,12 +142,12 @@ pub struct Transaction {
 
 #[derive(Default)]
 struct Steps {
-    /// That of all reads; 0 before the first.
+    /// Snapshot revision of all reads; 0 before the first read.
     revision: i64,
     reads: BTreeMap<Bytes, Read>,
-    /// None for a deletion.
+    /// Buffered writes; `None` is a deletion.
     writes: BTreeMap<Bytes, Option<Bytes>>,
-    /// The revision was compacted: it has to begin again.
+    /// Whether the snapshot revision was compacted, which forces a retry.
     is_outdated: bool,
 }
 
@@ -177,11 +177,11 @@ impl Transaction {
         }
     }
 
-    /// The value of a key, as this transaction wrote it, or else as it was when the transaction first read anything. None
-    /// if there is no such key.
+    /// Returns the value of a key, or `None` if it does not exist. Reads see the transaction's own writes, and otherwise the
+    /// snapshot taken at its first read.
     ///
     /// # Errors
-    /// [`Error::Client`] if it can't be read.
+    /// [`Error::Client`] if the read fails.
     pub async fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, Error> {
         let key = Bytes::copy_from_slice(key.as_ref());
         loop {
@@ -205,7 +205,7 @@ impl Transaction {
                 }
             };
             if at != steps.revision {
-                // Another read, begun at the same time, was the first.
+                // A concurrent read has chosen the snapshot revision. Read again at that revision.
                 continue;
             }
             if at == 0 {
@@ -221,12 +221,12 @@ impl Transaction {
         }
     }
 
-    /// Writes a key when the transaction is done.
+    /// Buffers a put, which is applied on commit.
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) {
         self.write(key.as_ref(), Some(Bytes::copy_from_slice(value.as_ref())));
     }
 
-    /// Deletes a key when the transaction is done.
+    /// Buffers a deletion, which is applied on commit.
     pub fn delete(&self, key: impl AsRef<[u8]>) {
         self.write(key.as_ref(), None);
     }

@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use baton_client::simulation;
 
-/// Since 1970, by this machine's clock.
+/// Returns the time since the Unix epoch, by the local clock.
 #[allow(
     clippy::disallowed_methods,
     reason = "a simulation has a time of its own"
@@ -17,12 +17,12 @@ pub(crate) fn since_1970(time: SystemTime) -> Duration {
     time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// The other way round.
+/// The inverse of [`since_1970`].
 pub(crate) fn system_time(since_1970: Duration) -> SystemTime {
     UNIX_EPOCH.checked_add(since_1970).unwrap_or(UNIX_EPOCH)
 }
 
-/// In whole milliseconds.
+/// Converts to whole milliseconds, saturating.
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

@@ -6,19 +6,19 @@ use pb::request_op::Request;
 use crate::{Error, Name, SessionId};
 
 impl Name {
-    /// Checks that a transaction of a session that holds this name leaves the line alone: whatever is put under `name/`
-    /// stands there like a waiter, so that nobody behind it ever holds, and a deletion takes others out of it. The session
-    /// may put its own key with its lease, and delete it.
+    /// Checks that a holder's transaction does not modify the wait queue of this name. Any key put under `name/` acts as a waiter
+    /// and blocks all later waiters, and a deletion there evicts other sessions. The session may only put its own key with its
+    /// lease, or delete that key.
     ///
-    /// [`Grant::put`](crate::Grant::put) and [`Grant::txn`](crate::Grant::txn) ask this themselves.
+    /// [`Grant::put`](crate::Grant::put) and [`Grant::txn`](crate::Grant::txn) run this check automatically.
     ///
     /// # Errors
-    /// [`Error::Invalid`] with the key, and what to do.
+    /// [`Error::Invalid`] with the offending key and a remedy.
     pub fn check_writes(&self, session: SessionId, txn: &Txn) -> Result<(), Error> {
         self.check_writes_beside(&self.waiter(session), session, txn)
     }
 
-    /// The same for a session that holds this name by the key `own`.
+    /// Like [`check_writes`](Self::check_writes), for a holder whose key is `own`.
     pub(crate) fn check_writes_beside(
         &self,
         own: &str,
@@ -95,7 +95,7 @@ mod tests {
 
     use super::*;
 
-    /// What is said of an operation under the lock `orders/42`, held by the session `1f`.
+    /// Returns the error, if any, for an operation of session `1f` while it holds the lock `orders/42`.
     fn fault(op: impl Into<Op>) -> Option<String> {
         let name = Name::from("orders/42");
         let checked = name.check_writes(SessionId::from_lease(0x1f), &Txn::new().then(op));
