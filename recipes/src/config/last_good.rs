@@ -23,7 +23,7 @@ impl LastGood {
         Self { path }
     }
 
-    /// The copy and its revision, if there is one.
+    /// Returns the saved revision and values, or `None` if the file is missing or unreadable.
     pub(super) async fn read(&self) -> Option<(i64, Texts)> {
         let path = self.path.clone();
         let read = blocking(move || {
@@ -39,7 +39,7 @@ impl LastGood {
         }
     }
 
-    /// Replaces the copy. A program can go on without one, so a failure is only logged.
+    /// Replaces the file. A failure is only logged, because the program can run without the file.
     pub(super) async fn write(&self, revision: i64, texts: &Texts) {
         let path = self.path.clone();
         let values = texts.clone();
@@ -60,7 +60,7 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await?
 }
 
-/// The file has the old content or the new, whenever the process or the machine stops.
+/// Replaces the file atomically and durably: after a crash it has either the old or the new content.
 fn replace(path: &Path, content: &Content) -> io::Result<()> {
     let mut new = path.as_os_str().to_owned();
     new.push(".new");

@@ -18,19 +18,20 @@ use crate::task::Task;
 use crate::{Cache, Error, Snapshot};
 use last_good::LastGood;
 
-/// A configuration: the keys that begin with a prefix, read into a type of yours, and kept up to date.
+/// A live configuration: the keys under a prefix, deserialized into `T` and kept current by a watch.
 ///
-/// Each key is a field: with the prefix `config/mail/`, the key `config/mail/workers` is the field `workers`, and
-/// `config/mail/smtp/host` is `host` in the field `smtp`. A value is the plain text of a number, a `true` or a string, or
-/// JSON for a list or a struct.
+/// Each key maps to a field. With the prefix `config/mail/`, the key `config/mail/workers` is the field `workers`, and
+/// `config/mail/smtp/host` is the nested field `smtp.host`. Numbers, booleans and strings are stored as plain text; lists and
+/// structs are stored as JSON.
 ///
-/// Keys that are changed in one transaction take effect together. A configuration that can't be read into the type, or that
-/// your check refuses, is never used: the last good one stays, and [`fault`](Self::fault) says why.
+/// Keys that change in one transaction take effect atomically. A configuration that fails deserialization or
+/// [validation](ConfigBuilder::check) is never applied: the last good one stays in use, and [`fault`](Self::fault) returns the
+/// error.
 ///
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 pub struct Config<T> {
     state: watch::Receiver<State<T>>,
-    /// The revision of the value that was last given to whoever waits for changes.
+    /// Revision of the last value that [`changed`](Self::changed) returned, or of the initial value.
     seen: i64,
     _task: Arc<Task>,
 }
@@ -41,7 +42,7 @@ struct State<T> {
     fault: Option<Error>,
 }
 
-/// The text of each key, without the prefix.
+/// Raw values by key, with the prefix stripped.
 type Texts = BTreeMap<String, String>;
 
 type Check<T> = Box<dyn Fn(&T) -> Result<(), String> + Send + Sync>;
@@ -89,7 +90,8 @@ impl<T> Clone for Config<T> {
 }
 
 impl<T> ConfigBuilder<T> {
-    /// Refuses values for which this returns an error, which is shown to people.
+    /// Sets a validator. A configuration for which it returns an error is rejected, and the error is logged and reported by
+    /// [`Config::fault`].
     pub fn check<E: fmt::Display>(
         mut self,
         check: impl Fn(&T) -> Result<(), E> + Send + Sync + 'static,
@@ -100,9 +102,8 @@ impl<T> ConfigBuilder<T> {
         self
     }
 
-    /// Keeps a copy of the last good configuration in this file, which only its owner can read. A program that starts
-    /// while no server can be reached, or while the stored configuration is bad, begins with the copy. Each process needs a
-    /// file of its own.
+    /// Saves the last good configuration in this file, which only its owner can read. A process falls back to the file if, at
+    /// startup, no server is reachable or the stored configuration is invalid. Each process needs its own file.
     pub fn last_good(mut self, path: impl Into<PathBuf>) -> Self {
         self.source.last_good = Some(LastGood::new(path.into()));
         self
@@ -110,12 +111,12 @@ impl<T> ConfigBuilder<T> {
 }
 
 impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
-    /// Reads the configuration, and follows it from then on. If that fails, it begins with the [copy](Self::last_good), if there is
-    /// a good one: then [`Config::fault`] has the failure, until the configuration can be read.
+    /// Loads the configuration and watches for changes. If loading fails, falls back to the [last good copy](Self::last_good),
+    /// provided that it exists and is valid. [`Config::fault`] then returns the error until a valid configuration is loaded.
     ///
     /// # Errors
-    /// [`Error::Config`] if the configuration is bad, saying which key or what else is wrong. [`Error::Client`] if it can't be
-    /// read. Once it is open, it never fails.
+    /// [`Error::Config`] if the configuration is invalid, with the offending key or the validator's message. [`Error::Client`] if
+    /// the read fails. Once open, a configuration never fails.
     pub async fn open(self) -> Result<Config<T>, Error> {
         let Self { client, source } = self;
         let cache = Cache::open(&client, &source.prefix).await;
@@ -162,7 +163,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
 }
 
 impl<T: DeserializeOwned + Send + Sync + 'static> Config<T> {
-    /// Reads the configuration under this prefix, such as `config/mail/`, and follows it from then on.
+    /// Loads the configuration under this prefix, such as `config/mail/`, and watches for changes.
     ///
     /// # Errors
     /// The same as [`ConfigBuilder::open`].
@@ -170,7 +171,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> Config<T> {
         Self::builder(client, prefix).open().await
     }
 
-    /// Options for opening the configuration under this prefix.
+    /// Returns a builder for the configuration under this prefix.
     pub fn builder(client: &Client, prefix: impl Into<String>) -> ConfigBuilder<T> {
         ConfigBuilder {
             client: client.clone(),
@@ -184,22 +185,24 @@ impl<T: DeserializeOwned + Send + Sync + 'static> Config<T> {
 }
 
 impl<T> Config<T> {
-    /// The configuration as it is now. Sends nothing. Ask again for each piece of work, and use one answer for all of it.
+    /// Returns the current configuration. Sends no request. Call this once per unit of work, so that the work sees consistent
+    /// values.
     pub fn get(&self) -> Arc<T> {
         self.state.borrow().value.clone()
     }
 
-    /// The revision of the configuration in use.
+    /// Returns the revision of the configuration in use.
     pub fn revision(&self) -> i64 {
         self.state.borrow().revision
     }
 
-    /// Why the newest configuration isn't in use; none if it is.
+    /// Returns the reason why the latest stored configuration is not in use, or `None` if it is.
     pub fn fault(&self) -> Option<Error> {
         self.state.borrow().fault.clone()
     }
 
-    /// Waits until there is another configuration than at the last call, or when this was opened or cloned, and returns it.
+    /// Waits for a new configuration and returns it. Returns immediately if one was applied since the last call, or since
+    /// opening. A clone inherits the last revision that its original has seen.
     ///
     /// Cancel safe.
     pub async fn changed(&mut self) -> Arc<T> {
@@ -209,14 +212,16 @@ impl<T> Config<T> {
             self.seen = state.revision;
             return state.value.clone();
         }
-        // Only if the runtime is shutting down.
+        // The sender is dropped only if the runtime is shutting down.
         std::future::pending().await
     }
 }
 
 impl<T: DeserializeOwned> Source<T> {
+    /// Deserializes and validates a configuration.
+    ///
     /// # Errors
-    /// [`Error::Config`] with what is wrong.
+    /// [`Error::Config`] if either step fails.
     fn value(&self, texts: &Texts) -> Result<T, Error> {
         let bad = |why: String| Error::Config(format!("{}: {why}", self.prefix));
         let value = values::read(texts)

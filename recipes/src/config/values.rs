@@ -10,11 +10,13 @@ use serde::forward_to_deserialize_any;
 
 use super::Texts;
 
-/// The most parts that a key can have. Types are never that deep, and what is read is read recursively.
+/// Maximum number of segments in a key. It bounds the deserializer's recursion; real types are never nested this deeply.
 const DEPTH: usize = 32;
 
+/// Deserializes the keys into `T`.
+///
 /// # Errors
-/// What is wrong with which key.
+/// A [`Fault`] that names the offending key.
 pub(super) fn read<T: DeserializeOwned>(texts: &Texts) -> Result<T, Fault> {
     let mut group = Group::new();
     for (key, text) in texts {
@@ -23,7 +25,7 @@ pub(super) fn read<T: DeserializeOwned>(texts: &Texts) -> Result<T, Fault> {
     T::deserialize(Node::Group(group))
 }
 
-/// What is wrong, and with which key.
+/// A deserialization error and the key that caused it.
 #[derive(Debug, PartialEq)]
 pub(super) struct Fault {
     key: String,
@@ -57,7 +59,7 @@ impl serde::de::Error for Fault {
     }
 }
 
-/// A key's text, or the keys that go on behind a `/`.
+/// A node of the key tree: a value, or the children under a `/`.
 enum Node<'de> {
     Text(&'de str),
     Group(Group<'de>),
@@ -86,14 +88,14 @@ fn insert<'de>(mut group: &mut Group<'de>, key: &'de str, text: &'de str) -> Res
     }
 }
 
-/// Shows a text that may be long.
+/// Returns a parse error that quotes the value, truncated to 40 characters.
 fn misread(text: &str, error: &dyn fmt::Display) -> Fault {
     let shown: String = text.chars().take(40).collect();
     let more = if shown.len() < text.len() { "…" } else { "" };
     Fault::custom(format!("{shown:?}{more}: {error}"))
 }
 
-/// What JSON makes of a text.
+/// Parses the whole of `text` as JSON.
 fn json<'de, T>(
     text: &'de str,
     read: impl FnOnce(
@@ -180,7 +182,7 @@ impl<'de> Deserializer<'de> for Node<'de> {
 
     forward_to_deserialize_any! { unit unit_struct ignored_any }
 
-    /// The type doesn't say: JSON if it is that, or else a string.
+    /// Without a type hint, parses the value as JSON and falls back to a string.
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
         match self {
             Self::Text(text) => match serde_json::from_str::<serde_json::Value>(text) {

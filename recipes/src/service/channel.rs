@@ -9,18 +9,18 @@ use tonic::transport::{Channel, Endpoint};
 use super::{Instance, Instances, Service, Status};
 use crate::Error;
 
-/// The most connections to one instance.
+/// Maximum number of connections to one instance.
 const MOST: u64 = 8;
 
-/// Which connection: the instance's id, and a number if it has several.
+/// Identifies a connection by instance ID and index.
 type Key = (String, u64);
 
 impl Service {
-    /// A tonic channel to the service, for any client that tonic generates. It spreads calls over the instances that take
-    /// them, by weight, and follows them as they come and go. While there is none, calls wait.
+    /// Returns a load-balancing channel to the service, for use with any tonic-generated client. The channel distributes calls
+    /// over the ready instances by weight, and tracks instances as they register and deregister. Calls wait while no instance is
+    /// ready.
     ///
-    /// Calls to an instance that has crashed fail with `Unavailable` until its lease has expired. Repeat those that can be
-    /// repeated.
+    /// Calls to a crashed instance fail with `Unavailable` until its lease expires, so retry idempotent calls.
     ///
     /// # Errors
     /// The same as [`instances`](Self::instances).
@@ -30,7 +30,7 @@ impl Service {
         self.channel_with(plain).await
     }
 
-    /// The same, where you say how to connect to an instance: with TLS, or with time limits.
+    /// Like [`channel`](Self::channel), but builds each instance's endpoint with `endpoint`, for example to set TLS or timeouts.
     ///
     /// ```no_run
     /// # async fn example(service: baton_recipes::Service) -> Result<(), baton_recipes::Error> {
@@ -47,7 +47,7 @@ impl Service {
     /// ```
     ///
     /// # Errors
-    /// The same as [`instances`](Self::instances). An instance for which `endpoint` fails is passed over.
+    /// The same as [`instances`](Self::instances). An instance for which `endpoint` fails is skipped.
     pub async fn channel_with(
         &self,
         endpoint: impl Fn(&Instance) -> Result<Endpoint, tonic::transport::Error> + Send + 'static,
@@ -59,7 +59,7 @@ impl Service {
     }
 }
 
-/// Connects to the instances until the channel is gone.
+/// Keeps the channel's endpoints in sync with the instances until the channel is dropped.
 async fn connect(
     mut instances: Instances,
     changes: Sender<Change<Key, Endpoint>>,
@@ -109,8 +109,8 @@ async fn connect(
     }
 }
 
-/// How many connections each instance gets. The channel uses all connections alike, so this is how weights count: in
-/// proportion, as exactly as a few connections can tell.
+/// Returns the number of connections for each instance. The channel balances evenly over connections, so weights are approximated
+/// by proportional connection counts.
 fn connections(instances: &[Instance]) -> Vec<u64> {
     let weight = |instance: &Instance| match instance.status {
         Status::Ready => u64::from(instance.weight),

@@ -7,16 +7,16 @@ use bytes::Bytes;
 
 use crate::Error;
 
-/// Whether an instance takes new calls.
+/// Whether an instance accepts new requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Status {
-    /// It does.
+    /// The instance accepts new requests.
     #[default]
     Ready,
-    /// It finishes the calls that it has, and takes no new ones.
+    /// The instance finishes its in-flight requests and accepts no new ones.
     Draining,
-    /// It found out that it can't do its work at the moment.
+    /// The instance has reported that it is currently unable to serve requests.
     Failing,
 }
 
@@ -30,7 +30,7 @@ impl std::fmt::Display for Status {
     }
 }
 
-/// One of the programs that offer a service.
+/// One process that provides a service.
 ///
 /// ```
 /// use baton_recipes::Instance;
@@ -40,15 +40,15 @@ impl std::fmt::Display for Status {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Instance {
-    /// What tells it from the others: the last part of its key.
+    /// The ID, which is unique within the service and is the last segment of the instance's key.
     pub id: String,
-    /// Where it is called, such as `10.0.0.7:8080`.
+    /// The network address, such as `10.0.0.7:8080`.
     pub address: String,
-    /// Its share of the calls, relative to the others.
+    /// The load-balancing weight, relative to the other instances.
     pub weight: u32,
-    /// Whether it takes new calls.
+    /// Whether the instance accepts new requests.
     pub status: Status,
-    /// Whatever else others should know.
+    /// Application-defined metadata.
     pub metadata: BTreeMap<String, String>,
 }
 
@@ -59,7 +59,7 @@ impl<S: AsRef<str>> From<S> for Instance {
 }
 
 impl Instance {
-    /// An instance that is called at this address, which is also its id.
+    /// Returns a ready instance with this address, which is also its default ID.
     pub fn new(address: impl Into<String>) -> Self {
         let address = address.into();
         Self {
@@ -71,28 +71,29 @@ impl Instance {
         }
     }
 
-    /// Another id than the address.
+    /// Sets the ID. The default is the address.
     #[must_use]
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.id = id.into();
         self
     }
 
-    /// Its share of the calls: with 2, it gets twice as many as one with 1, which is the default; with 0, none.
+    /// Sets the load-balancing weight (default 1). An instance receives requests in proportion to its weight, and none with
+    /// weight 0.
     #[must_use]
     pub fn weight(mut self, weight: u32) -> Self {
         self.weight = weight;
         self
     }
 
-    /// The status that it begins with.
+    /// Sets the initial status.
     #[must_use]
     pub fn status(mut self, status: Status) -> Self {
         self.status = status;
         self
     }
 
-    /// Something else that others should know.
+    /// Adds a metadata entry.
     #[must_use]
     pub fn metadata(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.metadata.insert(name.into(), value.into());
@@ -100,7 +101,7 @@ impl Instance {
     }
 
     /// # Errors
-    /// [`Error::Invalid`] if nobody could call it.
+    /// [`Error::Invalid`] if the instance has no address.
     pub(super) fn encode(&self) -> Result<Bytes, Error> {
         let status = match self.status {
             Status::Ready => discovery::Status::Ready,

@@ -12,10 +12,10 @@ use super::{Instance, Status};
 use crate::task::Task;
 use crate::{Cache, Change, Changes, Error};
 
-/// The instances of a service, kept up to date. Reading them sends nothing.
+/// A watched list of a service's instances. Reads send no request.
 ///
-/// A change is seen at once, and those that follow within a tenth of a second together. If no server can be reached, the
-/// instances stay as they were last known.
+/// A change is applied immediately, and further changes within the next 100 ms are batched. While no server is reachable, the
+/// list keeps the last known instances.
 ///
 /// Cheap to clone.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ pub struct Instances {
 #[derive(Debug, Default, PartialEq)]
 struct View {
     instances: Vec<Instance>,
-    /// For each instance, the shares of it and all before it. One that takes no calls has none.
+    /// Cumulative weights, parallel to `instances`. An instance that is not ready adds 0.
     shares: Vec<u64>,
 }
 
@@ -56,22 +56,22 @@ impl Instances {
         })
     }
 
-    /// All instances, in the order of their ids, whatever their status.
+    /// Returns all instances, regardless of status, in ID order.
     pub fn all(&self) -> Vec<Instance> {
         self.view.borrow().instances.clone()
     }
 
-    /// One of those that take new calls: a random one, but more often one with more weight. None if there is none.
+    /// Picks a ready instance by weighted random selection. Returns `None` if no ready instance has a nonzero weight.
     pub fn pick(&self) -> Option<Instance> {
         self.view.borrow().pick(chance()).cloned()
     }
 
-    /// Waits until anything has changed since the last call, or since this was opened or cloned.
+    /// Waits until the list has changed since the last call, or since opening. A clone inherits what its original has seen.
     ///
     /// Cancel safe.
     pub async fn changed(&mut self) {
         if self.view.changed().await.is_err() {
-            // Only if the runtime is shutting down.
+            // The sender is dropped only if the runtime is shutting down.
             std::future::pending::<()>().await;
         }
     }

@@ -18,10 +18,10 @@ use crate::presence::Presence;
 pub use instance::{Instance, Status};
 pub use instances::Instances;
 
-/// A service: a name under which its instances are found.
+/// A named service whose instances register for discovery.
 ///
-/// Each instance has the key `name/id`, in the format of etcd's `naming/endpoints`, so Go's gRPC resolver finds the
-/// instances, too, and those that Go programs add are found here.
+/// Each instance has the key `name/id`, in the format of etcd's `naming/endpoints`. Go's gRPC resolver therefore discovers these
+/// instances, and this type discovers instances that Go programs register.
 ///
 /// Cheap to clone. Needs no [`Session`](crate::Session).
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ pub struct Service {
 }
 
 impl Service {
-    /// Returns the service with this name, such as `services/mail`. Sends nothing.
+    /// Returns the service with this name, such as `services/mail`. Sends no request.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under `baton.recipes/`.
@@ -46,31 +46,31 @@ impl Service {
         })
     }
 
-    /// How long an instance that is registered through this is found after it has crashed, or has lost its connection to
-    /// every server. The default is 10 s. The server rounds it up, and has a minimum.
+    /// Sets the lease TTL of instances registered through this handle: how long an instance stays listed after it crashes or
+    /// loses its connection to the cluster. The default is 10 s. The server rounds it up and enforces a minimum.
     #[must_use]
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = ttl;
         self
     }
 
-    /// Its name.
+    /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Registers an instance, most often just its address, and returns once others can find it. It stays registered until
-    /// you [deregister](Registration::deregister) or drop the registration. If it expires because no server could be
-    /// reached for too long, it is registered again as soon as one can be.
+    /// Registers an [`Instance`] or a plain address, and returns once it is discoverable. The instance stays registered until you
+    /// [deregister](Registration::deregister) it or drop the registration. If its lease expires during an outage, the instance is
+    /// registered again as soon as a server is reachable.
     ///
-    /// An instance replaces another one with the same id, which is the address unless you choose one. So a program that
-    /// crashed and was started again doesn't appear twice.
+    /// An instance replaces any other with the same ID, which defaults to the address. A process that restarts after a crash is
+    /// therefore not listed twice.
     ///
-    /// You can drop the future at any time: nothing stays registered.
+    /// Cancel safe: dropping the future leaves no registration behind.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the id or the address can't be used, [`Error::Client`] if the server refuses. While no server
-    /// can be reached, this waits: for a time limit, use `tokio::time::timeout`.
+    /// [`Error::Invalid`] if the ID or the address is invalid, [`Error::Client`] if the server rejects the request. The call
+    /// keeps waiting while no server is reachable; for a timeout, use `tokio::time::timeout`.
     pub async fn register(&self, instance: impl Into<Instance>) -> Result<Registration, Error> {
         let instance = instance.into();
         check_segment("service's instance", &instance.id)?;
@@ -83,16 +83,15 @@ impl Service {
         })
     }
 
-    /// Changes the status of an instance that is registered already, by whatever program. Returns false if there is none with
-    /// this id.
+    /// Sets the status of a registered instance, which may belong to another process. Returns false if no instance has this ID.
     ///
-    /// It lasts until that program changes its registration itself, or has to register the instance again. One that was
-    /// registered over HTTP loses its registration, because it takes this for another one in its place.
+    /// The status lasts until the owning process updates its registration or registers the instance again. An instance that was
+    /// registered over HTTP loses its registration, because it treats the change as being replaced by another instance.
     ///
-    /// If the outcome is unknown, or you drop the future before it is done, call it again to be sure.
+    /// The call is idempotent: retry it if the outcome is unknown or the future was dropped early.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the id can't be one, [`Error::Client`] if the server refuses.
+    /// [`Error::Invalid`] if the ID is empty or contains a `/`, [`Error::Client`] if a request fails.
     pub async fn set_status(&self, id: &str, status: Status) -> Result<bool, Error> {
         check_segment("service's instance", id)?;
         let key = discovery::key(&self.name, id);
@@ -116,16 +115,16 @@ impl Service {
         }
     }
 
-    /// Finds the instances, and follows them from then on.
+    /// Lists the instances and watches for changes.
     ///
     /// # Errors
-    /// [`Error::Client`] if they can't be read at first. After that, it never fails.
+    /// [`Error::Client`] if the initial read fails. Later failures are retried in the background.
     pub async fn instances(&self) -> Result<Instances, Error> {
         Instances::open(&self.client, &self.name).await
     }
 }
 
-/// An instance that is registered. Dropping it deregisters the instance in the background.
+/// The guard of a registered instance. Dropping it deregisters the instance in the background.
 #[must_use = "dropped, the instance is deregistered at once"]
 pub struct Registration {
     presence: Presence,
@@ -141,14 +140,14 @@ impl std::fmt::Debug for Registration {
 }
 
 impl Registration {
-    /// The instance, as others find it.
+    /// Returns the instance as last set through this registration.
     pub fn instance(&self) -> Instance {
         self.instance.lock().clone()
     }
 
-    /// Changes the status: whether the instance takes new calls. Returns once others can know.
+    /// Sets the status, which controls whether the instance receives new requests. Returns once the change is written.
     ///
-    /// If you drop the future, it is changed all the same.
+    /// Dropping the future doesn't stop the update.
     ///
     /// # Errors
     /// The same as [`update`](Self::update).
@@ -156,13 +155,13 @@ impl Registration {
         self.update(|instance| instance.status = status).await
     }
 
-    /// Changes anything but the id.
+    /// Updates the instance with `change`, and returns once the update is written. A change to the ID is ignored.
     ///
-    /// If you drop the future, it is changed all the same.
+    /// Dropping the future doesn't stop the update.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the address can't be used: nothing is changed then. [`Error::Client`] if the server refuses;
-    /// it is asked again until it accepts.
+    /// [`Error::Invalid`] if the address is invalid, in which case nothing changes. [`Error::Client`] if the server rejects the
+    /// request; the update is still retried in the background until it succeeds.
     pub async fn update(&self, change: impl FnOnce(&mut Instance)) -> Result<(), Error> {
         let set = {
             let mut instance = self.instance.lock();
@@ -171,19 +170,19 @@ impl Registration {
             changed.id.clone_from(&instance.id);
             let value = changed.encode()?;
             *instance = changed;
-            // Sent under the lock, so that of two changes the later one stays.
+            // Enqueue under the lock, so that concurrent updates are written in order.
             self.presence.set(value)
         };
         set.await
     }
 
-    /// Deregisters the instance, and returns once nobody finds it any more. After that, finish the calls that are still
-    /// under way.
+    /// Deregisters the instance, and returns once its key is deleted. For a graceful shutdown, finish in-flight requests
+    /// afterwards.
     ///
     /// Dropping the future doesn't stop this.
     ///
     /// # Errors
-    /// [`Error::Client`] if no server could be reached for as long as the lease lasts. Then the instance is gone as well.
+    /// [`Error::Client`] if no server was reachable for a full TTL. The instance then expires with its lease.
     pub async fn deregister(self) -> Result<(), Error> {
         self.presence.end().await
     }
