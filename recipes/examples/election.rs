@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let bobs = bob.election("examples/election").campaign("bob");
     let bobs = tokio::spawn(bobs.into_future());
 
-    // It stops where it stands when the leadership ends.
+    // The work is cancelled when the leadership ends.
     let work = leadership.spawn(std::future::pending::<()>());
     leadership.proclaim("ann, at your service").await?;
     leadership.resign().await?;

@@ -17,8 +17,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("the first holder has token {}", old.token());
     old.put("examples/balance", "100").await?;
 
-    // What a server does to a holder that it has not heard of for the time to live. The holder may be stopped, and
-    // then knows nothing of it.
+    // Simulate lease expiry: the server revokes a lease that is not renewed within its TTL. A suspended holder does not notice.
     client.revoke(paused.id().lease()).await?;
     let new = next.mutex("examples/fenced").lock().await?;
     println!(
@@ -27,14 +26,14 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     );
     new.put("examples/balance", "150").await?;
 
-    // The first goes on where it stopped. Its own clock may still tell it that it holds the lock.
+    // The first holder resumes. By its local clock it may still hold the lock.
     match old.put("examples/balance", "90").await {
         Err(error @ (Error::Stale { .. } | Error::Lost(_))) => {
             println!("its fenced write: {error}")
         }
         other => println!("its fenced write: {other:?}"),
     }
-    // A service that was handed the fence can put it into transactions of its own.
+    // A service that receives the fence can use it as a condition in its own transactions.
     let fenced = Txn::new()
         .when(old.fence().compare())
         .then(Put::new("examples/balance", "90"));

@@ -12,7 +12,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let endpoints =
         std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
     let client = Client::new(endpoints.split(','))?;
-    // As if they were two processes: a session each.
+    // Two sessions stand in for two processes.
     let ann = Session::builder(&client).label("ann").open().await?;
     let bob = Session::builder(&client).label("bob").open().await?;
 
@@ -56,7 +56,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("bob holds it, with the greater token {}", guard.token());
     guard.release().await?;
 
-    // Body and lock in one: were the lock lost, the body would be dropped.
+    // `run` acquires the lock, runs the body and releases the lock. It cancels the body if the lock is lost.
     let answer = ann
         .mutex("examples/mutex")
         .run(|grant| async move { grant.token() })

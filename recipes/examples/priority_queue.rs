@@ -13,7 +13,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let session = Session::builder(&client).open().await?;
     let queue = session.queue("example-alarms")?;
 
-    // 0 goes first, 65535 last; push without a priority is in between.
+    // Priority 0 goes first and 65535 last. A plain `push` uses `Queue::DEFAULT_PRIORITY`.
     queue.push_with_priority("disk almost full", 2000).await?;
     queue.push("certificate ends soon").await?;
     queue.push_with_priority("site is down", 0).await?;

@@ -20,7 +20,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("pushed {mail} as {id}");
     }
 
-    // A worker takes the first job, and its session ends.
+    // A worker claims the first job, and then its session ends.
     let dying = Session::builder(&client).label("dying").open().await?;
     let job = dying.queue("example-mails")?.pop().await?;
     println!(
@@ -48,7 +48,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             job.payload(),
             job.token()
         );
-        // The result and the end of the job, in one transaction.
+        // Write the result and acknowledge the job in one transaction.
         let result = Put::new("examples/sent", job.payload());
         job.ack_with([result]).await?;
     }

@@ -15,7 +15,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut instances = service.instances().await?;
     let mut store = KvClient::new(service.channel().await?);
 
-    // What a server does when it begins, and when it ends.
+    // A server registers at startup and deregisters at shutdown.
     let address = endpoints.split(',').next().unwrap_or_default();
     let address = address.trim_start_matches("http://");
     let first = service.register(address).await?;

@@ -36,7 +36,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let guard = session.mutex("examples/session").lock().await?;
     println!("holds a lock with token {}", guard.token());
-    // Nobody renews it now, and the lock stays where it is until somebody does, or the time is over.
+    // Detaching stops the renewals. The lock stays held on the server until the lease expires, unless a process resumes the
+    // session.
     let id = session.detach();
     println!(
         "detached: for this handle the lock is over: {:?}",
@@ -51,7 +52,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         again.token()
     );
 
-    // Somebody revokes the lease: the session learns of it.
+    // The session detects that another client has revoked its lease.
     client.revoke(id.lease()).await?;
     println!("lost: {}", resumed.lost().await);
     Ok(())
