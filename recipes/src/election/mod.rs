@@ -237,8 +237,8 @@ async fn run_latch(
     }
 }
 
-/// A leadership. Dropping it resigns in the background; [`resign`](Self::resign) also waits until that is done.
-/// [`Grant`] has what you can do while leading.
+/// The guard of a leadership. Dropping it resigns in the background; [`resign`](Self::resign) also waits for that. It
+/// dereferences to [`Grant`].
 #[derive(Debug)]
 #[must_use = "dropped, it is resigned at once"]
 pub struct Leadership {
@@ -275,8 +275,8 @@ impl Leadership {
     /// If the future is dropped early, the outcome is unknown.
     ///
     /// # Errors
-    /// [`Error::Stale`] or [`Error::Lost`] if this candidate no longer leads: nothing was done. [`Error::Client`],
-    /// whose outcome may be unknown.
+    /// [`Error::Stale`] or [`Error::Lost`] if this candidate no longer leads, in which case nothing was written.
+    /// [`Error::Client`], whose outcome may be unknown.
     pub async fn proclaim(&self, value: impl AsRef<[u8]>) -> Result<i64, Error> {
         self.set_value(value).await
     }

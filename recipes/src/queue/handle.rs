@@ -107,7 +107,7 @@ impl Queue {
     /// Sets the maximum number of attempts, after which a job is [dead-lettered](Self::dead_jobs). By default there is no limit.
     ///
     /// An attempt counts if it [fails](crate::Job::fail), or if its worker dies, loses its session or exceeds the
-    /// [time limit](Self::time_limit). Releasing a job does not count.
+    /// [visibility timeout](Self::time_limit). Releasing a job does not count.
     #[must_use]
     pub fn attempts(mut self, most: u32) -> Self {
         self.settings.attempts = Some(most.max(1));

@@ -37,7 +37,7 @@ pub struct Job {
     release_on_drop: bool,
 }
 
-/// The handle of the task that enforces a job's time limit. Dropping it ends the task.
+/// The handle of the task that enforces a job's visibility timeout. Dropping it ends the task.
 struct VisibilityTimeout {
     deadline: watch::Sender<Instant>,
     lost: watch::Receiver<Option<LossReason>>,
@@ -130,7 +130,7 @@ impl Job {
         self.time_left().map_or(session, |left| left.min(session))
     }
 
-    /// The time until the [time limit](Queue::time_limit) expires, or `None` if there is no limit.
+    /// The time until the [visibility timeout](Queue::time_limit) expires, or `None` if there is none.
     pub fn time_left(&self) -> Option<Duration> {
         let timeout = self.timeout.as_ref()?;
         if timeout.lost.borrow().is_some() {
@@ -140,7 +140,7 @@ impl Job {
         Some(deadline.saturating_duration_since(Instant::now()))
     }
 
-    /// Resolves when the session ends or the [time limit](Queue::time_limit) expires. Stop working on the job then.
+    /// Resolves when the session ends or the [visibility timeout](Queue::time_limit) expires. Stop working on the job then.
     pub fn lost(&self) -> Lost {
         match &self.timeout {
             Some(timeout) => Lost::new(timeout.lost.clone()),
@@ -148,7 +148,7 @@ impl Job {
         }
     }
 
-    /// Restarts the [time limit](Queue::time_limit), if there is one. Sends no request.
+    /// Restarts the [visibility timeout](Queue::time_limit), if there is one. Sends no request.
     ///
     /// # Errors
     /// [`Error::Lost`] if the job is already lost.

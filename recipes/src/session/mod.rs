@@ -256,8 +256,8 @@ impl Session {
         self.shared().state.subscribe()
     }
 
-    /// Resolves when the session has ended, at the latest at its deadline, which is before the server can give what it
-    /// holds to anyone else.
+    /// Resolves when the session has ended, at the latest at its deadline. The deadline passes before the server can grant the
+    /// session's locks to another client.
     pub fn lost(&self) -> Lost {
         Lost::new(self.shared().lost.subscribe())
     }
@@ -281,8 +281,8 @@ impl Session {
     /// Dropping the future doesn't stop this.
     ///
     /// # Errors
-    /// [`Error::Client`] with the last failure if the server couldn't be reached in all that time. Whatever is left
-    /// then expires with the lease.
+    /// [`Error::Client`] with the last failure if the server stayed unreachable for that long. The session's keys then expire
+    /// with the lease.
     pub async fn close(self) -> Result<(), Error> {
         let (reply, response) = oneshot::channel();
         let _ = self.handle.commands.send(Command::Close(reply));
