@@ -2,39 +2,39 @@
 
 use bytes::Bytes;
 
-/// The position of an entry. Later terms come after earlier ones at any index.
+/// The position of an entry in the Raft log, ordered by term and then by index.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LogId {
     /// Term of the leader that wrote the entry.
     pub term: u64,
-    /// Counts entries without gaps.
+    /// Log index. Indexes are consecutive.
     pub index: u64,
 }
 
-/// Whom a member voted for.
+/// A member's Raft vote.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Vote {
     /// The term the vote is for.
     pub term: u64,
     /// The candidate.
     pub member_id: u64,
-    /// A majority granted it: the candidate leads the term.
+    /// Whether a quorum granted the vote, which makes the candidate the leader of the term.
     pub committed: bool,
 }
 
-/// One entry.
+/// A Raft log entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its position.
+    /// Term and index.
     pub id: LogId,
-    /// Its content.
+    /// The entry's payload.
     pub payload: Payload,
 }
 
-/// What an entry holds. The log does not look into the bytes.
+/// The payload of an entry. The WAL treats the bytes as opaque.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Payload {
-    /// Opens a term.
+    /// The no-op entry that a new leader appends at the start of its term.
     Blank,
     /// An encoded `log.Command`.
     Command(Bytes),
@@ -43,7 +43,7 @@ pub enum Payload {
 }
 
 impl Payload {
-    /// Bytes of the content.
+    /// Returns the payload size in bytes.
     pub fn len(&self) -> usize {
         match self {
             Self::Blank => 0,
@@ -51,18 +51,18 @@ impl Payload {
         }
     }
 
-    /// Whether there is no content.
+    /// Returns whether the payload is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 }
 
-/// What the log knows beside the entries.
+/// The WAL's state apart from the entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
     /// The last vote saved.
     pub vote: Option<Vote>,
-    /// A position known to be committed; may lag behind, never ahead.
+    /// An entry known to be committed. It may lag behind the commit index, but is never ahead of it.
     pub committed: Option<LogId>,
     /// The last entry that was purged.
     pub purged: Option<LogId>,

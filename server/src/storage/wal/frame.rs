@@ -21,16 +21,16 @@
 
 use crc32c::{crc32c, crc32c_append};
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 pub(super) const SECTOR: usize = 512;
 /// Writes cover whole pages, so that the kernel need not read before it writes.
 pub(super) const PAGE: usize = 4096;
-/// Payload of a sector.
+/// Payload bytes per sector.
 pub(super) const BODY: usize = 496;
-/// Length of the records, checksum of the chain before and with this batch.
+/// Size of a batch header: the length of the records, and the chained checksum before and after this batch.
 const BATCH_HEADER: usize = 12;
 
-/// What a sector turns out to be.
+/// Classification of a sector; see the module documentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sector {
     Current { batch: u64 },
@@ -38,7 +38,7 @@ pub(super) enum Sector {
     Damaged,
 }
 
-/// Fills in the trailer of `sector`, which stands at `offset`.
+/// Fills in the trailer of the sector at `offset`.
 pub(super) fn seal(sector: &mut [u8], offset: u64, serial: u32, batch: u64) {
     sector[496..504].copy_from_slice(&batch.to_le_bytes());
     sector[504..508].copy_from_slice(&serial.to_le_bytes());
@@ -46,7 +46,7 @@ pub(super) fn seal(sector: &mut [u8], offset: u64, serial: u32, batch: u64) {
     sector[508..].copy_from_slice(&crc.to_le_bytes());
 }
 
-/// Decides what `sector`, which stands at `offset` of the segment `serial`, is.
+/// Classifies the sector at `offset` of segment `serial`.
 pub(super) fn classify(sector: &[u8], offset: u64, serial: u32) -> Sector {
     let found = u32_at(sector, 504);
     if checksum(sector, offset) == u32_at(sector, 508) {
@@ -58,8 +58,8 @@ pub(super) fn classify(sector: &[u8], offset: u64, serial: u32) -> Sector {
             std::cmp::Ordering::Greater => Sector::Damaged,
         };
     }
-    // Zeros, or a write that stopped inside a sector of zeros. Serial numbers are not zero and
-    // neither is the checksum, so that this takes at least two changed bytes in a synced sector.
+    // All zeros, or a torn write into a zeroed sector. Neither the serial number nor the checksum is ever zero, so a synced
+    // sector needs at least two corrupt bytes to be misclassified.
     if sector[504..] == [0; 8] {
         Sector::Unwritten
     } else {
@@ -67,18 +67,17 @@ pub(super) fn classify(sector: &[u8], offset: u64, serial: u32) -> Sector {
     }
 }
 
-/// Never zero.
+/// Returns the sector's checksum, which is never zero.
 fn checksum(sector: &[u8], offset: u64) -> u32 {
     crc32c_append(crc32c(&offset.to_le_bytes()), &sector[..508]).max(1)
 }
 
-/// Bytes that `records` bytes of records take on disk.
+/// Returns the on-disk size of a batch with `records` bytes of records.
 pub(super) fn framed_len(records: usize) -> usize {
     (BATCH_HEADER + records).div_ceil(BODY) * SECTOR
 }
 
-/// Appends the sectors of a batch to `out`; the first one stands at `offset`. Returns the checksum of
-/// the chain with this batch.
+/// Appends the sectors of a batch that starts at `offset` to `out`. Returns the chained checksum including this batch.
 pub(super) fn put_batch(
     out: &mut Vec<u8>,
     offset: u64,
@@ -108,24 +107,24 @@ pub(super) fn put_batch(
     next
 }
 
-/// What stands where a batch is expected.
+/// The result of reading a batch.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Found {
     Batch {
         records: Vec<u8>,
-        /// Bytes it takes.
+        /// On-disk size in bytes.
         len: usize,
-        /// Checksum of the chain with it.
+        /// Chained checksum including this batch.
         chain: u32,
     },
-    /// Nothing that was acknowledged. What an unfinished write left behind ends at `remains`, which
-    /// is the place itself if there is nothing.
+    /// The end of the acknowledged data. The remains of a torn write end at `remains`, which is the batch's own offset if there
+    /// are none.
     End { remains: usize },
-    /// Something that may have been acknowledged.
+    /// Corruption in data that may have been acknowledged.
     Damage { offset: usize, what: String },
 }
 
-/// Reads batch number `batch`, expected at `at` of the segment whose whole content is `file`.
+/// Reads batch number `batch` at offset `at` of `file`, which holds a whole segment.
 pub(super) fn read_batch(file: &[u8], at: usize, serial: u32, batch: u64, chain: u32) -> Found {
     let sector = |offset: usize| classify(&file[offset..offset + SECTOR], offset as u64, serial);
     let damage = |offset: usize, what: String| Found::Damage { offset, what };
@@ -178,7 +177,7 @@ pub(super) fn read_batch(file: &[u8], at: usize, serial: u32, batch: u64, chain:
     }
 }
 
-/// The records in the sectors of a batch, if they match its checksum.
+/// Extracts the records from the sectors of a batch. Returns `None` on a checksum mismatch.
 fn records_of(sectors: &[u8], chain: u32) -> Option<Vec<u8>> {
     let (len, with) = (u32_at(sectors, 0) as usize, u32_at(sectors, 8));
     let mut records = Vec::with_capacity(len + SECTOR);
@@ -190,7 +189,7 @@ fn records_of(sectors: &[u8], chain: u32) -> Option<Vec<u8>> {
     (records.len() == len && crc32c_append(chain, &records) == with).then_some(records)
 }
 
-/// Reads again a batch that was written at `offset`; `None` if something else stands there now.
+/// Rereads the batch that was written at `offset`. Returns `None` if it has been overwritten or corrupted.
 pub(super) fn reread_batch(
     sectors: &[u8],
     offset: u64,
@@ -207,7 +206,7 @@ pub(super) fn reread_batch(
     }
 }
 
-/// The log ends at `at` unless a later batch stands anywhere behind it.
+/// Treats `at` as the end of the log, unless a later batch follows anywhere in the file.
 fn end(file: &[u8], at: usize, serial: u32, batch: u64) -> Found {
     let mut remains = at;
     for (i, sector) in file[at..].chunks_exact(SECTOR).enumerate() {
@@ -224,7 +223,7 @@ fn end(file: &[u8], at: usize, serial: u32, batch: u64) -> Found {
     Found::End { remains }
 }
 
-/// The little-endian number at `at`.
+/// Reads a little-endian `u32` at offset `at`.
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let mut array = [0; 4];
     array.copy_from_slice(&bytes[at..at + 4]);

@@ -8,7 +8,7 @@ use crate::storage::{Disk, DiskFile, SimDisk};
 
 const SERIAL: u32 = 1;
 
-/// Records are written as they were read.
+/// Checks that decoded records re-encode to the same bytes.
 pub fn records(input: &[u8]) {
     if let Some(records) = Record::decode_all(input) {
         let mut written = Vec::new();
@@ -19,7 +19,7 @@ pub fn records(input: &[u8]) {
     }
 }
 
-/// Sectors with good checksums and any content are no more than they are.
+/// Checks that arbitrary sectors with valid checksums never yield a batch larger than the file.
 pub fn sectors(input: &[u8]) {
     let mut file = Vec::new();
     for body in input.chunks(BODY) {
@@ -37,8 +37,8 @@ pub fn sectors(input: &[u8]) {
     }
 }
 
-/// A segment with any records is read or refused. The input has the state that it begins with and batches, each behind
-/// its length.
+/// Checks that a segment with arbitrary records is read or rejected without a panic. The input is the segment's initial state,
+/// followed by length-prefixed batches.
 pub fn segment(mut input: &[u8]) {
     let state = decode_state(&mut input).unwrap_or_default();
     let (mut batches, mut batch, mut chain) = (Vec::new(), 1, 0);
@@ -68,9 +68,9 @@ pub fn segment(mut input: &[u8]) {
     }
 }
 
-/// Of batches of which one sector was lost or damaged, those before it are read. It ends the log only if it was lost from the
-/// last one; else the log is refused. The first bytes of the input say how long a batch is and what becomes of which sector,
-/// the others are written.
+/// Loses or corrupts one sector, and checks that the batches before it are still read. Only a lost sector in the last batch may
+/// end the log; anything else must be reported as corruption. The first four input bytes choose the batch size, the sector and
+/// the fault, and the rest is the payload.
 pub fn damage(input: &[u8]) {
     let Some((&[length, sector, at, flip], content)) = input.split_first_chunk() else {
         return;
@@ -157,7 +157,7 @@ mod tests {
         [written, records].concat()
     }
 
-    /// CVE-2020-15106 and CVE-2020-15112: lengths and indexes in a damaged log were taken as they were.
+    /// etcd's CVE-2020-15106 and CVE-2020-15112: lengths and indexes in a corrupt WAL were not validated.
     #[test]
     fn files_with_any_content_are_read_as_written_or_refused() {
         for input in inputs(&[&sample()], 5_000) {

@@ -52,28 +52,28 @@ use recover::{BatchLocation, DurableLog, Tail};
 
 use super::{Disk, DiskFile, LOST_MEMBER_HELP};
 
-/// Called once, when a change is durable or never will be.
+/// Completion callback. Called once, when a change is durable or has failed.
 pub type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
-/// How a log is kept.
+/// WAL configuration.
 pub struct LogOptions {
-    /// Length of a segment, once the log has grown.
+    /// Target segment size in bytes. The first segments of a new WAL are smaller.
     pub segment_bytes: u64,
-    /// Bytes of entries kept in memory.
+    /// Size of the in-memory cache of recent entries, in bytes.
     pub tail_bytes: usize,
-    /// About how much one batch may hold; a single call may hold more.
+    /// Soft limit on the size of a batch, in bytes. A single call may exceed it.
     pub batch_bytes: usize,
-    /// Start an empty log if there is none. Otherwise that is [`OpenError::Missing`].
+    /// Whether to create an empty WAL if none exists. If false, opening fails with [`OpenError::Missing`] instead.
     pub create: bool,
-    /// Called once if the log failed. The process must end: nothing can be acknowledged any more.
+    /// Called once if the WAL fails. The process must exit, because nothing can be acknowledged any more.
     pub on_fatal: Box<dyn Fn(&io::Error) + Send + Sync>,
 }
 
 impl Default for LogOptions {
     fn default() -> Self {
         Self {
-            // With entries of usual size, two segments take turns: the older one is purged before the other is full. So no more
-            // have to be filled with zeros, which entries would wait for.
+            // With typical entry sizes, two segments alternate: the older one is purged before the newer one is full. No further
+            // segment then has to be zero-filled, which would delay appends.
             segment_bytes: 16 << 20,
             tail_bytes: 2 << 20,
             batch_bytes: 4 << 20,
@@ -83,65 +83,65 @@ impl Default for LogOptions {
     }
 }
 
-/// Who runs the writer.
+/// How the writer is run.
 pub enum Driver {
-    /// A thread of its own.
+    /// On a dedicated thread.
     Thread,
-    /// A task on the current tokio runtime, for simulation.
+    /// As a task on the current tokio runtime, for simulation.
     Task {
-        /// Returns when the next sync is to be done.
+        /// Awaited before each fsync, to simulate its latency.
         sync: Box<dyn FnMut() -> BoxFuture<'static, ()> + Send>,
     },
 }
 
-/// Why a log cannot be opened.
+/// An error from opening the WAL.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// There is no log, and there should be one.
+    /// The WAL should exist but does not.
     #[error(
         "the log is gone. This member may have voted and acknowledged writes that it no longer knows of, so it must \
          not go on under its id. {help}",
         help = LOST_MEMBER_HELP
     )]
     Missing,
-    /// Something that was synced is no longer what it was.
+    /// Synced data is corrupt or missing.
     #[error(
         "the log is damaged in {0}. Nothing was changed. Entries that this member acknowledged may be lost, so it \
          must not go on under its id. {help}",
         help = LOST_MEMBER_HELP
     )]
     Damaged(Damage),
-    /// A later version of the program wrote it.
+    /// A newer release wrote the WAL.
     #[error(
         "{file} has log format {found}, and this version knows formats up to {known}: start the version that wrote it"
     )]
     NewerFormat {
-        /// Name of the file in the log directory.
+        /// File name in the WAL directory.
         file: String,
-        /// Its format.
+        /// The file's format version.
         found: u32,
-        /// The newest format known here.
+        /// The newest format version that this release supports.
         known: u32,
     },
-    /// The system refused to read or write.
+    /// An I/O operation failed.
     #[error("cannot read or write {file:?} of the log: {source}")]
     Io {
-        /// Name of the file in the log directory; empty for the directory itself.
+        /// File name in the WAL directory, or empty for the directory itself.
         file: String,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// What is wrong, and where.
+/// The location and description of WAL corruption.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{file} at byte {offset}: {what}")]
 pub struct Damage {
-    /// Name of the file in the log directory.
+    /// File name in the WAL directory.
     pub file: String,
-    /// Offset in the file.
+    /// Byte offset in the file.
     pub offset: u64,
-    /// What was found.
+    /// Description of the corruption.
     pub what: String,
 }
 
@@ -162,20 +162,20 @@ impl OpenError {
     }
 }
 
-/// The log of one member. Clones share it; when the last one is dropped, what was queued is written
-/// and the writer ends.
+/// Handle to a member's WAL. Clones share the WAL. When the last clone is dropped, the writer writes the queued changes and
+/// exits.
 #[derive(Clone)]
 pub struct Log {
     shared: Arc<Shared>,
     _open: Arc<OpenGuard>,
 }
 
-/// Refers to a log and does not keep it open.
+/// A weak handle that does not keep the WAL open.
 #[derive(Clone)]
 pub struct WeakLog(Weak<OpenGuard>);
 
 impl WeakLog {
-    /// The log, while anybody has it open.
+    /// Returns the WAL if it is still open.
     pub fn upgrade(&self) -> Option<Log> {
         let open = self.0.upgrade()?;
         Some(Log {
@@ -185,48 +185,48 @@ impl WeakLog {
     }
 }
 
-/// What handles and writer share.
+/// State shared by the handles and the writer.
 struct Shared {
     inner: Mutex<Inner>,
-    /// Wakes the writer, whichever kind it is.
+    /// Wakes the writer thread. `work_task` does the same for a writer task.
     work: Condvar,
     work_task: Notify,
     space_low: AtomicBool,
     tail_bytes: usize,
-    /// Reads from a file of the log: name, offset, buffer.
+    /// Reads from a segment, given its name, an offset and a buffer.
     read: ReadFile,
 }
 
 type ReadFile = Box<dyn Fn(&str, u64, &mut [u8]) -> io::Result<()> + Send + Sync>;
 
 struct Inner {
-    /// The log as callers see it: what was given, durable or not.
+    /// The state that callers see, including changes that are not durable yet.
     state: LogState,
     tail: Tail,
-    /// The log on disk.
+    /// The durable state and the on-disk locations of entries.
     content: DurableLog,
     queue: VecDeque<Op>,
-    /// Records in the queue that void entries. While there are any, `content` may hold other entries
-    /// than `tail` at the same index.
+    /// Number of queued records that truncate the log. While it is nonzero, `content` and `tail` may hold different entries at
+    /// the same index.
     pending_truncations: usize,
     closed: bool,
     failed: Option<Failure>,
 }
 
-/// One call, as the writer gets it.
+/// One call, queued for the writer.
 struct Op {
     records: Vec<Record>,
-    /// How many of them void entries.
+    /// Number of `records` that truncate the log.
     pending_truncations: usize,
     done: Option<Done>,
 }
 
-/// What the writer does next.
+/// The result of polling the queue.
 enum NextBatch {
     Ops(Vec<Op>),
-    /// Nothing yet.
+    /// No batch is ready yet.
     Nothing,
-    /// Nothing ever.
+    /// The WAL is closed and the queue is drained.
     Closed,
 }
 
@@ -242,7 +242,7 @@ impl Failure {
     }
 }
 
-/// Ends the writer when the last handle goes.
+/// Stops the writer when the last handle is dropped.
 struct OpenGuard {
     shared: Arc<Shared>,
     thread: Mutex<Option<std::thread::JoinHandle<()>>>,
@@ -255,26 +255,26 @@ impl Drop for OpenGuard {
         if let Some(thread) = self.thread.lock().take()
             && thread.thread().id() != std::thread::current().id()
         {
-            // A panic of the writer was reported when it happened.
+            // The panic hook has already reported any panic of the writer.
             let _ = thread.join();
         }
     }
 }
 
-/// What can be read of a log.
+/// The readable contents of a WAL, up to the first error.
 #[derive(Debug)]
 pub struct Survey {
-    /// Its state, as far as it was read.
+    /// The state after the last readable batch.
     pub state: LogState,
-    /// The entries that are neither purged nor void, as far as they were read.
+    /// The readable entries that were neither purged nor truncated.
     pub entries: Vec<LogEntry>,
-    /// File names and lengths in bytes of the segments that were read, and of the one that was not.
+    /// File name and size in bytes of each segment that was reached, including one with a corrupt batch.
     pub segments: Vec<(String, u64)>,
-    /// Why the log cannot be opened, if it cannot.
+    /// The error that prevents opening the WAL, if any.
     pub error: Option<OpenError>,
 }
 
-/// Reads a log without changing it, as far as it goes.
+/// Reads a WAL up to the first error, without modifying it.
 pub fn survey<D: Disk>(disk: &D) -> Survey {
     let mut progress = recover::Progress::default();
     let result = disk
@@ -300,10 +300,10 @@ impl std::fmt::Debug for Log {
 }
 
 impl Log {
-    /// Opens the log in `disk`, replays it, and starts its writer.
+    /// Opens the WAL on `disk`, replays it, and starts the writer.
     ///
     /// # Errors
-    /// If the log cannot be read, or might hold less than was acknowledged. Nothing was changed then.
+    /// The WAL cannot be read, or may be missing acknowledged data. It is left unchanged.
     ///
     /// # Panics
     /// With [`Driver::Task`] outside of a tokio runtime.
@@ -328,7 +328,7 @@ impl Log {
             read: Box::new(move |name, offset, buf| disk.open(name)?.read_at(offset, buf)),
         });
         let thread = match driver {
-            #[allow(clippy::disallowed_methods)] // The real seam; in simulation it is a task.
+            #[allow(clippy::disallowed_methods)] // Production only: the simulation uses a task.
             Driver::Thread => {
                 let shared = shared.clone();
                 let thread = std::thread::Builder::new()
@@ -351,12 +351,12 @@ impl Log {
         })
     }
 
-    /// The log as it will be once everything given so far is durable.
+    /// Returns the state, including submitted changes that are not durable yet.
     pub fn state(&self) -> LogState {
         self.shared.inner.lock().state
     }
 
-    /// The last entry that is durable. `None` also while entries are being voided.
+    /// Returns the ID of the last durable entry, or `None` if there is none or a truncation is pending.
     pub fn last_durable(&self) -> Option<LogId> {
         let inner = self.shared.inner.lock();
         inner
@@ -366,21 +366,20 @@ impl Log {
             .filter(|_| inner.pending_truncations == 0)
     }
 
-    /// Whether the next segment could not be made because the disk is full. The log goes on until
-    /// the current one is full.
+    /// Returns whether preallocating the next segment failed because the disk is full. The WAL keeps working until the current
+    /// segment is full.
     pub fn space_low(&self) -> bool {
         self.shared.space_low.load(Ordering::Relaxed)
     }
 
-    /// A handle that does not keep it open.
+    /// Returns a weak handle that does not keep the WAL open.
     pub fn downgrade(&self) -> WeakLog {
         WeakLog(Arc::downgrade(&self._open))
     }
 
-    /// Appends entries, which can be read at once. `done` is called when they are durable, and with them everything that
-    /// was given before.
+    /// Appends entries. They are readable immediately. `done` is called once they and all earlier changes are durable.
     ///
-    /// Entries that do not follow the last one are refused through `done`; nothing is changed then.
+    /// If the entries do not directly follow the last entry, `done` receives an error and the WAL is unchanged.
     pub fn append(&self, entries: Vec<LogEntry>, done: Done) {
         self.submit(entries.into_iter().map(Record::Entry).collect(), Some(done));
     }
@@ -390,19 +389,19 @@ impl Log {
         self.submit(vec![Record::Vote(vote)], Some(done));
     }
 
-    /// Notes that entries up to `id` are committed. It is written with the next batch: what is lost
-    /// is learned again from the leader.
+    /// Records that the entries up to `id` are committed. The record is written lazily with the next batch: if it is lost, the
+    /// member learns the commit index from the leader again.
     pub fn save_committed(&self, id: LogId) {
         self.submit(vec![Record::Commit(id)], None);
     }
 
-    /// Voids the entries after `last`, all of them if `None`. `done` is called when that is durable.
+    /// Removes the entries after `last`, or all entries if `None`. `done` is called when the truncation is durable.
     pub fn truncate_after(&self, last: Option<LogId>, done: Done) {
         self.submit(vec![Record::Truncate(last)], Some(done));
     }
 
-    /// Drops the entries up to `upto`, which need not be there: after a snapshot the log begins
-    /// behind it. Whole segments are freed. `done` is called when the purge is durable.
+    /// Purges the entries up to `upto` and frees the segments that hold only purged entries. `upto` may be past the last entry,
+    /// as after installing a snapshot, and the log then continues from there. `done` is called when the purge is durable.
     pub fn purge(&self, upto: LogId, done: Done) {
         self.submit(vec![Record::Purge(upto)], Some(done));
     }
@@ -437,13 +436,12 @@ impl Log {
         }
     }
 
-    /// Entries with an index from `from` up to, not including, `to`; at least one if there is one,
-    /// and no more than fit into `max_bytes`. Those not in memory are read from the disk.
+    /// Returns the entries with an index in `from..to`, limited to `max_bytes` but at least one if any exists. Entries that are
+    /// not cached are read from disk.
     ///
     /// # Errors
-    /// `NotFound` if entry `from` is purged; otherwise what the disk said, or `InvalidData` if it
-    /// gave something else than was written. A caller may treat every one of them as fatal if it
-    /// does not ask for what it purged.
+    /// `NotFound` if entry `from` is purged, `InvalidData` if the disk returned different data than was written, or the disk's
+    /// I/O error. A caller that never requests purged entries may treat every error as fatal.
     pub fn entries(&self, from: u64, to: u64, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         let mut found = Vec::<LogEntry>::new();
         let mut bytes = 0;
@@ -491,7 +489,7 @@ impl Log {
                 }
             }
             if found.last().is_none_or(|entry| entry.id.index < next) {
-                // Purged and overwritten while we read, or something is very wrong.
+                // Either the segment was purged and recycled during the read, or it is corrupt.
                 if next >= next_after(self.state().purged) {
                     let text = format!("entry {next} is not where it was written");
                     return Err(io::Error::new(io::ErrorKind::InvalidData, text));
@@ -500,15 +498,14 @@ impl Log {
         }
     }
 
-    /// The entries of batches that stand one after the other in one segment, each with the index
-    /// at which its batch ends to count.
+    /// Reads consecutive batches of one segment. Pairs each entry with the index from which a later batch supersedes its batch.
     fn read_batches(&self, locations: &[(BatchLocation, u64)]) -> io::Result<Vec<(LogEntry, u64)>> {
         let (Some((first, _)), Some((last, _))) = (locations.first(), locations.last()) else {
             return Ok(Vec::new());
         };
         let mut bytes = vec![0; (last.offset - first.offset) as usize + last.len];
         match (self.shared.read)(&first.segment.name, first.offset, &mut bytes) {
-            // The segment was purged meanwhile; the caller looks at that.
+            // The segment was purged concurrently. The caller checks for that.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
             result => result?,
         }
@@ -536,7 +533,7 @@ impl Log {
 }
 
 impl Inner {
-    /// Why the entries in `records` cannot be appended, if they cannot.
+    /// Returns an error if the entries in `records` have an index gap or a decreasing term.
     fn order_error(&self, records: &[Record]) -> Option<io::Error> {
         let mut before = self.state.last;
         for record in records {
@@ -597,7 +594,7 @@ impl Inner {
         self.tail.apply(record.clone());
     }
 
-    /// Takes what goes into the next batch.
+    /// Dequeues the operations for the next batch.
     fn take(&mut self, batch_bytes: usize) -> NextBatch {
         if !self.closed && self.queue.iter().all(|op| op.done.is_none()) {
             return NextBatch::Nothing;
@@ -617,8 +614,8 @@ impl Inner {
         }
     }
 
-    /// Where entries from `from` up to `to` stand: batches of one segment that lie side by side,
-    /// about `max_bytes` of them, each with the index at which it ends to count.
+    /// Locates the entries in `from..to`. Returns consecutive batches of one segment, up to about `max_bytes`, each with the
+    /// index from which a later batch supersedes it.
     fn locations(&self, from: u64, to: u64, max_bytes: usize) -> Vec<(BatchLocation, u64)> {
         let locations = &self.content.locations;
         let start = locations.partition_point(|location| location.first <= from);
@@ -647,7 +644,7 @@ impl Shared {
         self.work_task.notify_one();
     }
 
-    /// Waits for work. `None` if there is none and never will be.
+    /// Blocks until a batch is ready. Returns `None` once the WAL is closed and drained.
     fn wait(&self, batch_bytes: usize) -> Option<Vec<Op>> {
         let mut inner = self.inner.lock();
         loop {
@@ -663,7 +660,7 @@ impl Shared {
         self.inner.lock().take(batch_bytes)
     }
 
-    /// Fails the log: `ops` and whatever is queued.
+    /// Marks the WAL as failed, and fails `ops` and all queued operations.
     fn fail(&self, error: &io::Error, ops: Vec<Op>) {
         let failure = Failure {
             kind: error.kind(),

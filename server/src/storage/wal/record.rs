@@ -4,12 +4,12 @@ use bytes::Bytes;
 
 use super::entry::{LogEntry, LogId, LogState, Payload, Vote};
 
-/// One change of the log. Replaying all of them in order gives the log's content.
+/// One change to the log. Replaying all records in order reconstructs the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Record {
     Entry(LogEntry),
     Vote(Vote),
-    /// Entries after this one are void; all of them if `None`.
+    /// Removes the entries after this one, or all entries if `None`.
     Truncate(Option<LogId>),
     /// Entries up to this one are no longer needed.
     Purge(LogId),
@@ -27,7 +27,7 @@ const COMMAND: u8 = 1;
 const MEMBERSHIP: u8 = 2;
 
 impl Record {
-    /// Bytes that [`encode`](Self::encode) adds, or a few more.
+    /// Returns an upper bound on the encoded size in bytes.
     pub(super) fn size(&self) -> usize {
         match self {
             Self::Entry(entry) => 22 + entry.payload.len(),
@@ -69,7 +69,7 @@ impl Record {
         }
     }
 
-    /// The records of a batch; `None` if they cannot be decoded.
+    /// Decodes the records of a batch. Returns `None` if the input is malformed.
     pub(super) fn decode_all(mut input: &[u8]) -> Option<Vec<Self>> {
         let mut records = Vec::new();
         while !input.is_empty() {
@@ -140,7 +140,7 @@ fn put_option<T>(out: &mut Vec<u8>, value: Option<T>, put: fn(&mut Vec<u8>, T)) 
     }
 }
 
-/// Takes the next `N` bytes.
+/// Consumes the next `N` bytes of `input`.
 pub(super) fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
     let (head, rest) = input.split_first_chunk::<N>()?;
     *input = rest;
@@ -162,7 +162,7 @@ fn take_bool(input: &mut &[u8]) -> Option<bool> {
 fn take_id(input: &mut &[u8]) -> Option<LogId> {
     Some(LogId {
         term: take_u64(input)?,
-        // There is always a next one.
+        // Reject the maximum, so that `index + 1` cannot overflow.
         index: take_u64(input).filter(|index| *index < u64::MAX)?,
     })
 }

@@ -10,10 +10,10 @@ use super::record::Record;
 use super::segment::{self, Header};
 use crate::storage::Disk;
 
-/// Where a batch with entries stands.
+/// The on-disk location of a batch that contains entries.
 #[derive(Clone, Debug)]
 pub(super) struct BatchLocation {
-    /// Index of its first entry that counts.
+    /// Index of the batch's first live entry.
     pub(super) first: u64,
     pub(super) batch: u64,
     pub(super) offset: u64,
@@ -21,27 +21,27 @@ pub(super) struct BatchLocation {
     pub(super) segment: Arc<SegmentId>,
 }
 
-/// A segment as readers know it.
+/// Identifies a segment to readers.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SegmentId {
     pub(super) name: String,
     pub(super) serial: u32,
 }
 
-/// A segment that holds something.
+/// A segment in use.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub(super) id: Arc<SegmentId>,
     pub(super) len: u64,
-    /// The index after the last one it holds that was not truncated since.
+    /// One past the index of the segment's last entry that has not been truncated.
     pub(super) next_index: u64,
 }
 
-/// The durable log: its state, and where its entries stand.
+/// The durable log: its state and the locations of its entries.
 #[derive(Debug, Default)]
 pub(super) struct DurableLog {
     pub(super) state: LogState,
-    /// Index of the first entry that is still there, or where the next one goes.
+    /// Index of the first remaining entry, or of the next entry if the log is empty.
     pub(super) first: u64,
     pub(super) locations: VecDeque<BatchLocation>,
     /// Oldest first; the last one is written to.
@@ -49,7 +49,7 @@ pub(super) struct DurableLog {
 }
 
 impl DurableLog {
-    /// The content of a log whose records up to `state` are gone.
+    /// Creates a log that starts from `state`, with no entries on disk.
     fn from_state(state: LogState) -> Self {
         Self {
             state,
@@ -58,8 +58,7 @@ impl DurableLog {
         }
     }
 
-    /// Takes in the records of a batch that stands at `location` in the newest segment. An error says
-    /// why they cannot follow what came before.
+    /// Replays the records of the batch at `location` in the newest segment. Fails if an entry's index is not the next one.
     pub(super) fn replay<'a>(
         &mut self,
         records: impl Iterator<Item = &'a Record>,
@@ -133,7 +132,7 @@ impl DurableLog {
     }
 }
 
-/// The newest entries, in memory.
+/// In-memory cache of the newest entries.
 #[derive(Debug, Default)]
 pub(super) struct Tail {
     pub(super) entries: VecDeque<LogEntry>,
@@ -141,7 +140,6 @@ pub(super) struct Tail {
 }
 
 impl Tail {
-    /// Takes in a record.
     pub(super) fn apply(&mut self, record: Record) {
         match record {
             Record::Entry(entry) => self.push(entry),
@@ -166,7 +164,7 @@ impl Tail {
         }
     }
 
-    /// Drops entries up to `upto`, and all if none comes after it.
+    /// Drops the entries up to `upto`, or all entries if the last one precedes `upto`.
     fn purge(&mut self, upto: LogId) {
         if self.entries.back().is_some_and(|entry| entry.id < upto) {
             self.truncate(None);
@@ -174,7 +172,7 @@ impl Tail {
         self.shrink(upto.index + 1, 0);
     }
 
-    /// Drops the oldest entries below `index` until the rest takes no more than `bytes`.
+    /// Evicts the oldest entries below `index` until the cache holds at most `bytes`.
     pub(super) fn shrink(&mut self, index: u64, bytes: usize) {
         while self.bytes > bytes
             && self
@@ -187,28 +185,27 @@ impl Tail {
     }
 }
 
-/// What was read so far, which is worth something to a human even if the rest is damaged.
+/// The data recovered so far. It is useful to an operator even if the rest of the WAL is corrupt.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     pub(super) content: DurableLog,
     pub(super) tail: Tail,
 }
 
-/// Where a log that was read back goes on.
+/// The position at which writing resumes after recovery.
 pub(super) struct Active {
-    /// Header of the segment that is written to.
+    /// Header of the active segment.
     pub(super) header: Header,
-    /// Where the next batch goes.
+    /// Offset of the next batch.
     pub(super) position: u64,
-    /// Where the remains of an unfinished write end; `position` if there are none.
+    /// End offset of the remains of a torn write, or `position` if there are none.
     pub(super) remains: u64,
     /// Number of the next batch.
     pub(super) batch: u64,
     pub(super) chain: u32,
 }
 
-/// Reads the segments, whose serial numbers and names are given in order. Keeps the newest entries, up
-/// to `tail_bytes`.
+/// Replays the segments in `names`, which is sorted by serial number. Caches up to `tail_bytes` of the newest entries.
 pub(super) fn recover<D: Disk>(
     disk: &D,
     names: &[(u32, String)],
@@ -314,7 +311,7 @@ pub(super) fn recover<D: Disk>(
     active.ok_or(OpenError::Missing)
 }
 
-/// Bytes an entry counts for in memory.
+/// Returns the approximate memory usage of an entry, in bytes.
 fn weight(entry: &LogEntry) -> usize {
     entry.payload.len() + 64
 }

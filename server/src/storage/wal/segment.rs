@@ -11,23 +11,23 @@ use super::{Damage, OpenError};
 use crate::storage::{Disk, DiskFile};
 
 const MAGIC: [u8; 8] = *b"batonlog";
-/// Format of segments. A segment of a later format is refused.
+/// Segment format version. Segments of a newer version are rejected.
 const VERSION: u32 = 1;
-/// Zeros written at a time, at most, while a file is filled.
+/// Maximum number of bytes zero-filled in one step.
 pub(super) const FILL_BYTES: u64 = 1 << 20;
 
-/// What the first sector of a segment says.
+/// The segment header, stored in the first sector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Header {
-    /// Grows by one from segment to segment, over the life of the log.
+    /// Increases by one with each segment, over the lifetime of the WAL.
     pub(super) serial: u32,
     /// Length of the file.
     pub(super) len: u64,
     /// Number of the first batch.
     pub(super) batch: u64,
-    /// Checksum of the chain before the first batch.
+    /// Chained checksum before the first batch.
     pub(super) chain: u32,
-    /// The log before the first batch.
+    /// The log's state before the first batch.
     pub(super) state: LogState,
 }
 
@@ -50,7 +50,7 @@ impl Header {
         out
     }
 
-    /// Decodes the header of the segment `name` from its whole content.
+    /// Decodes the header of segment `name`. `file` holds the whole segment.
     fn decode(name: &str, serial: u32, file: &[u8]) -> Result<Self, OpenError> {
         let damaged = |what: &str| OpenError::damaged(name, 0, what);
         let sector = file
@@ -99,7 +99,7 @@ impl Header {
     }
 }
 
-/// Serial number of a segment, by its file name.
+/// Parses the serial number from a segment's file name.
 pub(super) fn serial_of(name: &str) -> Option<u32> {
     let (serial, first) = name.strip_suffix(".log")?.split_once('-')?;
     if serial.len() != 8 || first.len() != 20 {
@@ -108,12 +108,12 @@ pub(super) fn serial_of(name: &str) -> Option<u32> {
     serial.parse().ok()
 }
 
-/// Name of a file that can become a segment.
+/// Returns the file name of a spare, a preallocated file that can become a segment.
 pub(super) fn spare_name(number: u64) -> String {
     format!("spare-{number}")
 }
 
-/// Number of a file that can become a segment.
+/// Parses the number from a spare's file name.
 pub(super) fn spare_of(name: &str) -> Option<u64> {
     name.strip_prefix("spare-")?.parse().ok()
 }
@@ -135,7 +135,7 @@ pub(super) fn load<D: Disk>(
     Ok((header, bytes))
 }
 
-/// A length for a segment that holds at least `needed` bytes behind its header.
+/// Returns a page-aligned segment size of at least `target`, with room for `needed` bytes after the header.
 pub(super) fn segment_len(target: u64, needed: usize) -> u64 {
     target
         .max((SECTOR + needed) as u64)

@@ -17,12 +17,12 @@ use crate::storage::{Disk, DiskFile, out_of_space};
 
 /// Length of the first segment.
 const FIRST_SEGMENT_BYTES: u64 = 4 << 20;
-/// How many times longer the next segment is, up to the wanted length.
+/// Factor by which each segment is larger than the previous one, up to the configured size.
 const GROWTH: u64 = 4;
-/// Purged segments kept to be used again; more are removed.
+/// Maximum number of purged segments kept for recycling. Any others are deleted.
 const SPARES_MAX: usize = 2;
 
-/// Owns the files that are written.
+/// The only writer of the WAL's files.
 pub(super) struct Writer<D: Disk> {
     disk: Arc<D>,
     pub(super) options: LogOptions,
@@ -30,18 +30,18 @@ pub(super) struct Writer<D: Disk> {
     file: D::File,
     /// Length of the segment.
     len: u64,
-    /// Where the next batch goes.
+    /// Offset of the next batch.
     position: u64,
-    /// What is written of the page that `position` lies in.
+    /// The already written part of the page that contains `position`.
     page: Vec<u8>,
     /// Number of the next batch.
     batch: u64,
     chain: u32,
     /// Files ready to become a segment, with their lengths.
     spares: Vec<(String, u64)>,
-    /// The next spare, while it is filled with zeros.
+    /// The next spare, while it is being zero-filled.
     filling: Option<Preallocation<D::File>>,
-    /// Position from which on a spare is tried again after the disk was full.
+    /// Write position at which preallocation is retried after the disk was full.
     fill_again_at: u64,
     next_spare: u64,
     /// Encoded records of the batch.
@@ -59,15 +59,14 @@ struct Preallocation<F> {
 /// A batch that was written and not yet synced.
 struct Written {
     location: BatchLocation,
-    /// The segment that the batch begins.
+    /// The new segment, if the batch is its first.
     begins: Option<Segment>,
 }
 
-/// Writes the first `len` bytes of a file over themselves.
+/// Rewrites the first `len` bytes of a file in place.
 ///
-/// After a sync that failed, what was to be synced may stand in the kernel's memory alone, marked as written: it is read back,
-/// and a later sync that succeeds does not write it (Rebello et al., "Can Applications Recover from fsync Failures?",
-/// ATC 2020). What is written again is.
+/// After a failed fsync, the data may exist only in the page cache, marked clean. Reads return it, but a later successful fsync
+/// does not write it (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020). Rewriting marks it dirty again.
 fn rewrite_prefix(file: &mut impl DiskFile, len: u64) -> io::Result<()> {
     const STEP: u64 = 1 << 20;
     let mut bytes = Vec::new();
@@ -82,7 +81,7 @@ fn rewrite_prefix(file: &mut impl DiskFile, len: u64) -> io::Result<()> {
 }
 
 impl<D: Disk> Writer<D> {
-    /// Reads the log back, and makes it ready to be written.
+    /// Recovers the WAL and prepares it for writing.
     pub(super) fn open(disk: Arc<D>, options: LogOptions) -> Result<(Self, Progress), OpenError> {
         let mut names = disk.list().map_err(|source| OpenError::io("", source))?;
         let mut segments = segments(&names);
@@ -102,7 +101,7 @@ impl<D: Disk> Writer<D> {
         Ok((writer, progress))
     }
 
-    /// Settles what was read: after this it does not depend on what the kernel has not yet written.
+    /// Creates the writer after recovery. Makes the recovered data durable first, since it may exist only in the page cache.
     fn after(
         disk: Arc<D>,
         options: LogOptions,
@@ -113,8 +112,7 @@ impl<D: Disk> Writer<D> {
         let name = header.name();
         let mut file = disk.open(&name)?;
         let position = active.position;
-        // What an unfinished write left behind carries the number of the next batch, and must not
-        // be taken for a part of it.
+        // Zero the remains of a torn write. They carry the next batch's number and could be mistaken for part of that batch.
         let remains = active.remains - position;
         if remains > 0 {
             file.write_at(position, &vec![0; remains as usize])?;
@@ -170,7 +168,7 @@ impl<D: Disk> Writer<D> {
         }
     }
 
-    /// The same as a task.
+    /// Like [`run`](Self::run), but as an async task.
     pub(super) async fn run_task(
         mut self,
         shared: Arc<Shared>,
@@ -256,7 +254,7 @@ impl<D: Disk> Writer<D> {
         Ok(Written { location, begins })
     }
 
-    /// Tells everyone. False if the log has failed.
+    /// Completes a batch, runs its callbacks, and then retires and preallocates segments. Returns false if the WAL has failed.
     fn finish(&mut self, synced: io::Result<Written>, mut ops: Vec<Op>, shared: &Shared) -> bool {
         let result = synced
             .and_then(|written| self.commit(written, &ops, shared))
@@ -296,7 +294,7 @@ impl<D: Disk> Writer<D> {
         segment_len(self.options.segment_bytes.min(self.len * GROWTH), 0)
     }
 
-    /// Goes on in a new segment, which holds at least `needed` bytes.
+    /// Rotates to a new segment with room for at least `needed` bytes.
     fn begin_segment(&mut self, state: LogState, needed: usize) -> io::Result<Segment> {
         let len = segment_len(self.next_len(), needed);
         let spare = loop {
@@ -336,8 +334,8 @@ impl<D: Disk> Writer<D> {
         })
     }
 
-    /// Frees segments whose entries are all purged. One after the other, oldest first, so that what
-    /// is left has no hole whenever the power fails.
+    /// Frees the segments whose entries are all purged. Removes them one at a time, oldest first, so that a power failure never
+    /// leaves a gap in the sequence.
     fn retire(&mut self, shared: &Shared) -> io::Result<()> {
         loop {
             let segment = {
@@ -365,7 +363,7 @@ impl<D: Disk> Writer<D> {
         }
     }
 
-    /// Fills the next segment with zeros while the second half of this one is written.
+    /// Zero-fills the next segment incrementally while the second half of the current one is written.
     fn prepare_next(&mut self, shared: &Shared) -> io::Result<()> {
         let half = self.len / 2;
         if !self.spares.is_empty() {
@@ -407,7 +405,7 @@ impl<D: Disk> Writer<D> {
         Ok(())
     }
 
-    /// Fills on, a step at a time, and turns the file into a spare when it is full.
+    /// Zero-fills one more step towards offset `end`, and turns the file into a spare once it is complete.
     fn fill_up_to(&mut self, end: u64) -> io::Result<()> {
         let Some(mut filling) = self.filling.take() else {
             return Ok(());
@@ -435,7 +433,7 @@ impl<D: Disk> Writer<D> {
 }
 
 impl<F: DiskFile> Preallocation<F> {
-    /// Entries wait for the disk meanwhile. So it is no more than is needed to get to `end`.
+    /// Writes and syncs one step of zeros. This blocks appends, so it writes only as much as is needed to reach `end`.
     fn step(&mut self, end: u64) -> io::Result<()> {
         const ZEROS: &[u8] = &[0; 128 << 10];
         let end = end.min(self.len).min(self.filled + FILL_BYTES);
@@ -451,7 +449,7 @@ impl<F: DiskFile> Preallocation<F> {
     }
 }
 
-/// The segments among the files, in order.
+/// Returns the serial numbers and names of the segments among `names`, in order.
 pub(super) fn segments(names: &[String]) -> Vec<(u32, String)> {
     let mut segments: Vec<_> = names
         .iter()
@@ -461,7 +459,7 @@ pub(super) fn segments(names: &[String]) -> Vec<(u32, String)> {
     segments
 }
 
-/// Makes the first segment of a new log.
+/// Creates the first segment of a new WAL.
 fn begin<D: Disk>(disk: &D, segment_bytes: u64, names: &[String]) -> io::Result<()> {
     for name in names.iter().filter(|name| spare_of(name).is_some()) {
         disk.remove(name)?;
@@ -485,7 +483,7 @@ fn begin<D: Disk>(disk: &D, segment_bytes: u64, names: &[String]) -> io::Result<
     make_segment(disk, &filling.name, &header).map(|_| ())
 }
 
-/// Turns a spare into a segment. It has its name only once its header is durable.
+/// Turns a spare into a segment. The file is renamed only after its header is durable.
 fn make_segment<D: Disk>(disk: &D, spare: &str, header: &Header) -> io::Result<D::File> {
     let mut file = disk.open(spare)?;
     let mut page = header.encode();
