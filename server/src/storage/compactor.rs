@@ -16,17 +16,17 @@ use tokio::time::Instant;
 use crate::base::chaos::{Point, reach};
 use crate::telemetry::logging::since_epoch;
 
-/// How long those wait for a compaction who can do without.
+/// Timeout of a best-effort wait for a compaction.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Revisions that reads under way still look at. Nothing visible at a pinned revision is removed.
+/// The revisions that in-flight reads are using. Nothing visible at a pinned revision is removed.
 ///
-/// A pin is taken under the lock of the state, after checking that its revision is not compacted.
+/// Take a pin under the state's lock, after checking that the revision is not compacted.
 #[derive(Debug)]
 pub struct ReadPins {
     pins: Mutex<BTreeMap<i64, usize>>,
     released: Notify,
-    /// How many there are.
+    /// Number of active pins.
     count: Gauge,
 }
 
@@ -40,7 +40,7 @@ impl Default for ReadPins {
     }
 }
 
-/// Keeps a revision readable until it is dropped.
+/// RAII guard that keeps a revision readable.
 #[derive(Debug)]
 pub struct Pin {
     pins: Arc<ReadPins>,
@@ -58,7 +58,7 @@ impl ReadPins {
         }
     }
 
-    /// The lowest pinned revision, `i64::MAX` where there is none.
+    /// Returns the lowest pinned revision, or `i64::MAX` if there are no pins.
     pub fn floor(&self) -> i64 {
         let pins = self.pins.lock();
         pins.keys().next().copied().unwrap_or(i64::MAX)
@@ -93,12 +93,12 @@ impl Drop for Pin {
     }
 }
 
-/// How fast compacted revisions are removed.
+/// Rate limit for removing compacted revisions.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Keys visited, or changes removed, under one hold of the state's lock.
+    /// Number of keys visited, or changes removed, per acquisition of the state's lock.
     pub batch: usize,
-    /// Rest between two batches.
+    /// Pause between batches.
     pub rest: Duration,
 }
 
@@ -117,12 +117,12 @@ pub struct Compactor {
     pins: Arc<ReadPins>,
     pace: Pace,
     removed: watch::Sender<i64>,
-    /// The last compaction that somebody waits for.
+    /// The highest compaction revision that a caller has waited for.
     awaited: watch::Sender<i64>,
 }
 
 impl Compactor {
-    /// A compactor that has nothing to do yet, and leaves what is pinned.
+    /// Creates an idle compactor that respects `pins`.
     pub fn new(pace: Pace, pins: Arc<ReadPins>) -> Self {
         Self {
             pins,
@@ -132,7 +132,7 @@ impl Compactor {
         }
     }
 
-    /// The last compaction of which everything is removed, and then every later one.
+    /// Subscribes to the revision of the last compaction whose removal is complete.
     pub fn subscribe(&self) -> watch::Receiver<i64> {
         self.removed.subscribe()
     }
@@ -146,7 +146,8 @@ impl Compactor {
         let _ = removed.wait_for(|done| *done >= revision).await;
     }
 
-    /// The same, but not for long, and not for who still reads older revisions.
+    /// Best-effort version of [`removed`](Self::removed): gives up after a few seconds, and does not wait at all if a read pins
+    /// an older revision.
     pub async fn mostly_removed(&self, revision: i64) {
         if self.pins.floor() < revision {
             return;
@@ -154,7 +155,7 @@ impl Compactor {
         let _ = tokio::time::timeout(PATIENCE, self.removed(revision)).await;
     }
 
-    /// Lets `time` pass, unless somebody waits for a compaction that is to be done. Returns whether somebody does.
+    /// Sleeps for `time`, or until a caller waits for an unfinished compaction. Returns whether a caller is waiting.
     pub async fn rest(&self, time: Duration) -> bool {
         let done = *self.removed.borrow();
         let mut awaited = self.awaited.subscribe();
@@ -162,14 +163,14 @@ impl Compactor {
         tokio::time::timeout(time, is_awaited).await.is_ok()
     }
 
-    /// Removes, for as long as it is polled, what compactions up to the revision in `wanted` made
-    /// unreadable, whenever that is set: a snapshot may have brought rows of the same compaction again.
-    /// First of all comes what a crash or a restart left half-removed. `remove_rows` queues row
-    /// removals for the state store; it is called under the state's lock, so that they are ordered with
-    /// a replacement of the state. `room` is awaited before, for as long as the queue is long.
+    /// Removes the history that compactions up to the revision in `wanted` made unreadable, for as long as it is polled. The
+    /// first pass finishes any removal that a crash or restart interrupted. Every update of `wanted` starts another pass, even
+    /// with the same revision, because a snapshot may have brought removed rows back. `remove_rows` queues row deletions for the
+    /// state store. It is called under the state's lock, which orders the deletions with a replacement of the state. `room` is
+    /// awaited before each batch, for backpressure.
     ///
-    /// Before that, `rewrite_store` may have the store keep only what the compaction leaves. What it returns, `remove_rows`
-    /// is given.
+    /// Before each pass, `rewrite_store` may rewrite the store with only the surviving rows. Its result is passed to
+    /// `remove_rows`.
     pub async fn run<R: Future<Output = ()>, W: Future<Output = Option<u64>>>(
         &self,
         state: &RwLock<State>,
@@ -203,8 +204,8 @@ impl Compactor {
                 let paused = Instant::now();
                 {
                     let mut state = crate::base::core_thread::write_state(state).await;
-                    // A compaction further on may have passed meanwhile; reads that began before it
-                    // still need what lies between.
+                    // Stop at `revision` even if a later compaction was applied meanwhile: reads that began before that one still
+                    // need the revisions in between.
                     let rows = state.compact_step(&mut cursor, self.pace.batch, revision);
                     counter!("etcd_debugging_mvcc_db_compaction_keys_total")
                         .increment(rows.len() as u64);
@@ -226,7 +227,7 @@ impl Compactor {
                 "finished scheduled compaction"
             );
             if rewritten.is_none() {
-                // What stood in the way may be gone, as a full quota.
+                // Retry: whatever prevented the rewrite, such as a full quota, may be gone now.
                 rewrite_store(revision).await;
             }
             self.removed.send_replace(revision);
@@ -247,7 +248,7 @@ mod tests {
 
     use super::*;
 
-    /// Compacted at revision 3, which makes one change unreadable.
+    /// Returns a state compacted at revision 3, which makes one change unreadable.
     fn compacted() -> State {
         let mut state = State::new();
         let put = || Op::Put(PutRequest::default());

@@ -30,32 +30,32 @@ use super::fjall_store::{FjallStore, StateError};
 use super::fs_util::{sync_dir, write_durably};
 use super::real_disk::RealDisk;
 
-/// Format of the directory that this version writes.
+/// Data directory format version that this release writes.
 const FORMAT: u32 = 1;
 
-/// Says whose directory it is.
+/// File that identifies the directory's member and cluster.
 const META: &str = "member/meta.json";
-/// Where the members are reached, by their ids in hex.
+/// File with the members' peer URLs, by hexadecimal member ID.
 const MEMBERS: &str = "members.json";
 /// The safeguards that `--force-new-cluster` applied. Exists until a start without that flag.
 const FORCED: &str = "forced";
 
-/// A data directory, locked for this process as long as the value lives.
+/// A data directory, exclusively locked until the value is dropped.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
     _lock: File,
-    /// Held on the directory of the log, which outlives this one if it is elsewhere.
+    /// Lock on the WAL directory, which can outlive the data directory if it is stored elsewhere.
     log_lock: Mutex<File>,
     meta: Option<Meta>,
 }
 
-/// Whose directory it is.
+/// The member that owns a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Id of the cluster.
+    /// Cluster ID.
     pub cluster_id: u64,
-    /// Id of the member.
+    /// Member ID.
     pub member_id: u64,
 }
 
@@ -64,32 +64,32 @@ struct Meta {
     format: u32,
     #[serde(flatten)]
     identity: Identity,
-    /// The cluster was there before this member.
+    /// The member joined an existing cluster.
     #[serde(default)]
     has_joined: bool,
 }
 
-/// Why a data directory cannot be used.
+/// An error that makes a data directory unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Another process uses it.
+    /// Another process holds the directory's lock.
     #[error(
         "data directory {0} is in use by another process: stop that one, or choose another --data-dir"
     )]
     Locked(PathBuf),
-    /// A later version of the program wrote it.
+    /// A newer release wrote the directory.
     #[error(
         "data directory {path} has format {found}, and this version knows formats up to {known}: start the version that wrote it"
     )]
     NewerFormat {
         /// The directory.
         path: PathBuf,
-        /// Its format.
+        /// The directory's format version.
         found: u32,
-        /// The newest format known here.
+        /// The newest format version that this release supports.
         known: u32,
     },
-    /// It belongs to another member, or to a member of another cluster.
+    /// The directory belongs to another member or another cluster.
     #[error(
         "data directory {path} belongs to member {:x} of cluster {:x}, but the configuration describes member {:x} of cluster {:x}: check --name, --initial-cluster and --initial-cluster-token, or choose another --data-dir",
         found.member_id, found.cluster_id, configured.member_id, configured.cluster_id
@@ -97,22 +97,22 @@ pub enum DataDirError {
     OtherMember {
         /// The directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The identity stored in the directory.
         found: Identity,
-        /// Who was about to use it.
+        /// The identity that the configuration describes.
         configured: Identity,
     },
-    /// It has the files of a member but does not say of which.
+    /// The identity file, `meta.json`, is corrupt.
     #[error(
         "{path} cannot be read: {what}. It says which member this is and never changes: restore it from any copy of this data directory. If there is no copy, remove the file: the only member goes on if it is started once with --force-new-cluster and without --initial-cluster; one of several has to be replaced, with `batonctl member replace NAME`, and started with an empty data directory"
     )]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong.
+        /// Description of the corruption.
         what: String,
     },
-    /// It is a data directory of etcd.
+    /// The directory belongs to an etcd member.
     #[error(
         "data directory {path} has the data of an etcd member ({}), which Baton does not modify. To migrate, start etcd on it once more, run `batonctl snapshot save FILE` once for the whole cluster, and stop etcd. If this is the only member, run `batonctl snapshot restore FILE --data-dir NEW`. Otherwise restore the same FILE on every member with that member's usual cluster flags, or each becomes a separate cluster: `batonctl snapshot restore FILE --data-dir NEW --name NAME --initial-cluster MEMBERS --initial-advertise-peer-urls URLS --initial-cluster-token TOKEN`. Then start batond with --data-dir NEW. If etcdutl restored this directory, skip starting etcd: use the original backup as FILE, with the same --bump-revision and --mark-compacted. Without etcd or a backup, use one member's member/snap/db as FILE on every member, with --skip-hash-check; that file lacks the last writes if etcd was killed",
         found.join(", ")
@@ -120,48 +120,48 @@ pub enum DataDirError {
     Etcd {
         /// The directory.
         path: PathBuf,
-        /// What etcd keeps in it.
+        /// The etcd files that were found.
         found: Vec<&'static str>,
     },
-    /// The log is not where it is said to be.
+    /// The WAL is not in `--wal-dir`.
     #[error(
         "the log of this member is in {found}, and not in --wal-dir={wanted}. Start it without --wal-dir, and it goes on there; or move the log first: `mkdir -p {wanted} && cp -a {found}/. {wanted} && sync && rm -r {found} && ln -sfn {wanted} {link}`"
     )]
     LogElsewhere {
-        /// Where it is.
+        /// The WAL's actual directory.
         found: PathBuf,
         /// `--wal-dir`.
         wanted: PathBuf,
-        /// What names its place in the data directory.
+        /// Path of the link to the WAL in the data directory.
         link: PathBuf,
     },
-    /// The directory for the log has files already.
+    /// The data directory is new, but `--wal-dir` is not empty.
     #[error(
         "--wal-dir={0} is not empty, and the data directory is new. If this is the only member, and it lost nothing but its data directory, start it once with --force-new-cluster: it goes on with that log. One of several has to be replaced, with `batonctl member replace NAME`, and started with an empty --wal-dir"
     )]
     ForeignLog(PathBuf),
-    /// Another process has the log, though it has another data directory.
+    /// Another process, with a different data directory, holds the WAL's lock.
     #[error(
         "the log in {0} is in use by another process: stop that one, or choose another --wal-dir"
     )]
     LogLocked(PathBuf),
-    /// The directory of the log, which is elsewhere, is not there.
+    /// The WAL is linked to an external directory that is missing.
     #[error(
         "the log of this member is in {0}, which is not there now: mount the disk that has it, and start the member again. If that disk is lost, the member must not go on under its id. {help}",
         help = super::LOST_MEMBER_HELP
     )]
     LogAway(PathBuf),
-    /// The system refused.
+    /// An I/O operation failed.
     #[error("cannot use {path}: {source}{}", whose(source))]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What the system said.
+        /// The underlying error.
         source: io::Error,
     },
 }
 
-/// What helps where the system refuses access.
+/// Returns a hint about file ownership for a permission error, or an empty string.
 fn whose(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
@@ -173,10 +173,10 @@ fn whose(error: &io::Error) -> &'static str {
 }
 
 impl DataDir {
-    /// Locks `path`, which is made if it does not exist. Only its owner gets access.
+    /// Locks `path`, creating it if necessary, and restricts access to its owner.
     ///
     /// # Errors
-    /// See [`DataDirError`]; nothing was changed but for the lock file.
+    /// See [`DataDirError`]. Nothing has been changed except the lock file.
     pub fn open(path: impl Into<PathBuf>) -> Result<Self, DataDirError> {
         let path = path.into();
         let io = |path: &Path| {
@@ -214,17 +214,17 @@ impl DataDir {
         })
     }
 
-    /// Whose directory it is; `None` if it was never [claimed](Self::claim).
+    /// Returns the owning member, or `None` if the directory was never [claimed](Self::claim).
     pub fn identity(&self) -> Option<Identity> {
         self.meta.map(|meta| meta.identity)
     }
 
-    /// Whether its member came to a running cluster, and must never begin one of its own.
+    /// Returns whether the member joined an existing cluster, and so must never bootstrap a new one.
     pub fn has_joined(&self) -> bool {
         self.meta.is_some_and(|meta| meta.has_joined)
     }
 
-    /// Where the members are reached, as it was [written down](Self::remember_members) last.
+    /// Returns the members' peer URLs, as last [saved](Self::remember_members).
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -241,10 +241,10 @@ impl DataDir {
         members.collect::<io::Result<_>>().map(Some)
     }
 
-    /// Writes down where the members are reached, for a member that has to ask them for its state.
+    /// Saves the members' peer URLs, so that this member can fetch the state from a peer if it loses its own.
     ///
     /// # Errors
-    /// What the system says.
+    /// The file cannot be written.
     pub fn remember_members(&self, members: &BTreeMap<u64, Vec<String>>) -> io::Result<()> {
         let members: BTreeMap<String, &Vec<String>> = members
             .iter()
@@ -252,7 +252,7 @@ impl DataDir {
             .collect();
         let json = serde_json::to_vec_pretty(&members)?;
         let dir = self.path.join("member");
-        // A start need not wait for the disk to be told what is there.
+        // Skip the write if nothing changed, which saves an fsync at startup.
         if fs::read(dir.join(MEMBERS)).is_ok_and(|written| written == json) {
             return Ok(());
         }
@@ -286,10 +286,10 @@ impl DataDir {
         }
     }
 
-    /// Checks that it is the directory of `configured`, or nobody's yet.
+    /// Checks that the directory belongs to `configured` or is unclaimed.
     ///
     /// # Errors
-    /// [`DataDirError::OtherMember`] if it is another's.
+    /// [`DataDirError::OtherMember`] if it belongs to another member.
     pub fn check(&self, configured: Identity) -> Result<(), DataDirError> {
         match self.identity() {
             Some(found) if found != configured => Err(DataDirError::OtherMember {
@@ -301,19 +301,19 @@ impl DataDir {
         }
     }
 
-    /// Makes it the directory of `configured`, durably.
+    /// Durably records `configured` as the directory's owner.
     ///
-    /// A directory that is claimed has a log: [check](Self::check) first, open the log with
-    /// [`LogOptions::create`](super::wal::LogOptions::create) only if [`identity`](Self::identity) is
-    /// `None`, claim, and only then save a vote or an entry.
+    /// A claimed directory must have a WAL, so keep this order: [check](Self::check), open the WAL (with
+    /// [`LogOptions::create`](super::wal::LogOptions::create) only if [`identity`](Self::identity) is `None`), claim, and only
+    /// then save a vote or an entry.
     ///
     /// # Errors
-    /// [`DataDirError::OtherMember`] if it is another's.
+    /// [`DataDirError::OtherMember`] if it belongs to another member.
     pub fn claim(&mut self, configured: Identity) -> Result<(), DataDirError> {
         self.claim_for(configured, false)
     }
 
-    /// The same for a member that came to a running cluster.
+    /// Like [`claim`](Self::claim), for a member that joined an existing cluster.
     ///
     /// # Errors
     /// As [`claim`](Self::claim).
@@ -343,28 +343,28 @@ impl DataDir {
         Ok(())
     }
 
-    /// The directory.
+    /// Returns the directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Where the log is.
+    /// Returns the WAL directory.
     pub fn log_disk(&self) -> RealDisk {
         RealDisk::new(self.path.join("member/log"))
     }
 
-    /// Has the log in `dir`, which is made if it does not exist.
+    /// Places the WAL in `dir`, creating the directory if necessary.
     ///
     /// # Errors
-    /// The log is in another directory already, or there are files in `dir`.
+    /// The WAL is already in another directory, or `dir` contains other files.
     pub fn keep_log_in(&self, dir: &Path) -> Result<(), DataDirError> {
         self.put_log_in(dir, false)
     }
 
-    /// The same for a member that lost its data directory, and has its log in `dir` yet.
+    /// Like [`keep_log_in`](Self::keep_log_in), but adopts an existing WAL in `dir`, for a member that lost its data directory.
     ///
     /// # Errors
-    /// The log is in another directory already, or another process has it.
+    /// The WAL is already in another directory, or another process has locked it.
     pub fn take_over_log(&self, dir: &Path) -> Result<(), DataDirError> {
         self.put_log_in(dir, true)
     }
@@ -407,33 +407,33 @@ impl DataDir {
         replace().map_err(about(&link))
     }
 
-    /// Opens the applied state.
+    /// Opens the state store.
     ///
     /// # Errors
-    /// [`StateError::Damaged`] if it must be [set aside](Self::set_state_aside) and rebuilt.
+    /// [`StateError::Damaged`] if it must be [quarantined](Self::quarantine_state) and rebuilt.
     pub fn open_state(&self) -> Result<FjallStore, StateError> {
         open_state(&self.path)
     }
 
-    /// Moves the applied state, which is not open, out of the way. It is rebuilt from the log or from a peer, and until
-    /// then it may be the last copy.
+    /// Moves the state store, which must not be open, aside. It is kept because it may be the last copy until the state has been
+    /// rebuilt from the WAL or a peer.
     ///
     /// # Errors
-    /// What the system says.
+    /// A file system operation failed.
     pub fn quarantine_state(&self) -> io::Result<()> {
         FjallStore::set_aside(&self.path.join("member"))
     }
 
-    /// The applied state was rebuilt: removes what was [set aside](Self::set_state_aside), if anything.
+    /// Removes the [quarantined](Self::quarantine_state) state store, if any. Call it once the state has been rebuilt.
     ///
     /// # Errors
-    /// What the system says.
+    /// A file system operation failed.
     pub fn remove_quarantined_state(&self) -> io::Result<()> {
         FjallStore::forget_set_aside(&self.path.join("member"))
     }
 }
 
-/// Locks a file or a directory for this process; false if another has it.
+/// Takes an exclusive lock on a file or directory. Returns false if another process holds it.
 fn try_lock(file: &File) -> io::Result<bool> {
     match flock(file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(true),
@@ -457,11 +457,11 @@ fn lock_log(dir: &Path) -> Result<File, DataDirError> {
     }
 }
 
-/// Refuses the data directory of an etcd member and what lies in its `member`, unless it has our own data too. Both
-/// programs default to `default.etcd`, and an empty store would look as if all data were lost.
+/// Rejects an etcd data directory, or a path in its `member` directory, unless it also holds Baton's data. Both programs default
+/// to `default.etcd`, and starting with an empty store would look like total data loss.
 fn refuse_data_of_etcd(data_dir: &Path) -> Result<(), DataDirError> {
     let real = fs::canonicalize(data_dir).unwrap_or_else(|_| data_dir.to_owned());
-    // `<etcd>/member`, `<etcd>/member/snap` and `<etcd>/member/wal` are taken for the directory itself.
+    // Treat `<etcd>/member`, `<etcd>/member/snap` and `<etcd>/member/wal` like `<etcd>` itself.
     let around = real
         .ancestors()
         .take(2)
@@ -477,7 +477,7 @@ fn refuse_data_of_etcd(data_dir: &Path) -> Result<(), DataDirError> {
         let path = path.to_owned();
         return Err(DataDirError::Etcd { path, found });
     }
-    // Earlier versions did not refuse it.
+    // Only warn, because earlier releases accepted such a directory.
     tracing::warn!(
         path = %path.display(),
         found = found.join(", "),
@@ -486,7 +486,7 @@ fn refuse_data_of_etcd(data_dir: &Path) -> Result<(), DataDirError> {
     Ok(())
 }
 
-/// What an etcd member keeps in its data directory `dir`, if it is one.
+/// Returns the etcd files in `dir`. The result is empty if `dir` is not an etcd data directory.
 fn data_of_etcd(dir: &Path) -> Vec<&'static str> {
     let is_log = |file: io::Result<fs::DirEntry>| {
         file.is_ok_and(|file| file.path().extension().is_some_and(|end| end == "wal"))
@@ -501,15 +501,15 @@ fn data_of_etcd(dir: &Path) -> Vec<&'static str> {
     found
 }
 
-/// [Opens the applied state](DataDir::open_state) of a data directory that is open already.
+/// [Opens the state store](DataDir::open_state) of a data directory that is already locked.
 ///
 /// # Errors
-/// The same.
+/// As [`DataDir::open_state`].
 pub fn open_state(data_dir: &Path) -> Result<FjallStore, StateError> {
     FjallStore::open(data_dir.join("member"))
 }
 
-/// Whose data directory it is; `None` if there is none, or it was never [claimed](DataDir::claim).
+/// Reads the owner of a data directory. Returns `None` if the directory does not exist or was never [claimed](DataDir::claim).
 ///
 /// # Errors
 /// See [`DataDirError`].
@@ -534,10 +534,10 @@ fn read_meta(data_dir: &Path) -> Result<Option<Meta>, DataDirError> {
         path: path.clone(),
         what: error.to_string(),
     };
-    // The format first: a later one may have other fields.
+    // Parse only the version first: a newer format may have different fields.
     let Format { format } = serde_json::from_slice(&json).map_err(damaged)?;
     if format == Restored::FORMAT {
-        // A backup waits in it, to be taken in before anything else.
+        // The directory holds a restored backup that must be imported first.
         return Ok(None);
     }
     if format > FORMAT {

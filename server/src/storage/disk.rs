@@ -2,18 +2,18 @@
 
 use std::io;
 
-/// A directory. The real one is the file system; the simulated one loses what was not synced.
+/// A directory, either on the real file system or on a simulated disk that loses unsynced data in a crash.
 ///
-/// Calls block. They are made from the log's own thread (in simulation: from its task).
+/// All methods block. The WAL writer calls them on its own thread, or on its task in simulation.
 pub trait Disk: Send + Sync + 'static {
     /// An open file.
     type File: DiskFile;
 
-    /// Names of the files in the directory, sorted.
+    /// Returns the sorted names of the files in the directory.
     fn list(&self) -> io::Result<Vec<String>>;
     /// Opens an existing file for reading and writing.
     fn open(&self, name: &str) -> io::Result<Self::File>;
-    /// Creates a file; an error if it exists.
+    /// Creates a file. Fails if it already exists.
     fn create(&self, name: &str) -> io::Result<Self::File>;
     /// Renames a file, replacing `to`.
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
@@ -24,7 +24,7 @@ pub trait Disk: Send + Sync + 'static {
 }
 
 /// An open file of a [`Disk`].
-#[allow(clippy::len_without_is_empty)] // No one asks whether a file of the log is empty.
+#[allow(clippy::len_without_is_empty)] // The WAL never checks whether a file is empty.
 pub trait DiskFile: Send + 'static {
     /// Length in bytes.
     fn len(&self) -> io::Result<u64>;
@@ -32,8 +32,8 @@ pub trait DiskFile: Send + 'static {
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()>;
     /// Writes all of `buf` at `offset`; durable only after [`sync`](Self::sync).
     fn write_at(&mut self, offset: u64, buf: &[u8]) -> io::Result<()>;
-    /// Cuts or extends the file with zeros.
+    /// Truncates the file, or extends it with zeros.
     fn set_len(&mut self, len: u64) -> io::Result<()>;
-    /// Makes all writes to this file durable. After an error nothing may be assumed of them.
+    /// Makes all writes to this file durable. After an error, their state on disk is unknown.
     fn sync(&mut self) -> io::Result<()>;
 }

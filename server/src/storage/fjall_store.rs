@@ -26,30 +26,31 @@ use super::{
 };
 use crate::base::chaos::{Point, point};
 
-/// Names the directory in use.
+/// File that names the live state directory.
 const CURRENT: &str = "CURRENT";
-/// Names a directory that could not be synced.
+/// Marker file that names a state directory whose fsync failed.
 const DOUBTED: &str = "DOUBTED";
-/// The directory of a state that could not be read, until there is another.
+/// Directory that keeps an unreadable state until it has been rebuilt.
 const DAMAGED: &str = "damaged-state";
-/// A file system in memory, if the system has one.
+/// An in-memory file system, if the OS has one.
 const MEMORY: &str = "/dev/shm";
-/// The system keeps what is read often; this saves the work of reading the next row of a block.
+/// Block cache size. The page cache holds the hot data, so this only has to speed up reading the next row of a block.
 const CACHE_BYTES: u64 = 4 << 20;
 /// Recovery after a crash reads at most this much journal, at about 10 ms per MB.
 const JOURNAL_BYTES: u64 = 128 << 20;
-/// A table's memtable is flushed when it has grown to this. It takes twice as much memory.
+/// Size at which a table's memtable is flushed. The memtable's actual memory usage is twice this.
 const MEMTABLE_BYTES: u64 = 2 << 20;
-/// Rows are read by their order, at a start and for backups, and in larger blocks that takes less time.
+/// Data block size. Startup and backups scan rows sequentially, which is faster with large blocks.
 const BLOCK_BYTES: u32 = 16 << 10;
-/// Rows that are written in one batch to a state that is not in use yet.
+/// Rows per batch when writing to a staged store.
 const BATCH_ROWS: usize = 4096;
-/// Files that stay open between reads. Only a state of gigabytes has more, and opening one takes microseconds.
+/// Maximum number of cached file descriptors. Only a state of several gigabytes has more files, and opening one takes
+/// microseconds.
 const OPEN_FILES_MAX: usize = 32;
 
-/// Bytes of disk that the files below `dir` occupy, without journals. Files that vanish meanwhile count as nothing.
+/// Returns the disk usage of the files below `dir`, excluding journals. Files that are deleted concurrently count as zero.
 ///
-/// A journal only goes when it has grown to 64 MB and all of it is in tables, so its size says nothing about the rows.
+/// A journal is deleted only once it has reached 64 MB and is fully flushed to tables, so its size is unrelated to the rows.
 fn occupied(dir: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(dir) else {
         return 0;
@@ -64,45 +65,44 @@ fn occupied(dir: &Path) -> u64 {
     entries.flatten().map(occupied_by).sum()
 }
 
-/// Number of a journal, by its file name.
+/// Parses a journal's number from its file name.
 fn journal_number(name: &OsStr) -> Option<u64> {
     name.to_str()?.strip_suffix(".jnl")?.parse().ok()
 }
 
-/// Tables in a fjall database at `<dir>/state-<n>`, where `<dir>/CURRENT` says which.
+/// A [`StateStore`] in a fjall database at `<dir>/state-<n>`. The file `<dir>/CURRENT` names the live database.
 ///
-/// After a crash it has a prefix of the batches, at least those before the last
-/// [`sync`](StateStore::sync). After any error it must be opened anew.
+/// After a crash, the store holds a prefix of the batches that includes all batches before the last [`sync`](StateStore::sync).
+/// After any error, it must be reopened.
 ///
-/// What is read back after a sync that failed may be in the kernel's memory alone, and the kernel take it for written
-/// (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020). So a directory that could not be
-/// synced is marked, and when it is opened again, all it holds is written anew to another one. The mark needs no sync:
-/// where it is lost, what was in memory is lost as well, and what is read is what is on disk.
+/// After a failed fsync, data may exist only in the page cache, marked clean (Rebello et al., "Can Applications Recover from
+/// fsync Failures?", USENIX ATC 2020). The directory is therefore marked, and the next open rewrites its contents to a new
+/// directory. The marker needs no fsync: if it is lost, so is the page cache, and reads return what is really on disk.
 pub struct FjallStore {
     dir: PathBuf,
     open: RwLock<Arc<Open>>,
-    /// One replacement at a time.
+    /// Serializes replacements.
     replacing: Mutex<()>,
 }
 
-/// Why the state cannot be opened. What it held can always be rebuilt: from the log if that goes back
-/// far enough, otherwise from another member.
+/// An error from opening the state store. The state can always be rebuilt: from the WAL if that reaches back far enough,
+/// otherwise from another member.
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
-    /// What is there cannot be read.
+    /// The store is corrupt.
     #[error("the state in {path} is damaged: {what}")]
     Damaged {
         /// The directory.
         path: PathBuf,
-        /// What the store said.
+        /// Description of the corruption.
         what: String,
     },
-    /// The system refused to read or write.
+    /// An I/O operation failed.
     #[error("cannot use the state in {path}: {source}")]
     Io {
         /// The directory.
         path: PathBuf,
-        /// What it said.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -122,7 +122,7 @@ impl StateError {
 
 /// An open database.
 struct Open {
-    /// `None` only while it is dropped.
+    /// `None` only during `drop`.
     database: Option<Database>,
     rev: Keyspace,
     meta: Keyspace,
@@ -131,9 +131,9 @@ struct Open {
     /// The database as it was before the batch that is being committed, if there is one. See [`Open::view`].
     before_batch: Mutex<Option<fjall::Snapshot>>,
     path: PathBuf,
-    /// Something else is in use now: the directory goes with the last reader.
+    /// The database is not the live one, so its directory is deleted when the last reader drops it.
     replaced: AtomicBool,
-    /// It goes on a thread of its own. fjall first ends what it is merging, and the last reader may have no time for that.
+    /// Delete on a background thread. Closing fjall waits for running compactions, which must not block the last reader.
     behind: AtomicBool,
 }
 
@@ -157,7 +157,7 @@ impl Drop for Open {
     }
 }
 
-#[allow(clippy::disallowed_methods)] // The real seam: files go, which nobody waits for.
+#[allow(clippy::disallowed_methods)] // Real file system only, and nothing waits for the removal.
 fn on_a_thread(remove: impl FnOnce() + Send + 'static) {
     let thread = std::thread::Builder::new().name("old-state".to_owned());
     if let Err(error) = thread.spawn(remove) {
@@ -186,7 +186,7 @@ impl Open {
         let options = || {
             KeyspaceCreateOptions::default()
                 .max_memtable_size(u64::MAX)
-                // Who asks for a row knows that it is there.
+                // Point reads only ask for rows that are known to exist.
                 .expect_point_read_hits(true)
                 .data_block_size_policy(BlockSizePolicy::all(BLOCK_BYTES))
         };
@@ -257,10 +257,10 @@ impl Open {
         database.persist(PersistMode::SyncAll).map_err(to_io)
     }
 
-    /// Has memtables flushed that are large enough, one of each table at a time.
+    /// Schedules a flush of each memtable that has reached its size limit, at most one per table at a time.
     ///
-    /// fjall would do so itself, but it asks its worker again with every batch until the worker has time. The worker
-    /// then waits for room in the queue that it alone empties: for good, if the queue is full.
+    /// fjall's own trigger queues another request with every batch until its worker responds. If that fills the queue, the worker
+    /// deadlocks waiting for room in a queue that only it drains.
     fn flush_large_memtables(&self) -> fjall::Result<()> {
         for table in self.tables() {
             let is_large = table.tree.active_memtable().size() >= MEMTABLE_BYTES;
@@ -273,8 +273,8 @@ impl Open {
 }
 
 impl FjallStore {
-    /// Opens the store in `dir`, or begins an empty one, and removes what an unfinished
-    /// [`replace`](StateStore::replace) left there.
+    /// Opens the store in `dir`, or creates an empty one. Removes the leftovers of an interrupted
+    /// [`replace`](StateStore::replace).
     ///
     /// # Errors
     /// [`StateError::Damaged`] if it must be [set aside](Self::set_aside) and rebuilt.
@@ -292,7 +292,7 @@ impl FjallStore {
                 name
             }
         };
-        // The others may be all there is until the name in use is certain.
+        // Make `CURRENT` durable before deleting the other states: until then, a crash could revert to one of them.
         sync_dir(&dir).map_err(io(&dir))?;
         for other in state_names(&dir).map_err(io(&dir))? {
             if other != name {
@@ -322,7 +322,7 @@ impl FjallStore {
                 Err(what) => StateError::Damaged { path, what },
             }
         })?;
-        // By `settle`, or by fjall, which found nothing in it.
+        // Emptied by `settle`, or by fjall because it found no batch in the journal.
         let was_emptied = !is_new
             && newest_journal(&open.path)
                 .and_then(|journal| fs::metadata(open.path.join(journal)))
@@ -342,8 +342,8 @@ impl FjallStore {
         Ok(store)
     }
 
-    /// Gives an emptied journal a first batch that no power failure can tear: what is torn is told from other damage by the
-    /// batches before it. Without space there will be no others either.
+    /// Writes and syncs a first batch to an emptied journal, because a torn write is distinguished from other corruption by the
+    /// intact batches before it. A full disk is ignored, since no further batches can be written either.
     fn begin_journal(&self) -> io::Result<()> {
         match self.write(vec![nothing()]).and_then(|()| self.sync()) {
             Err(error) if !out_of_space(&error) => Err(error),
@@ -376,11 +376,11 @@ impl FjallStore {
         fs::remove_file(mark)
     }
 
-    /// Moves the state in `dir`, which is not open, out of the way, so that an empty one can be opened. Of several, only
-    /// the first is kept: those after it never were complete.
+    /// Quarantines the state in `dir`, which must not be open, so that an empty one can be created. Only the first quarantined
+    /// state is kept, because later ones were never complete.
     ///
     /// # Errors
-    /// What the system says.
+    /// A file system operation failed.
     pub fn set_aside(dir: &Path) -> io::Result<()> {
         let states = match in_use(dir) {
             Ok(name) => name.into_iter().collect(),
@@ -395,7 +395,7 @@ impl FjallStore {
     /// Removes what was [set aside](Self::set_aside) in `dir`, if anything.
     ///
     /// # Errors
-    /// What the system says.
+    /// A file system operation failed.
     pub fn forget_set_aside(dir: &Path) -> io::Result<()> {
         match fs::remove_dir_all(dir.join(DAMAGED)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -417,7 +417,7 @@ impl std::fmt::Debug for FjallStore {
 }
 
 impl FjallStore {
-    /// A database of its own, which is removed if nothing comes of it.
+    /// Writes `rows` to a new database, which is deleted on drop unless it is installed.
     fn stage(
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
@@ -434,12 +434,12 @@ impl FjallStore {
         Ok(open)
     }
 
-    /// Returns what was in use, which goes when nobody reads it any more.
+    /// Makes `open` the live database. Returns the previous one, which is deleted when its last reader drops it.
     fn install(&self, open: Open) -> io::Result<Arc<Open>> {
         let _one = self.replacing.lock();
         let name = open.path.file_name().unwrap_or_default().to_string_lossy();
         point(Point::ReplaceBeforeCurrent);
-        // From here on it may be the one in use, also if this fails.
+        // From here on, `CURRENT` may name this database even if the call fails, so it must not be deleted.
         open.replaced.store(false, Ordering::Relaxed);
         open.behind.store(false, Ordering::Relaxed);
         set_current(&self.dir, &name)?;
@@ -459,8 +459,8 @@ impl FjallStore {
                 .map_err(to_io)
                 .inspect_err(|_| doubt(&open.path))?;
         }
-        // fjall removes the files that were compacted when a memtable with later writes is flushed. Without clients there
-        // might be none for long.
+        // fjall deletes compacted files only when it flushes a memtable with later writes. An idle member might have none for a
+        // long time, so force one.
         self.write(vec![nothing()])?;
         let flushed = open.meta.rotate_memtable_and_wait();
         flushed.map_err(to_io).inspect_err(|_| doubt(&open.path))
@@ -471,14 +471,14 @@ impl StateStore for FjallStore {
     fn write(&self, rows: Vec<RowChange>) -> io::Result<()> {
         let open = self.current();
         open.write(rows).map_err(to_io).inspect_err(|error| {
-            // A write that finds no space loses nothing, but what a sync does not find space for is lost.
+            // A write that fails on a full disk loses nothing, unlike an fsync that does.
             if !out_of_space(error) {
                 doubt(&open.path);
             }
         })
     }
 
-    #[allow(clippy::disallowed_methods)] // The real seam: how long a sync takes is measured, never acted on.
+    #[allow(clippy::disallowed_methods)] // Real time is only recorded in a metric.
     fn sync(&self) -> io::Result<()> {
         let start = Instant::now();
         let open = self.current();
@@ -530,14 +530,14 @@ impl StateStore for FjallStore {
         blocking(move || self.prepare(&mut needed.rows(&*view)))
     }
 
-    /// Has all rows in tables, which are synced when they are written, and empties the journal: fjall would look up again, row
-    /// by row, where up to 64 MB of them belong.
+    /// Flushes all rows to table files, which are synced when written, and truncates the journal. Otherwise the next start would
+    /// replay up to 64 MB of journal, row by row.
     fn settle(&self) -> io::Result<()> {
         let open = self.current();
         for table in open.tables() {
             table.rotate_memtable_and_wait().map_err(to_io)?;
         }
-        // It only waits for what it rotated itself.
+        // `rotate_memtable_and_wait` only waits for the memtable that it rotated itself.
         if open
             .tables()
             .iter()
@@ -572,7 +572,7 @@ impl StateStore for FjallStore {
     }
 }
 
-/// Says that a row is gone which never was.
+/// Returns a no-op change: the deletion of a row that never exists.
 fn nothing() -> RowChange {
     RowChange {
         table: Table::Meta,
@@ -581,8 +581,8 @@ fn nothing() -> RowChange {
     }
 }
 
-/// Does what blocks on a thread that may wait.
-#[allow(clippy::disallowed_methods)] // The real seam: fjall reads and compacts on the caller's thread.
+/// Runs `work` on tokio's blocking thread pool.
+#[allow(clippy::disallowed_methods)] // Not used in simulation. fjall reads and compacts on the caller's thread.
 fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> BoxFuture<'static, io::Result<T>> {
@@ -591,13 +591,13 @@ fn blocking<T: Send + 'static>(
         .boxed()
 }
 
-/// Begins an empty database at `path`, which appears there whole.
+/// Atomically creates an empty database at `path`.
 ///
-/// fjall syncs some fifty times for that, one after another: half a minute on a stalled disk. So it does that in memory, and
-/// what it made there is copied and synced at once.
+/// fjall issues about fifty sequential fsyncs to create a database, which takes half a minute on a stalled disk. The database is
+/// therefore created in memory, copied to disk, and synced in parallel.
 fn begin(path: &Path) -> fjall::Result<()> {
     let Ok(memory) = tempfile::tempdir_in(MEMORY) else {
-        // fjall makes it where it is to be.
+        // Let fjall create the database in place.
         return Ok(());
     };
     let made = memory.path().join("state");
@@ -613,7 +613,7 @@ fn begin(path: &Path) -> fjall::Result<()> {
     Ok(())
 }
 
-/// Writes rows that come table by table in key order.
+/// Bulk-loads rows that are sorted by table and key.
 fn ingest(
     open: &Open,
     rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
@@ -708,16 +708,16 @@ impl Snapshot for FjallSnapshot {
     }
 }
 
-/// Name of the state in use; `None` if there is none yet.
+/// Returns the name of the live state, or `None` if there is none yet.
 ///
 /// # Errors
-/// [`io::ErrorKind::InvalidData`] if the file that names it was lost or damaged. All states but the one in use are removed,
-/// so it must be certain.
+/// [`io::ErrorKind::InvalidData`] if `CURRENT` is missing or corrupt. All other states get deleted, so the name must not be
+/// guessed.
 fn in_use(dir: &Path) -> io::Result<Option<String>> {
     let name = current(dir)?.filter(|name| state_number(name).is_some());
     let states = state_names(dir)?;
     let is_there = name.as_ref().is_some_and(|name| states.contains(name));
-    // While a damaged one is rebuilt, the one in use may not have been begun.
+    // While a quarantined state is being rebuilt, the live directory may not exist yet.
     if is_there || states.is_empty() || dir.join(DAMAGED).try_exists()? {
         return Ok(name);
     }
@@ -740,7 +740,7 @@ fn set_current(dir: &Path, name: &str) -> io::Result<()> {
     fs_util::write_durably(dir, CURRENT, format!("{name}\n").as_bytes())
 }
 
-/// Marks a state as one that could not be synced.
+/// Records that an fsync of `state` failed.
 fn doubt(state: &Path) {
     let (Some(dir), Some(name)) = (state.parent(), state.file_name()) else {
         return;
@@ -768,7 +768,7 @@ fn state_names(dir: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Where the next state goes.
+/// Returns the path for the next state directory.
 fn next_state(dir: &Path) -> io::Result<PathBuf> {
     let names = state_names(dir)?;
     let last = names.iter().filter_map(|name| state_number(name)).max();
@@ -785,16 +785,16 @@ fn set_aside(dir: &Path, state: &Path) -> io::Result<()> {
     sync_dir(dir)
 }
 
-/// Puts a state in the place of `damaged` that ends before the first batch that cannot be read, and sets `damaged` aside.
+/// Replaces `damaged` with a copy whose journal ends before the first unreadable batch, and quarantines `damaged`.
 ///
-/// What was written since the last sync reaches the disk in any order, so a power failure can leave holes in it. fjall
-/// drops a last batch without an end, but refuses one that has its end and a hole before it. It does not say where that
-/// is, so the place is searched for by opening copies of the state whose journal is cut. With much journal that takes some
-/// seconds.
+/// Unsynced writes reach the disk in any order, so a power failure can leave holes in the journal. fjall drops a final batch that
+/// has no end marker, but rejects one that has an end marker and a hole before it. fjall does not report the offset, so this
+/// function bisects for it by opening copies with a truncated journal. With a large journal, that takes a few seconds.
 ///
 /// # Errors
-/// If tables have later batches than the journal then has, for the journal is synced before a table is written: the damage
-/// is another. If a sync failed, for then tables may be damaged, too. Or what the system says.
+/// Fails if the tables have later batches than the truncated journal: the journal is synced before a table is written, so the
+/// cause is not a torn write. Also fails on an I/O error, or if an earlier fsync failed, since the tables may then be corrupt
+/// too.
 fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<Open> {
     if dir.join(DOUBTED).try_exists()? {
         return Err(io::Error::other("it could not be synced"));
@@ -806,7 +806,7 @@ fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<Open> {
         if path.try_exists()? {
             fs::remove_dir_all(&path)?;
         }
-        // But for the newest journal, fjall does not change what is in a file.
+        // Hard links are safe: fjall modifies no existing file except the newest journal.
         fs_util::copy(damaged, &path, |from, to| fs::hard_link(from, to))?;
         fs::remove_file(path.join(&journal))?;
         fs::write(path.join(&journal), &content[..len])?;
@@ -840,7 +840,7 @@ fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<Open> {
     Ok(open)
 }
 
-/// Name of the journal that was written to last.
+/// Returns the file name of the newest journal.
 fn newest_journal(state: &Path) -> io::Result<String> {
     let mut newest = None;
     for entry in fs::read_dir(state)? {
@@ -850,13 +850,13 @@ fn newest_journal(state: &Path) -> io::Result<String> {
     Ok(format!("{number}.jnl"))
 }
 
-/// The system's error, or what is damaged.
+/// Classifies a fjall error as an I/O error (`Ok`) or as corruption (`Err`, with a description).
 fn into_io(error: fjall::Error) -> Result<io::Error, String> {
     let damaged = |error: &io::Error| {
         matches!(
             error.kind(),
             io::ErrorKind::NotFound
-                // A store whose creation was cut short.
+                // The store's creation was interrupted.
                 | io::ErrorKind::AlreadyExists
                 | io::ErrorKind::UnexpectedEof
                 | io::ErrorKind::InvalidData
@@ -907,7 +907,7 @@ mod tests {
             }
             let rows = (start * 10..(start + 1) * 10).map(put);
             store.write(rows.collect()).unwrap();
-            // What was written last counts, also against what a journal had before.
+            // The latest write must win, also over the contents of an earlier journal.
             store.write(vec![put(0)]).unwrap();
             store.settle().unwrap();
             let path = store.current().path.clone();
@@ -990,7 +990,7 @@ mod tests {
         let (asked, answer) = mpsc::channel();
         let rev = open.rev.clone();
         std::thread::spawn(move || asked.send(rev.rotate_memtable().is_ok()));
-        // Only a failure takes that long.
+        // The timeout only elapses if the test fails.
         let has_room = answer.recv_timeout(Duration::from_secs(30));
         drop(busy);
         assert_eq!(has_room, Ok(true));

@@ -21,24 +21,24 @@ use crate::storage::{Replacement, Snapshot, StateStore};
 
 /// Bytes of unwritten rows at which proposals begin to wait.
 pub const QUEUE_BYTES_MAX: u64 = 64 << 20;
-/// Bytes of unwritten rows at which applying waits. Only a member whose store is slower than the
-/// leader's gets there: the proposals that feed it wait for another queue.
+/// Bytes of unwritten rows at which the apply loop waits. Only a member whose store is slower than the leader's reaches this
+/// limit, because the proposals that feed it are throttled by another member's queue.
 pub const BACKLOG_BYTES_MAX: u64 = 4 * QUEUE_BYTES_MAX;
-/// A sync follows so many written bytes,
+/// Number of unsynced bytes that triggers a sync.
 const SYNC_BYTES: u64 = 32 << 20;
-/// or so much time with anything written.
+/// Idle time after which unsynced writes are synced.
 const SYNC_INTERVAL: Duration = Duration::from_secs(5);
-/// Rows written in one batch of the store.
+/// Target number of rows per state store batch.
 const BATCH_ROWS: usize = 4096;
-/// Rows are gathered for so long, since a batch of one costs nearly as much as one of a hundred,
+/// How long rows are coalesced. A batch of one row costs nearly as much as a batch of a hundred.
 const GATHER_TIME: Duration = Duration::from_millis(20);
-/// or until they have so many bytes, or somebody waits for what comes behind them.
+/// Number of queued bytes that ends coalescing early. Any job other than a write ends it too.
 const GATHER_BYTES: u64 = 1 << 20;
 
 /// All rows of a snapshot, in key order.
 pub type AllRows = Arc<Vec<(Table, Bytes, Bytes)>>;
 
-/// What the store held when its turn came, and how often the state had been replaced by then.
+/// A snapshot of the store, and its generation: the number of times that the state had been replaced.
 type View = (Arc<dyn Snapshot>, u64);
 
 enum Job {
@@ -65,7 +65,7 @@ enum Job {
     Settle(oneshot::Sender<io::Result<()>>),
 }
 
-/// Where batches are handed over. Cheap to clone.
+/// Handle for queueing work on the flusher. Cheap to clone.
 #[derive(Clone)]
 pub struct Flusher {
     jobs: mpsc::UnboundedSender<Job>,
@@ -76,21 +76,21 @@ pub struct Flusher {
 struct Queued {
     bytes: AtomicU64,
     drained: Notify,
-    /// There is no time to gather more.
+    /// Signals the flusher to stop coalescing and write now.
     urgent: Notify,
 }
 
-/// What the flusher tells the rest of the server.
+/// Callbacks from the flusher to the rest of the server.
 pub struct Hooks {
-    /// Everything up to this revision can be read from the store.
+    /// Called when everything up to the given revision is readable from the store.
     pub written: Box<dyn Fn(i64) + Send>,
-    /// The store failed: state on disk is no longer what memory says.
+    /// Called when the store has failed, so the state on disk no longer matches the state in memory.
     pub failed: Box<dyn Fn(io::Error) + Send>,
 }
 
 #[cfg(test)]
 impl Hooks {
-    /// Those of a test, whose store never fails.
+    /// Returns hooks for tests, which panic if the store fails.
     pub fn none() -> Self {
         Self {
             written: Box::new(|_| {}),
@@ -99,7 +99,7 @@ impl Hooks {
     }
 }
 
-/// `work` for another thread, and where its result will be. That fails if the thread ends before.
+/// Wraps `work` for another thread, and returns a receiver for its result. The receiver fails if that thread exits first.
 pub fn answered<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> (Box<dyn FnOnce() + Send>, oneshot::Receiver<T>) {
@@ -111,7 +111,7 @@ pub fn answered<T: Send + 'static>(
 }
 
 impl Flusher {
-    /// The handle, and the work. [`Work::run`] is driven by a thread of its own, in simulation by a task.
+    /// Creates the handle and the worker. Run [`Work::run`] on a dedicated thread, or as a task in simulation.
     pub fn new(store: Arc<dyn StateStore>, hooks: Hooks) -> (Self, Work) {
         let (jobs, queue) = mpsc::unbounded_channel();
         let queued = Arc::new(Queued::default());
@@ -128,9 +128,9 @@ impl Flusher {
         (Self { jobs, queued }, work)
     }
 
-    /// Queues rows. `revision` is the state's revision after them, `None` for rows that compaction
-    /// removes. `generation` counts how often the state was replaced before they changed. Called under
-    /// the state's write lock, so that rows are queued in the order in which they changed.
+    /// Queues rows. `revision` is the state's revision after them, or `None` for deletions by compaction. `generation` is the
+    /// number of times that the state had been replaced when they changed. Call it under the state's write lock, so that rows are
+    /// queued in the order of their changes.
     pub fn write(&self, rows: Vec<RowChange>, revision: Option<i64>, generation: u64) {
         let bytes = rows
             .iter()
@@ -164,7 +164,7 @@ impl Flusher {
         }
     }
 
-    /// A durable view of everything queued before.
+    /// Returns a durable view that includes everything queued so far.
     ///
     /// # Errors
     /// If the store fails.
@@ -172,7 +172,8 @@ impl Flusher {
         Ok(self.view().await?.0)
     }
 
-    /// The same, and the generation that it belongs to. What was queued before the call counts, not before the first poll.
+    /// Like [`snapshot`](Self::snapshot), but also returns the view's generation. The request is queued by the call, not by the
+    /// first poll.
     ///
     /// # Errors
     /// If the store fails.
@@ -192,8 +193,8 @@ impl Flusher {
         rx.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// The store as it is, for a copy of it that is to take its place by [`end_copy`](Self::end_copy). `None` if the state was
-    /// replaced since `generation`.
+    /// Returns a view to copy the store from, and buffers later writes until [`end_copy`](Self::end_copy) installs the copy.
+    /// Returns `None` if the state was replaced since `generation`.
     ///
     /// # Errors
     /// If the flusher stopped.
@@ -203,17 +204,17 @@ impl Flusher {
         rx.await.map_err(|_| stopped())
     }
 
-    /// Uses the copy from now on, with what was written since it was begun, unless the state was replaced.
+    /// Adds the writes since [`begin_copy`](Self::begin_copy) to `copy` and installs it, unless the state was replaced meanwhile.
     ///
     /// # Errors
-    /// That of `copy`, or if too much was written. The store is as it was then.
+    /// `copy` is an error, or too much was written meanwhile. The store is then unchanged.
     pub async fn end_copy(&self, copy: io::Result<Replacement>) -> io::Result<()> {
         let (done, rx) = oneshot::channel();
         self.send(Job::EndCopy { copy, done });
         rx.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Does `work`, which would hold up the caller's thread.
+    /// Runs `work` on the flusher's thread, so that it does not block the caller's.
     ///
     /// # Errors
     /// If the flusher stopped.
@@ -226,7 +227,7 @@ impl Flusher {
         result.await.map_err(|_| stopped())
     }
 
-    /// [Settles](StateStore::settle) the store. Rows that are queued later are not written: the log has their entries.
+    /// [Prepares the store for shutdown](StateStore::settle). Rows queued later are discarded; the WAL still has their entries.
     ///
     /// # Errors
     /// If the store fails.
@@ -236,7 +237,7 @@ impl Flusher {
         rx.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Drops `value`, which would hold up the caller's thread.
+    /// Drops `value` on the flusher's thread, so that an expensive drop does not block the caller's.
     pub fn discard(&self, value: impl Send + 'static) {
         self.send(Job::Run(Box::new(move || drop(value))));
     }
@@ -246,23 +247,23 @@ fn stopped() -> io::Error {
     io::Error::other("the state flusher stopped")
 }
 
-/// The flusher's own half.
+/// The worker that executes the jobs queued through a [`Flusher`].
 pub struct Work {
     store: Arc<dyn StateStore>,
     hooks: Hooks,
     queue: mpsc::UnboundedReceiver<Job>,
     queued: Arc<Queued>,
     unsynced: u64,
-    /// How often the content of the store was replaced.
+    /// Number of times that the store's content was replaced.
     generation: u64,
-    /// Nothing may be written any more.
+    /// The store is prepared for shutdown, and no writes may follow.
     is_settled: bool,
-    /// What was written while the store is being copied, and how much that is.
+    /// The rows written while the store is being copied, and their size in bytes.
     since_copy: Option<(Vec<RowChange>, u64)>,
 }
 
 impl Work {
-    /// Runs until every [`Flusher`] is gone, or the store fails.
+    /// Runs until every [`Flusher`] is dropped or the store fails.
     pub async fn run(mut self) {
         if let Err(error) = self.flush_all().await {
             (self.hooks.failed)(error);
@@ -295,7 +296,7 @@ impl Work {
         }
     }
 
-    /// Adds the rows of the next moment to those of `jobs`, unless somebody waits.
+    /// Waits briefly for more writes to coalesce with `jobs`, unless a caller is waiting for one of the jobs.
     async fn gather(&mut self, jobs: &mut Vec<Job>) {
         if jobs.iter().all(|job| matches!(job, Job::Write { .. })) {
             let urgent = self.queued.urgent.notified();
@@ -323,7 +324,7 @@ impl Work {
                     if self.is_settled {
                         continue;
                     }
-                    // While a new state is stored, compaction still removes rows of the old one.
+                    // Skip stale rows: while a new state is being installed, compaction may still delete rows of the old one.
                     if generation == self.generation {
                         batch.extend(rows);
                     }
@@ -439,7 +440,7 @@ mod tests {
     use super::*;
     use crate::storage::{LiveRows, MemStore};
 
-    /// Or a table might have them and the journal not, where the other table's rows of the same entry are.
+    /// Otherwise one table could persist an entry's rows while the other table's rows are lost with the truncated journal.
     #[tokio::test]
     async fn what_comes_after_the_store_was_settled_is_not_written() {
         let store = MemStore::new();
@@ -468,7 +469,8 @@ mod tests {
         }
     }
 
-    /// Rows that a test finds in the end, after it has copied a store with the rows `a` and `b`, of which `b` is needed.
+    /// Copies a store with the rows `a` and `b`, of which only `b` is live, runs `meanwhile` during the copy, and returns the
+    /// final keys.
     async fn copied(meanwhile: impl AsyncFnOnce(&Flusher, &Arc<MemStore>)) -> Vec<Bytes> {
         let store = Arc::new(MemStore::new());
         let (flusher, work) = Flusher::new(store.clone(), Hooks::none());

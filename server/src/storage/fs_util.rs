@@ -6,12 +6,12 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 
-/// How often a tree that changes underfoot is walked before that counts as an error.
+/// Maximum number of attempts to walk a tree that is being modified concurrently.
 const WALKS_MAX: usize = 100;
-/// Syncs under way at once. Each takes as long as a stalled disk, not as long as those before it.
+/// Maximum number of concurrent fsyncs. On a stalled disk their latencies then overlap instead of adding up.
 const SYNCS_MAX: usize = 16;
 
-/// Makes `to` a directory with the files of `from`, each put there by `copy`.
+/// Recursively copies `from` to the new directory `to`, using `copy_file` for each file.
 pub(super) fn copy(
     from: &Path,
     to: &Path,
@@ -30,8 +30,7 @@ pub(super) fn copy(
     Ok(())
 }
 
-/// Syncs `dir` and every file and directory below it, where somebody may still rename and remove files: a tree that changed
-/// underfoot is walked again.
+/// Syncs `dir` and everything below it. Restarts the walk if a file is renamed or removed concurrently.
 pub(super) fn sync(dir: &Path) -> io::Result<()> {
     for _ in 1..WALKS_MAX {
         match sync_once(dir) {
@@ -59,7 +58,7 @@ fn sync_once(dir: &Path) -> io::Result<()> {
     })
 }
 
-/// Adds all that is below `dir`.
+/// Recursively appends the paths below `dir` to `paths`.
 fn list(dir: &Path, paths: &mut Vec<PathBuf>) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;

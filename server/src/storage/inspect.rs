@@ -21,10 +21,10 @@ use super::{APPLIED_KEY, MEMBERSHIP_KEY, RealDisk, STATE_HASH_KEY, Snapshot, Sta
 /// Rows read at a time.
 const CHUNK: usize = 4096;
 
-/// What `data_dir` holds. Where something cannot be read, an `error` stands in its place.
+/// Describes the contents of `data_dir` as JSON. An unreadable part is replaced by an `error` field.
 ///
-/// The state is read from a copy in the directory for temporary files, because opening it changes
-/// it. A directory in use can be looked at; the state may then be caught in the middle of a write.
+/// Opening the state store modifies it, so it is read from a temporary copy. A directory in use can be inspected, but the copy
+/// may then catch the store in the middle of a write.
 pub fn inspect(data_dir: &Path, entries: bool) -> Value {
     json!({
         "data_dir": data_dir.display().to_string(),
@@ -118,7 +118,7 @@ fn inspect_state(member_dir: &Path) -> io::Result<Value> {
     })?;
     fs::write(copy.0.join("CURRENT"), &name)?;
     let store = FjallStore::open(&copy.0).map_err(|error| match error {
-        // The copy is gone before anybody reads this.
+        // Report the original path, because the copy is about to be deleted.
         StateError::Damaged { what, .. } => {
             let path = member_dir.join(&name);
             io::Error::other(StateError::Damaged { path, what })
@@ -151,7 +151,7 @@ fn inspect_state(member_dir: &Path) -> io::Result<Value> {
     }))
 }
 
-/// Number of rows, their bytes, and the last key.
+/// Returns a table's row count, size in bytes and last key.
 fn count(view: &dyn Snapshot, table: Table) -> io::Result<(usize, usize, Option<Bytes>)> {
     let (mut rows, mut bytes, mut last) = (0, 0, None::<Bytes>);
     loop {
@@ -168,11 +168,11 @@ fn count(view: &dyn Snapshot, table: Table) -> io::Result<(usize, usize, Option<
     }
 }
 
-/// A directory that is removed with the value, and that nobody else can read.
+/// A private temporary directory that is deleted on drop.
 struct TempDir(std::path::PathBuf);
 
 impl TempDir {
-    #[allow(clippy::disallowed_methods)] // Not the core: a name nobody else has.
+    #[allow(clippy::disallowed_methods)] // Never simulated, and the name must be unique.
     fn new() -> io::Result<Self> {
         use std::os::unix::fs::DirBuilderExt;
         let name = format!("batond-inspect-{}", uuid::Uuid::new_v4());

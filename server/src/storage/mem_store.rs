@@ -14,11 +14,11 @@ use parking_lot::{Mutex, MutexGuard};
 use super::state_store::behind;
 use super::{EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore};
 
-/// Ordered tables in memory. Clones are the same store.
+/// Ordered tables in memory. Clones share the same store.
 #[derive(Clone, Debug, Default)]
 pub struct MemStore {
     state: Arc<Mutex<State>>,
-    /// The epoch in which the process lives that this was attached to; it changes nothing in any other.
+    /// Epoch of the simulated process that this handle is attached to. Writes fail in any other epoch.
     process: Option<u64>,
 }
 
@@ -27,21 +27,21 @@ type Tables = BTreeMap<(Table, Bytes), Bytes>;
 #[derive(Debug, Default)]
 struct State {
     rows: Arc<Tables>,
-    /// What undoes each batch since the last sync, oldest first.
+    /// Undo records for the batches since the last sync, oldest first.
     undo: Vec<Vec<RowChange>>,
     fails: bool,
-    /// Counts processes that have ended.
+    /// Number of simulated processes that have exited.
     epoch: u64,
 }
 
 impl MemStore {
-    /// An empty store.
+    /// Creates an empty store.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The store as a process has it that starts now: it changes nothing once that process has ended, by
-    /// [`crash`](Self::crash) or [`abandon`](Self::abandon).
+    /// Returns a handle for a newly started simulated process. Its writes fail once [`crash`](Self::crash) or
+    /// [`abandon`](Self::abandon) has ended that process.
     #[must_use]
     pub fn attach(&self) -> Self {
         Self {
@@ -50,12 +50,12 @@ impl MemStore {
         }
     }
 
-    /// The process that uses it ends. What it wrote stays.
+    /// Simulates a process exit. All writes are kept, including unsynced ones.
     pub fn abandon(&self) {
         self.state.lock().epoch += 1;
     }
 
-    /// The state, for a change by the process that it is attached to.
+    /// Locks the state for writing. Fails if errors are injected or the attached process has exited.
     fn of_process(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.state.lock();
         if state.fails {
@@ -74,12 +74,12 @@ impl MemStore {
         Ok(())
     }
 
-    /// Batches that a crash could take back.
+    /// Returns the number of batches that a crash could lose.
     pub fn unsynced(&self) -> usize {
         self.state.lock().undo.len()
     }
 
-    /// The power fails: of the batches since the last sync, only the first `kept` are left.
+    /// Simulates a power failure that keeps only the first `kept` batches since the last sync.
     pub fn crash(&self, kept: usize) {
         let mut state = self.state.lock();
         state.epoch += 1;
@@ -89,12 +89,12 @@ impl MemStore {
         }
     }
 
-    /// From now on every write and sync fails, or none any more.
+    /// Sets whether all writes and syncs fail.
     pub fn fail(&self, fails: bool) {
         self.state.lock().fails = fails;
     }
 
-    /// The disk is lost, or what is on it cannot be used.
+    /// Erases all rows, to simulate a lost or corrupt disk.
     pub fn wipe(&self) {
         let mut state = self.state.lock();
         state.rows = Arc::default();
@@ -109,7 +109,7 @@ fn collect(
         .collect()
 }
 
-/// Changes rows, and returns what undoes it.
+/// Applies row changes and returns their undo records.
 fn change(tables: &mut Tables, rows: Vec<RowChange>) -> Vec<RowChange> {
     let mut undo: Vec<_> = rows
         .into_iter()

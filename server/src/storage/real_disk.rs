@@ -10,14 +10,14 @@ use metrics::{Histogram, histogram};
 
 use super::{Disk, DiskFile};
 
-/// A directory of the file system.
+/// A directory on the real file system.
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     dir: PathBuf,
 }
 
 impl RealDisk {
-    /// The directory `dir`, which exists.
+    /// Wraps the existing directory `dir`.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self { dir: dir.into() }
     }
@@ -96,7 +96,7 @@ impl DiskFile for RealFile {
         self.file.read_exact_at(buf, offset)
     }
 
-    #[allow(clippy::disallowed_methods)] // The real seam: how long a write takes is measured, never acted on.
+    #[allow(clippy::disallowed_methods)] // Real time is only recorded in a metric.
     fn write_at(&mut self, offset: u64, buf: &[u8]) -> io::Result<()> {
         let start = Instant::now();
         self.file.write_all_at(buf, offset)?;
@@ -108,7 +108,7 @@ impl DiskFile for RealFile {
         self.file.set_len(len)
     }
 
-    #[allow(clippy::disallowed_methods)] // The real seam: how long a sync takes is measured, never acted on.
+    #[allow(clippy::disallowed_methods)] // Real time is only recorded in a metric.
     fn sync(&mut self) -> io::Result<()> {
         let start = Instant::now();
         self.file.sync_data()?;

@@ -11,11 +11,11 @@ use futures_util::future::BoxFuture;
 /// Rows of a table in key order.
 pub type Rows = Vec<(Bytes, Bytes)>;
 
-/// Bytes of rows at which a scan returns: rows may be large, and who scans page by page holds a page in
-/// memory and a thread while it is read.
+/// Soft limit on the bytes that one scan returns. Rows may be large, and a paginated scan holds each page in memory and occupies
+/// a thread while reading it.
 pub const SCAN_BYTES: usize = 1 << 20;
 
-/// Is given the key and the value of a row.
+/// Callback that receives the key and value of a row.
 pub type EachRow<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
 /// A complete, durable replacement for the live store. Dropping it deletes it.
@@ -29,7 +29,7 @@ pub trait StagedStore: Send {
 /// See [`StagedStore`].
 pub type Replacement = Box<dyn StagedStore>;
 
-/// Ordered tables with atomic batches. Written behind the answers by one flusher; read by anyone.
+/// Ordered tables with atomic batches. The flusher is the only writer, and writes after the response. Any thread may read.
 ///
 /// A batch is visible once [`write`](Self::write) returns, and durable after the next
 /// [`sync`](Self::sync). A crash leaves a prefix of the batches, never a part of one.
@@ -41,48 +41,48 @@ pub trait StateStore: Send + Sync + 'static {
     /// Reads one row, possibly from a batch that is still being written. Rows that must agree are read from a
     /// [`snapshot`](Self::snapshot).
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Bytes>>;
-    /// Up to `limit` rows from `from` on, in key order; fewer where they would take much more than
-    /// [`SCAN_BYTES`], and none only at the end.
+    /// Returns up to `limit` rows starting at `from`, in key order, stopping early at about [`SCAN_BYTES`]. The result is empty
+    /// only at the end of the table.
     fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows>;
     /// Returns a view that holds only whole batches and never changes. Cheap, and safe on any thread during a write.
     fn snapshot(&self) -> Arc<dyn Snapshot>;
-    /// Replaces everything by `rows` (table by table, in key order) in one durable step: after a
-    /// crash there is all of the old or all of the new content.
+    /// Atomically and durably replaces all content with `rows`, which are sorted by table and key. A crash leaves either the old
+    /// or the new content.
     fn replace(
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<()>;
-    /// The long part of [`replace`](Self::replace): writes `rows` beside the content in use.
+    /// Stages `rows` without touching the live content. This is the slow part of [`replace`](Self::replace).
     fn prepare(
         self: Arc<Self>,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<Replacement>;
-    /// [Prepares](Self::prepare) what is `needed` of a view.
+    /// [Stages](Self::prepare) a copy of the `needed` rows of `view`.
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,
         needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>>;
-    /// Leaves the next start as little to replay as it can. Nothing may be written after it.
+    /// Prepares for shutdown by minimizing what the next start has to replay. No writes may follow.
     fn settle(&self) -> io::Result<()>;
-    /// Bytes that rows take on disk, without journals.
+    /// Returns the disk usage of the rows in bytes, excluding journals.
     fn disk_bytes(&self) -> u64;
-    /// Bytes of disk that are free for more.
+    /// Returns the free disk space in bytes.
     fn free_disk_bytes(&self) -> io::Result<u64>;
-    /// Gives back space that removed rows still occupy. Slow; reads and writes go on.
+    /// Defragments the store, freeing the space of deleted rows. Slow, but does not block reads or writes.
     fn reclaim(self: Arc<Self>) -> BoxFuture<'static, io::Result<()>>;
 }
 
-/// A view of a [`StateStore`] at one moment.
+/// A point-in-time view of a [`StateStore`].
 pub trait Snapshot: Send + Sync + 'static {
-    /// One row.
+    /// Reads one row.
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Bytes>>;
-    /// Up to `limit` rows from `from` on, in key order; fewer where they would take much more than
-    /// [`SCAN_BYTES`], and none only at the end.
+    /// Returns up to `limit` rows starting at `from`, in key order, stopping early at about [`SCAN_BYTES`]. The result is empty
+    /// only at the end of the table.
     fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows>;
-    /// Hands every row of a table to `row`, in key order and without copying it. Ends with the first error.
+    /// Calls `row` for every row of a table, in key order and without copying. Stops at the first error.
     fn each(&self, table: Table, row: &mut EachRow<'_>) -> io::Result<()>;
-    /// [`scan`](Self::scan)s the rows after `after`, or from the first on, without blocking the caller's thread.
+    /// Like [`scan`](Self::scan), but does not block the caller's thread. Starts after the key `after`, or at the first row.
     fn read(
         self: Arc<Self>,
         table: Table,
@@ -91,15 +91,15 @@ pub trait Snapshot: Send + Sync + 'static {
     ) -> BoxFuture<'static, io::Result<Rows>>;
 }
 
-/// Where a scan goes on after the row `last`, or where it begins.
+/// Returns the bound that resumes a scan after the key `last`, or starts it if `None`.
 pub(super) fn behind(last: Option<&Bytes>) -> Bound<&[u8]> {
     last.map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]))
 }
 
-/// Rows an [`AllRows`] asks for at a time.
+/// Number of rows that [`AllRows`] reads per page.
 const PAGE_ROWS: usize = 4096;
 
-/// Every row of a view, table by table in key order, read page by page. Ends after the first error.
+/// A paginated iterator over all rows of a view, ordered by table and key. It stops after the first error.
 pub struct AllRows<'a> {
     view: &'a dyn Snapshot,
     table: Option<Table>,
@@ -108,12 +108,12 @@ pub struct AllRows<'a> {
 }
 
 impl<'a> AllRows<'a> {
-    /// From the first row on.
+    /// Iterates over all rows of `view`.
     pub fn of(view: &'a dyn Snapshot) -> Self {
         Self::starting_at(view, Table::Rev)
     }
 
-    /// From the first row of a table on.
+    /// Iterates from the first row of `table` to the end of `view`.
     pub fn starting_at(view: &'a dyn Snapshot, table: Table) -> Self {
         Self {
             view,
@@ -129,12 +129,12 @@ impl<'a> AllRows<'a> {
 pub struct LiveRows {
     /// Keys in [`Table::Rev`].
     pub keys: Vec<Bytes>,
-    /// All rows behind this are needed, too.
+    /// All rows after this key survive as well.
     pub behind: Bytes,
 }
 
 impl LiveRows {
-    /// What `view` has of them, and all of the other table.
+    /// Returns the surviving rows of [`Table::Rev`] in `view`, followed by all of [`Table::Meta`].
     pub(super) fn rows<'a>(
         &'a mut self,
         view: &'a dyn Snapshot,
