@@ -11,11 +11,11 @@ use crate::core::admission::NoSpace;
 use crate::core::scan::ScanError;
 use crate::core::{MembersError, ProposeError, ReadError};
 
-/// Every error an RPC of this server answers with.
+/// Every error that this server's RPCs return.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(missing_docs)]
 pub enum RpcError {
-    // What was asked makes no sense.
+    // Invalid requests.
     KeyNotProvided,
     KeyNotFound,
     ValueProvided,
@@ -53,7 +53,7 @@ pub enum RpcError {
     DowngradeFormat,
     DowngradeTarget,
     UnknownMethod,
-    // It does not fit what is stored.
+    // Conflicts with the stored state.
     Compacted,
     FutureRevision,
     LeaseNotFound,
@@ -66,7 +66,7 @@ pub enum RpcError {
     ElectionNoLeader,
     AlreadyHeld,
     NoAvailableJob,
-    /// The same call has come again, and is answered there.
+    /// A retry of the same call has arrived and gets the response instead.
     SupersededByRetry,
     JobNotHeld,
     NotHeld(Arc<NotHeld>),
@@ -85,11 +85,11 @@ pub enum RpcError {
     RetryDiffers,
     AnswerTooLong,
     QueueFull,
-    // It was asked of the wrong member.
+    // Requests sent to the wrong member.
     NotLeader,
     NotForLearner,
     BadLeaderTransferee,
-    // The members cannot be changed so.
+    // Rejected membership changes.
     MemberUrlsInvalid,
     MemberNotFound,
     MemberExists,
@@ -99,7 +99,7 @@ pub enum RpcError {
     TooManyLearners,
     NotALearner,
     LearnerNotReady,
-    // It may be worth trying again.
+    // Failures that a retry may resolve.
     NoLeader,
     Stopped,
     TooManyRequests,
@@ -107,18 +107,18 @@ pub enum RpcError {
     TimeoutLeaderFailed,
     TimeoutConnectionLost,
     TimeoutLeaderTransfer,
-    /// The state store lost rows, or the state was replaced under the request too often.
+    /// The state store lost rows, or snapshots replaced the state too often during the request.
     HistoryLost,
-    /// The log has an entry this version cannot read.
+    /// The Raft log has an entry that this release cannot decode.
     MalformedEntry,
-    /// The state store failed while giving back space.
+    /// The state store failed during defragmentation.
     ReclaimFailed,
-    /// The state store failed while a backup was made.
+    /// The state store failed during a backup.
     BackupFailed,
     MembersTooOld,
     ClusterVersionUnknown,
     DowngradeNotEnabled,
-    // The caller is nobody, or may not.
+    // Authentication and authorization.
     InvalidAuthToken,
     AuthFailed,
     NoPasswordUser,
@@ -139,12 +139,12 @@ pub enum RpcError {
     AuthNotEnabled,
     AuthRevisionOld,
     VerifyOnly,
-    // A stream ends.
+    // Stream termination.
     WatchCanceled,
 }
 
 impl RpcError {
-    /// Code and text on the wire; in short where the text depends on what was asked.
+    /// Returns the gRPC code and message. A message that depends on the request is returned in its short form.
     pub fn wire(&self) -> (Code, &'static str) {
         use Code::{
             Aborted, AlreadyExists, Cancelled, DataLoss, FailedPrecondition, Internal,
@@ -371,7 +371,7 @@ impl RpcError {
             Self::MemberNotFound => (NotFound, "etcdserver: member not found"),
             Self::MemberExists => (FailedPrecondition, "etcdserver: member ID already exist"),
             Self::PeerUrlExists => (FailedPrecondition, "etcdserver: Peer URLs already exists"),
-            // etcd declares FailedPrecondition and sends Unknown; clients know it by its text.
+            // etcd declares FailedPrecondition but sends Unknown; clients match the message.
             Self::NotEnoughStarted => (
                 Unknown,
                 "etcdserver: re-configuration failed due to not enough started members",
@@ -391,7 +391,7 @@ impl RpcError {
             ),
             Self::NoLeader => (Unavailable, "etcdserver: no leader"),
             Self::Stopped => (Unavailable, "etcdserver: server stopped"),
-            // etcd declares ResourceExhausted and sends Unknown; clients know it by its text.
+            // etcd declares ResourceExhausted but sends Unknown; clients match the message.
             Self::TooManyRequests => (Unknown, "etcdserver: too many requests"),
             Self::Timeout => (Unavailable, "etcdserver: request timed out"),
             Self::TimeoutLeaderFailed => (
@@ -484,8 +484,8 @@ impl RpcError {
         }
     }
 
-    /// As the lock and the election service answer it: in etcd every refusal of an operation beneath
-    /// them loses its code on the way. What is worth trying again keeps it.
+    /// Converts the error for the lock and election services. In etcd, errors of their underlying operations lose their gRPC
+    /// code. Retryable errors keep it.
     pub fn beneath(self) -> Status {
         let status = Status::from(self);
         match status.code() {
@@ -509,7 +509,7 @@ impl From<RpcError> for Status {
     }
 }
 
-/// Says who holds the lock of a guard, and what to do.
+/// Builds the message for a write that a write guard rejected: the lock's current holder, and the remedy.
 fn explained(why: &NotHeld) -> String {
     let text = |bytes: &[u8]| format!("{:?}", String::from_utf8_lossy(bytes));
     let given = match &why.given[..] {
@@ -585,7 +585,7 @@ impl From<ProposeError> for RpcError {
             ProposeError::TooManyRequests => Self::TooManyRequests,
             ProposeError::TooLarge => Self::RequestTooLarge,
             ProposeError::MembersTooOld => Self::MembersTooOld,
-            // Only that of a proposal nobody waits for.
+            // `Superseded` occurs only for a proposal that no caller waits for.
             ProposeError::Timeout | ProposeError::Superseded => Self::Timeout,
             ProposeError::TimeoutLeaderFailed => Self::TimeoutLeaderFailed,
             ProposeError::TimeoutConnectionLost => Self::TimeoutConnectionLost,
@@ -599,7 +599,7 @@ impl From<MembersError> for RpcError {
         match error {
             MembersError::Failed(error) => error.into(),
             MembersError::Refused(refusal) => match refusal {
-                // None is no error.
+                // `None` means success and is not expected here.
                 MemberRefusal::None | MemberRefusal::NotFound => Self::MemberNotFound,
                 MemberRefusal::IdExists => Self::MemberExists,
                 MemberRefusal::UrlExists => Self::PeerUrlExists,

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb::ResponseHeader;
 
 use crate::core::Core;
 
-/// A header that names `revision`: the one after a write, or the current one of a read.
+/// Returns a header with `revision`: the revision after a write, or the current revision for a read.
 pub fn at(core: &Core, revision: i64) -> ResponseHeader {
     ResponseHeader {
         cluster_id: core.cluster_id(),
@@ -14,19 +14,19 @@ pub fn at(core: &Core, revision: i64) -> ResponseHeader {
     }
 }
 
-/// A header that names the current revision.
+/// Returns a header with the current revision.
 pub fn now(core: &Core) -> ResponseHeader {
     let revision = core.state().read().revision();
     at(core, revision)
 }
 
-/// Like [`now`], but names the last published revision if the state is locked.
+/// Like [`now`], but falls back to the last published revision if the state is locked.
 pub fn without_waiting(core: &Core) -> ResponseHeader {
     let revision = core.state().try_read().map(|state| state.revision());
     at(core, revision.unwrap_or_else(|| core.hub().published()))
 }
 
-/// A header without a revision, as the cluster service has it.
+/// Returns a header without a revision, as the cluster service uses.
 pub fn without_revision(core: &Core) -> ResponseHeader {
     at(core, 0)
 }

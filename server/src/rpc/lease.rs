@@ -16,10 +16,10 @@ use crate::base::core_thread;
 use crate::core::ProposeError;
 use crate::core::admission::lease_cost;
 
-/// Pause before the leader is asked again.
+/// Delay before retrying a request to the leader.
 const RETRY: Duration = Duration::from_millis(50);
 
-/// Where ids come from for leases that were given none.
+/// Generates lease IDs for grants that specify none.
 #[derive(Debug)]
 pub(crate) struct Ids {
     drawn: AtomicU64,
@@ -34,7 +34,7 @@ impl Ids {
         }
     }
 
-    /// A positive id that no other lease is likely to have.
+    /// Returns a positive ID that is unique with high probability.
     pub(crate) fn draw(&self) -> i64 {
         loop {
             let drawn = self.drawn.fetch_add(1, Ordering::Relaxed);
@@ -51,7 +51,7 @@ impl Ids {
 }
 
 impl Context {
-    /// Grants a lease of at least the shortest time to live, under an id of its own where it has none.
+    /// Grants a lease. Raises the TTL to the minimum, and generates an ID if the request has none.
     pub(crate) async fn grant(
         &self,
         caller: &Caller,
@@ -64,7 +64,7 @@ impl Context {
         self.write(caller, request).await
     }
 
-    /// Grants a lease that this member is to renew. Gives its id and its time to live.
+    /// Grants a lease that this member will renew. Returns its ID and TTL.
     pub(crate) async fn grant_for_hold(
         &self,
         caller: &Caller,
@@ -80,7 +80,7 @@ impl Context {
             self.admission.space(lease_cost()).await?;
             self.admission.backlog()?;
             match self.core.propose(caller, GrantLease { id, ttl_ms }).await {
-                // All members know leases of whole seconds.
+                // Fall back to whole seconds, which every release supports.
                 Err(ProposeError::MembersTooOld) => {}
                 granted => return Ok(granted.map(|_| (id, ttl))?),
             }
@@ -94,7 +94,7 @@ impl Context {
         Ok((granted.id, ttl))
     }
 
-    /// Renews a lease, here or at the leader, and goes on trying while leadership changes.
+    /// Renews a lease locally or through the leader, retrying across leader changes.
     pub(crate) async fn renew(&self, id: i64) -> Result<i64, RpcError> {
         let attempts = async {
             loop {
@@ -120,7 +120,7 @@ impl Context {
         }
     }
 
-    /// The seconds a lease has left by the leader's clock, `None` where there is no such lease.
+    /// Returns the remaining TTL in seconds by the leader's clock, or `None` if the lease does not exist.
     pub(crate) async fn remaining(&self, id: i64) -> Result<Option<i64>, RpcError> {
         let attempts = async {
             loop {
@@ -157,7 +157,7 @@ impl Context {
         }
     }
 
-    /// Access to all keys of a lease, where it matters who asks.
+    /// Checks the caller's permission on all keys of a lease, if authentication is enabled.
     pub(crate) fn check_lease(
         &self,
         caller: &Caller,
@@ -170,7 +170,7 @@ impl Context {
         Ok(())
     }
 
-    /// Must not wait for the state's lock: see [`core_thread`].
+    /// Serves one keepalive request. Must not wait for the state's lock: see [`core_thread`].
     pub(crate) async fn keep_alive(
         self: Arc<Self>,
         caller: Arc<Caller>,
@@ -181,7 +181,7 @@ impl Context {
             core_thread::leave_to_visit(keys).await;
         }
         self.check_lease(&caller, Access::Write, request.id)?;
-        // Before the renewal: what the lease is renewed against may be newer, never older.
+        // Build the header first, so that the renewal sees a state at least as new as the header's revision.
         let header = header::without_waiting(&self.core);
         let ttl = self.renew(request.id).await?;
         Ok(pb::LeaseKeepAliveResponse {

@@ -5,41 +5,41 @@ use std::time::Duration;
 use crate::config::{AutoCompaction, Config, DataChecks};
 use crate::storage::compactor::Pace;
 
-/// What a frame may have beyond the largest request.
+/// Number of bytes by which a gRPC message may exceed the maximum request size.
 pub(crate) const FRAME_OVERHEAD_BYTES: usize = 512 << 10;
 
-/// What requests may cost, and how often the services act by themselves.
+/// Request limits and the schedules of background jobs.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Operations in each list of a transaction.
+    /// Maximum number of operations in each list of a transaction.
     pub max_txn_ops: usize,
-    /// Bytes of a request.
+    /// Maximum request size.
     pub max_request_bytes: usize,
-    /// Bytes the store may hold, `None` for no limit.
+    /// Storage quota, or `None` for no limit.
     pub quota_bytes: Option<u64>,
-    /// Shortest time to live a lease is given, in seconds.
+    /// Minimum lease TTL, in seconds.
     pub min_lease_ttl: i64,
-    /// The same for leases that the member renews itself.
+    /// Minimum TTL of a lease that the server renews for a hold.
     pub min_hold_ttl: Duration,
-    /// Whether a hold outlives its client's connection until the time that was promised.
+    /// Whether a hold outlives its client's connection until the time promised to the client has passed.
     pub keep_holds_on_disconnect: bool,
-    /// Time between two progress notifications of a watch.
+    /// Interval between the progress notifications of a watch.
     pub watch_progress_interval: Duration,
-    /// How fast compacted history is removed.
+    /// Rate at which compacted history is removed.
     pub compaction_pace: Pace,
-    /// What the leader compacts by itself.
+    /// The leader's auto-compaction policy.
     pub auto_compaction: AutoCompaction,
-    /// When members compare their data.
+    /// Schedule of the corruption checks.
     pub data_checks: DataChecks,
 }
 
 impl Limits {
-    /// The longest message that a client may send.
+    /// Returns the maximum size of a client's gRPC message.
     pub fn message_bytes_max(&self) -> usize {
         self.max_request_bytes + FRAME_OVERHEAD_BYTES
     }
 
-    /// As configured.
+    /// Derives the limits from the configuration.
     pub fn of(config: &Config) -> Self {
         Self {
             max_txn_ops: config.max_txn_ops,
@@ -59,8 +59,7 @@ impl Limits {
     }
 }
 
-/// One and a half election timeouts, counted in heartbeats and rounded up to seconds: a lease outlives
-/// the election of a leader that can renew it.
+/// Returns 1.5 election timeouts, counted in heartbeats and rounded up to seconds, so that a lease survives a leader election.
 fn min_lease_ttl(election_timeout: Duration, heartbeat_interval: Duration) -> i64 {
     let heartbeat_ms = heartbeat_interval.as_millis().max(1);
     let ticks = 3 * (election_timeout.as_millis() / heartbeat_ms) / 2;

@@ -13,35 +13,36 @@ use super::Context;
 use super::error::RpcError;
 use crate::core::{Core, Leadership};
 
-/// The key by which a client asks not to be served by a member that knows no leader.
+/// Metadata key with which a client asks to be rejected by a member that has no leader.
 const REQUIRE_LEADER: &str = "hasleader";
-/// The key by which a client tells its version.
+/// Metadata key for the client's API version.
 pub const CLIENT_API_VERSION: &str = "client-api-version";
-/// Metadata of an answer that names the create revision of the key it is held by, and of a request that is made by this hold:
-/// an unlock means only this one, and guards ask for it.
+/// Metadata key for a fencing token, the create revision of a holder's key. In a response it identifies the acquired hold. In a
+/// request it restricts an unlock to that hold, and satisfies write guards.
 pub(crate) const FENCING_TOKEN: &str = "baton-fencing-token";
-/// Metadata of a write that may be sent again: its name.
+/// Metadata key for the request ID that deduplicates retries of a write.
 const REQUEST_ID: &str = "baton-request-id";
-/// Longest such name.
+/// Maximum length of a request ID.
 const REQUEST_ID_BYTES_MAX: usize = 64;
 
-/// The kind of an RPC, as far as its admission depends on it.
+/// The properties of an RPC that affect its admission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Call {
-    /// One request, one response.
+    /// A unary call that learners reject.
     Unary,
-    /// The same, and a learner answers it too.
+    /// A unary call that learners also serve.
     UnaryOnLearner,
-    /// A stream.
+    /// A streaming call that learners reject.
     Stream,
-    /// The same, and a learner serves it too.
+    /// A streaming call that learners also serve.
     StreamOnLearner,
 }
 
-/// Admits a request and tells who asks, or tells why not: role, then client version, then leader.
+/// Admits a request and returns its caller. Checks the member's role, the client version and the leader, in that order.
 ///
 /// # Errors
-/// A learner does not serve it, the version is not text, or a leader is required and not known.
+/// The member is a learner and does not serve the call, the version is not UTF-8, a required leader is unknown, or a fencing
+/// token is malformed.
 pub fn admit<T>(core: &Core, request: &Request<T>, call: Call) -> Result<Caller, RpcError> {
     let metadata = request.metadata();
     let status = core.raft_status();
@@ -63,10 +64,10 @@ pub fn admit<T>(core: &Core, request: &Request<T>, call: Call) -> Result<Caller,
     })
 }
 
-/// The name of a write that may be sent again; empty if it has none.
+/// Returns the request ID of a write, or empty bytes if the write has none.
 ///
 /// # Errors
-/// It is empty or too long.
+/// The ID is present but empty or too long.
 pub(crate) fn request_id(metadata: &MetadataMap) -> Result<Bytes, RpcError> {
     let Some(id) = metadata.get(REQUEST_ID) else {
         return Ok(Bytes::new());
@@ -77,7 +78,7 @@ pub(crate) fn request_id(metadata: &MetadataMap) -> Result<Bytes, RpcError> {
     }
 }
 
-/// By which holds a client writes, as it says.
+/// Parses the fencing tokens that the client presents.
 fn fencing_tokens(metadata: &MetadataMap) -> Result<Vec<i64>, RpcError> {
     let mut tokens = Vec::new();
     for value in metadata.get_all(FENCING_TOKEN).iter() {
@@ -91,13 +92,13 @@ fn fencing_tokens(metadata: &MetadataMap) -> Result<Vec<i64>, RpcError> {
 }
 
 impl Context {
-    /// Admits a request with one response, which learners don't serve. See [`admit`].
+    /// Admits a unary call that learners reject. See [`admit`].
     pub(crate) fn admit<T>(&self, request: &Request<T>) -> Result<Caller, RpcError> {
         admit(&self.core, request, Call::Unary)
     }
 }
 
-/// The deadline of a call, in the words of gRPC: a number and a letter for its unit.
+/// Parses a `grpc-timeout` value: a number followed by a unit letter.
 pub fn parse_timeout(text: &str) -> Option<Duration> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     // The protocol allows eight digits.
@@ -116,15 +117,15 @@ pub fn parse_timeout(text: &str) -> Option<Duration> {
     }
 }
 
-/// The client would rather be disconnected than served by a member without a leader.
+/// Whether the client prefers an error to being served by a member without a leader.
 pub fn requires_leader(metadata: &MetadataMap) -> bool {
     metadata
         .get(REQUIRE_LEADER)
         .is_some_and(|value| value.as_encoded_bytes() == b"true")
 }
 
-/// Returns why an open stream has to end: no leader for three election timeouts where one is
-/// required, or the server stops.
+/// Resolves with the error that must end an open stream: the server is stopping, or a required leader has been missing for three
+/// election timeouts.
 pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
     let election_timeout = core.identity().election_timeout;
     let leadership = core.leadership();

@@ -3,18 +3,18 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// Travels with an answer. Told [`delivered`](Self::delivered) when the last of it was handed to the
-/// connection; dropped without that, the client was gone before.
+/// Response extension that reports delivery. The transport calls [`delivered`](Self::delivered) after handing the last byte to
+/// the connection. A drop without that call means that the client disconnected first.
 #[derive(Clone)]
 pub struct Receipt(Arc<dyn Fn() + Send + Sync>);
 
 impl Receipt {
-    /// One that runs `delivered` then, and drops it in any case.
+    /// Creates a receipt that calls `delivered` on delivery. The closure is dropped with the receipt either way.
     pub fn new(delivered: impl Fn() + Send + Sync + 'static) -> Self {
         Self(Arc::new(delivered))
     }
 
-    /// The answer went out.
+    /// Reports that the response was sent.
     pub fn delivered(&self) {
         (self.0)();
     }

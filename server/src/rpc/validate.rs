@@ -13,21 +13,20 @@ use bytes::Bytes;
 use super::error::RpcError;
 use crate::watch::ranges::{Ranges, UpperBound};
 
-/// How deep transactions may be nested. Decoders refuse messages nested deeper than a hundred levels,
-/// a transaction takes two, and what is accepted here still has to be decoded as part of a log entry.
+/// Maximum nesting depth of transactions. The protobuf decoder allows 100 levels, each transaction uses two, and an accepted
+/// request must still decode inside a log entry.
 const NESTING_MAX: usize = 48;
-/// How many times `ops_max` all lists of a transaction and of those nested in it may have together. Each nested one
-/// has all that its parent leaves, so lists in lists multiply, and every member carries all of it out while nothing
-/// else is applied.
+/// Limit on the total operations of a transaction and its nested ones, as a multiple of `ops_max`. Each nested transaction gets
+/// its parent's whole remaining budget, so the total would otherwise multiply and stall every member's apply loop.
 const TOTAL_OPS_FACTOR: usize = 8;
 
-/// Longest time to live of a lease, in seconds.
+/// Maximum lease TTL, in seconds.
 const LEASE_TTL_MAX: i64 = 9_000_000_000;
 
-/// Checks a request for a lease.
+/// Validates a lease grant.
 ///
 /// # Errors
-/// Its time to live is too long.
+/// The TTL exceeds the maximum.
 pub fn lease_grant(request: &LeaseGrantRequest) -> Result<(), RpcError> {
     match request.ttl > LEASE_TTL_MAX {
         true => Err(RpcError::LeaseTtlTooLarge),
@@ -35,10 +34,10 @@ pub fn lease_grant(request: &LeaseGrantRequest) -> Result<(), RpcError> {
     }
 }
 
-/// Checks a range request.
+/// Validates a range request.
 ///
 /// # Errors
-/// No key, or an order or target that does not exist.
+/// The key is empty, or the sort order or sort target is unknown.
 pub fn range(request: &RangeRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(RpcError::KeyNotProvided);
@@ -52,10 +51,10 @@ pub fn range(request: &RangeRequest) -> Result<(), RpcError> {
     }
 }
 
-/// Checks a streamed range request, which is read in key order only.
+/// Validates a streamed range request, which supports only key order.
 ///
 /// # Errors
-/// As [`range`]; or it wants another order, or filters.
+/// As [`range`], or the request has another sort order or a revision filter.
 pub fn range_stream(request: &RangeRequest) -> Result<(), RpcError> {
     range(request)?;
     let key_order = request.sort_order == SortOrder::None as i32
@@ -76,10 +75,10 @@ pub fn range_stream(request: &RangeRequest) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Checks a put.
+/// Validates a put.
 ///
 /// # Errors
-/// No key, or a value or lease beside the flag that ignores it.
+/// The key is empty, a value is set with `ignore_value`, or a lease is set with `ignore_lease`.
 pub fn put(request: &PutRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(RpcError::KeyNotProvided);
@@ -93,10 +92,10 @@ pub fn put(request: &PutRequest) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Checks a deletion.
+/// Validates a range deletion.
 ///
 /// # Errors
-/// No key.
+/// The key is empty.
 pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> {
     if request.key.is_empty() {
         return Err(RpcError::KeyNotProvided);
@@ -104,12 +103,11 @@ pub fn delete_range(request: &DeleteRangeRequest) -> Result<(), RpcError> {
     Ok(())
 }
 
-/// Checks a transaction and all in it; `ops_max` bounds each of its three lists, and a nested
-/// transaction has what its parent's longest list leaves. All lists together may have a few times as much.
+/// Validates a transaction recursively. `ops_max` limits each of its three lists, and a nested transaction gets that limit minus
+/// the length of its parent's longest list. The total of all lists is limited to a small multiple of `ops_max`.
 ///
 /// # Errors
-/// Too many operations or too many levels of them, an operation that is refused by itself or is empty, or a key that one branch
-/// changes twice.
+/// There are too many operations or nesting levels, an operation is invalid or empty, or a branch changes a key twice.
 pub fn txn(request: &TxnRequest, ops_max: usize) -> Result<(), RpcError> {
     let mut total_left = ops_max.saturating_mul(TOTAL_OPS_FACTOR);
     txn_ops(request, ops_max, NESTING_MAX, &mut total_left)?;
@@ -151,7 +149,7 @@ fn txn_ops(
     Ok(())
 }
 
-/// What a branch changes, nested transactions included.
+/// The keys that a branch writes or deletes, including those of nested transactions.
 #[derive(Default)]
 struct Changes<'a> {
     puts: BTreeSet<&'a [u8]>,
@@ -172,12 +170,10 @@ impl<'a> Changes<'a> {
     }
 }
 
-/// Collects the changes of a branch and refuses two of one key: two puts, or a put of a key that a
-/// deletion covers.
+/// Collects the changes of a branch. Rejects two puts of the same key, and a put of a key in a deleted range.
 ///
-/// A nested transaction is compared with the deletions of its parent and with the changes of the
-/// siblings before it, and its parent's puts with all of them. Its own two branches exclude each
-/// other and may put the same key.
+/// A nested transaction is checked against its parent's deletions and the changes of its earlier siblings. The parent's puts are
+/// checked against all of these. The two branches of a nested transaction are mutually exclusive, so both may put the same key.
 fn changes(ops: &[RequestOp]) -> Result<Changes<'_>, RpcError> {
     let mut changes = Changes::default();
     for op in ops {
@@ -213,8 +209,8 @@ fn changes(ops: &[RequestOp]) -> Result<Changes<'_>, RpcError> {
     Ok(changes)
 }
 
-/// An end of one zero byte means "to the last key" when it is executed, but here it is taken as it
-/// stands, before every key: such a deletion covers nothing. Clients rely on being let through.
+/// Returns the end of a deletion for the overlap check. A `range_end` of `\0` means "to the last key" on execution, but is
+/// compared literally here, so such a deletion overlaps nothing. Clients rely on these transactions being accepted.
 fn deleted_until(delete: &DeleteRangeRequest) -> UpperBound {
     if delete.range_end.is_empty() {
         let mut after = Vec::with_capacity(delete.key.len() + 1);
@@ -226,8 +222,8 @@ fn deleted_until(delete: &DeleteRangeRequest) -> UpperBound {
     }
 }
 
-/// Refuses the name of an election, a service, a group or a barrier if its keys would be reserved keys, where they could
-/// pass for the jobs or permits of another recipe.
+/// Rejects the name of an election, service, group or barrier whose keys would be reserved. Such keys could be mistaken for the
+/// jobs or permits of another recipe.
 pub(crate) fn check_unreserved(name: &[u8]) -> Result<(), RpcError> {
     match is_reserved(name) {
         true => Err(RpcError::ReservedName(String::from_utf8_lossy(name).into())),
@@ -235,7 +231,7 @@ pub(crate) fn check_unreserved(name: &[u8]) -> Result<(), RpcError> {
     }
 }
 
-/// The same for a lock. Accepts the lock of the once recipe, which clients without a library acquire by name.
+/// Like [`check_unreserved`], for a lock. Accepts the lock of the once recipe, which clients without a library acquire by name.
 pub(crate) fn check_unreserved_lock(name: &[u8]) -> Result<(), RpcError> {
     match is_reserved_lock(name) {
         true => check_unreserved(name),

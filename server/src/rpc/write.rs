@@ -11,24 +11,24 @@ use crate::base::core_thread;
 use crate::core::admission::{lease_cost, put_cost, txn_cost};
 use crate::core::proposal::Proposal;
 
-/// A request that changes the state: what is asked of it before it is proposed.
+/// A request that changes the state, with the checks that precede its proposal.
 pub(crate) trait Write: Proposal<Response: Message> {
-    /// What it may add to the store, in bytes.
+    /// Estimated number of bytes that the request may add to the store.
     fn cost(&self) -> u64 {
         0
     }
 
-    /// Looks at its shape.
+    /// Validates the request without reading the state.
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
         Ok(())
     }
 
-    /// Where its answer has the header.
+    /// Returns the header field of the response.
     fn header(response: &mut Self::Response) -> &mut Option<pb::ResponseHeader>;
 }
 
 impl Context {
-    /// Has a request applied, and answers it.
+    /// Admits, validates and proposes a request, and returns its response once it is applied.
     #[expect(
         clippy::manual_async_fn,
         reason = "an async fn reserves space for its arguments twice"
