@@ -23,7 +23,7 @@ impl ConnectionAckTimeout {
         self.millis_max.fetch_max(millis, Ordering::Relaxed);
     }
 
-    /// In milliseconds; 0 if it is for the system to decide.
+    /// Returns the timeout in milliseconds, or 0 for the system default.
     pub fn millis_max(&self) -> u32 {
         self.millis_max.load(Ordering::Relaxed)
     }

@@ -11,7 +11,7 @@ thread_local! {
     static SIMULATED: RefCell<Option<Arc<AtomicU64>>> = const { RefCell::new(None) };
 }
 
-/// From now on, those two show these milliseconds to this thread.
+/// Makes [`uptime`] and [`since_1970`] return `millis` on this thread.
 pub fn simulate(millis: Arc<AtomicU64>) {
     SIMULATED.replace(Some(millis));
 }
@@ -27,22 +27,22 @@ fn read(clock: ClockId) -> Duration {
     Duration::try_from(clock_gettime(clock)).unwrap_or_default()
 }
 
-/// What the calling thread has used of the processors.
+/// Returns the CPU time of the calling thread.
 pub fn thread_time() -> Duration {
     read(ClockId::ThreadCPUTime)
 }
 
-/// What all threads of this process have.
+/// Returns the CPU time of the whole process.
 pub fn process_time() -> Duration {
     read(ClockId::ProcessCPUTime)
 }
 
-/// Since the machine started, the time included for which it was suspended.
+/// Returns the time since boot, including time spent suspended.
 pub fn uptime() -> Duration {
     simulated().unwrap_or_else(|| read(ClockId::Boottime))
 }
 
-/// The time of day. It is set now and then.
+/// Returns the wall time since the Unix epoch. It is not monotonic.
 #[allow(
     clippy::disallowed_methods,
     reason = "a simulation has a time of its own"

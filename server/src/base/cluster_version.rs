@@ -4,7 +4,7 @@ use std::fmt;
 
 use baton_state_machine::State;
 
-/// Major and minor version. As text `3.7`; where etcd writes three numbers, the last one is 0.
+/// Major and minor version, displayed as `3.7`. Where etcd reports three components, the patch version is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClusterVersion {
     major: u32,
@@ -12,14 +12,14 @@ pub struct ClusterVersion {
 }
 
 impl ClusterVersion {
-    /// The lowest among the members that have ever served; none where no member has.
+    /// Returns the lowest version that a member has published, or `None` if no member has published one.
     pub fn of(state: &State) -> Option<Self> {
         let members = state.members().keys();
         let versions = members.filter_map(|id| state.member_version(*id));
         versions.filter_map(Self::parse).min()
     }
 
-    /// From `3.7`, `3.7.1`, or what members publish: `3.7.1+level.3`.
+    /// Parses `3.7`, `3.7.1`, or a published version such as `3.7.1+level.3`.
     pub fn parse(text: &str) -> Option<Self> {
         let version = text.split(['+', '-']).next()?;
         let numbers: Result<Vec<u32>, _> = version.split('.').map(str::parse).collect();
@@ -29,12 +29,12 @@ impl ClusterVersion {
         }
     }
 
-    /// As etcd writes the version of its storage.
+    /// Formats the version as etcd's storage version, such as `3.7.0`.
     pub fn of_storage(self) -> String {
         format!("{self}.0")
     }
 
-    /// The only version that etcd lets a cluster go back to.
+    /// Returns the previous minor version, the only downgrade target that etcd allows.
     pub fn before(self) -> Option<Self> {
         let minor = self.minor.checked_sub(1)?;
         Some(Self { minor, ..self })

@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, watch};
 
 /// Longer messages count as long work.
 pub const BRIEF_BYTES: u64 = 64 << 10;
-/// To look at more keys of a lease does, too.
+/// Visiting more keys of a lease counts as long work.
 const BRIEF_KEYS: usize = 64;
 /// Larger messages are encoded off the RPC threads.
 pub const OFFLOAD_BYTES: usize = 1 << 20;
@@ -42,9 +42,9 @@ pub enum Thread {
 /// Requests that a call made while it was polled.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Requests {
-    /// It has to continue off the core thread.
+    /// The call must continue off the core thread.
     pub takes_long: bool,
-    /// Its next poll has to run on a thread that serves no connections.
+    /// The call's next poll must run on a thread that serves no connections.
     pub offload: bool,
 }
 
@@ -68,7 +68,7 @@ thread_local! {
     };
 }
 
-/// Says that what follows may take long, and goes on with it on another thread, if this is the core's.
+/// Marks the rest of the call as long work, which moves the call off the core thread.
 pub async fn leave() {
     poll_fn(|context| poll_leave(context)).await;
 }
@@ -78,7 +78,7 @@ pub async fn offload() {
     poll_fn(|context| poll_offload(context)).await;
 }
 
-/// [`leave`]s or [`offload`]s if `answer` is long, for it has yet to be encoded.
+/// Calls [`leave`] or [`offload`] if `answer` is large, because encoding it will take long.
 pub async fn leave_if_long(answer: &impl Message) {
     match answer.encoded_len() {
         bytes if bytes > OFFLOAD_BYTES => offload().await,
@@ -87,7 +87,7 @@ pub async fn leave_if_long(answer: &impl Message) {
     }
 }
 
-/// [`leave`]s if a lease has many keys, for whoever looks at each of them.
+/// Calls [`leave`] if a lease has many keys. Use it before visiting each of them.
 pub async fn leave_if_many_keys(state: &RwLock<State>, lease: i64) {
     let keys = state
         .read()
@@ -103,7 +103,7 @@ pub async fn leave_to_visit(keys: usize) {
     }
 }
 
-/// [`leave`] from within a `poll` function, which has to return if this is pending.
+/// Poll version of [`leave`]. The calling `poll` function must propagate `Pending`.
 pub fn poll_leave(context: &Context<'_>) -> Poll<()> {
     let mut visit = VISIT.get();
     visit.requests.takes_long = true;
@@ -111,7 +111,7 @@ pub fn poll_leave(context: &Context<'_>) -> Poll<()> {
     suspend_if(visit.thread == Some(Thread::Core), context)
 }
 
-/// [`offload`] from within a `poll` function, which has to return if this is pending.
+/// Poll version of [`offload`]. The calling `poll` function must propagate `Pending`.
 pub fn poll_offload(context: &Context<'_>) -> Poll<()> {
     ready!(poll_leave(context));
     let mut visit = VISIT.get();
@@ -124,7 +124,7 @@ fn suspend_if(has_to_move: bool, context: &Context<'_>) -> Poll<()> {
     if !has_to_move {
         return Poll::Ready(());
     }
-    // Whoever polls it may poll nothing that didn't wake it.
+    // An enclosing combinator may poll only the futures that have woken it.
     context.waker().wake_by_ref();
     Poll::Pending
 }
@@ -205,7 +205,7 @@ pub async fn pause_readers() -> Paused {
     }
 }
 
-/// The state, where this thread would have to wait for it.
+/// This thread's number of active pauses, and the tasks that wait for them to end.
 struct Locked {
     times: usize,
     waiting: Vec<Waker>,
@@ -257,7 +257,7 @@ impl<F: Future> Future for Pausable<F> {
     }
 }
 
-/// Whether the state can be asked for something. If not, the task is woken when it can.
+/// Returns `Ready` unless readers of the state are paused. Otherwise wakes the task when the pause ends.
 pub fn poll_state(context: &Context<'_>) -> Poll<()> {
     LOCKED.with_borrow_mut(|locked| {
         if locked.times == 0 {

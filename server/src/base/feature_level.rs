@@ -15,46 +15,46 @@ use baton_state_machine::{State, v2};
 use bytes::Bytes;
 use prost::Message;
 
-/// Of this release.
+/// Feature level of this release.
 pub const LEVEL: u32 = 10;
-/// From which on clients may have to say who they are.
+/// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
-/// From which on members come and go.
+/// First feature level that supports membership changes.
 pub const WITH_MEMBERS: u32 = 3;
-/// From which on a member whose data differ is named, and callers are known as of a revision of users and roles.
+/// First feature level that identifies a diverged member, and records the auth revision at which a caller was authenticated.
 pub const WITH_DATA_CHECKS: u32 = 4;
-/// From which on there are the keys of etcd's v2 API.
+/// First feature level that supports etcd's v2 keyspace.
 pub const WITH_V2: u32 = 5;
-/// From which on that API has users. Older releases would show them among its keys, and serve anybody.
+/// First feature level that supports v2 authentication. Older releases would list v2 users as keys and serve any client.
 pub const WITH_V2_USERS: u32 = 6;
-/// From which on writes may need a hold of a lock, requests may be sent again, leases may be shorter than a second, and holds
-/// are recorded.
+/// First feature level that supports write guards, request deduplication, sub-second leases and hold history.
 pub const WITH_GUARDS: u32 = 7;
-/// From which on calls may be sent again that write what depends on what they read.
+/// First feature level that deduplicates calls whose writes depend on their reads.
 pub const WITH_CALLS: u32 = 8;
-/// From which on the leases of calls end with them.
+/// First feature level that revokes a call's lease when the call ends.
 pub const WITH_ENDED_LEASES: u32 = 9;
 /// First feature level that supports automatic divergence detection and revision bumps.
 pub const WITH_DIVERGENCE_CHECKS: u32 = 10;
 /// First feature level at which keys that the server attaches to a lease need no permission from the lease's owner.
 pub const WITH_SERVER_KEYS: u32 = 10;
 
-/// Stands before the level in the version that a member publishes.
+/// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
 
-/// The version that a member publishes, with its level as build metadata. Older releases store it as it is.
+/// Returns the version to publish, with the level as build metadata. Older releases store the string unchanged.
 pub fn published(version: &str) -> String {
     format!("{version}{MARK}{LEVEL}")
 }
 
-/// The level in a published version.
+/// Parses the level from a published version.
 fn of(version: &str) -> u32 {
     let level = version.split_once(MARK).map(|(_, level)| level.parse());
     level.and_then(Result::ok).unwrap_or(0)
 }
 
-/// The level that all members have. Nothing is known of one that has not started yet: where the others are of a release that
-/// members can come to, it is one of those. And a member that does not know users would have stopped where they came into use.
+/// Returns the cluster's feature level, the minimum over all members. A member that has not started yet counts as level 0, unless
+/// the started members support membership changes: then it is assumed to match them. With authentication enabled the level is at
+/// least [`WITH_USERS`], because an older member would have stopped at the entry that enabled it.
 pub fn of_cluster(state: &State) -> u32 {
     let versions = state.members().keys().map(|id| state.member_version(*id));
     let (started, others): (Vec<_>, Vec<_>) = versions.partition(Option::is_some);
@@ -70,7 +70,7 @@ pub fn of_cluster(state: &State) -> u32 {
     }
 }
 
-/// The level from which on an entry with `op` can be applied.
+/// Returns the minimum level that can apply `op`.
 pub fn needed_by(op: &Op) -> u32 {
     match op {
         Op::Put(_)
@@ -106,10 +106,10 @@ pub fn needed_by(op: &Op) -> u32 {
     }
 }
 
-/// The command in the entry `index`.
+/// Decodes the command of the log entry at `index`.
 ///
 /// # Errors
-/// If this release does not understand it.
+/// The command is malformed or needs a newer release.
 pub fn decode(index: u64, command: Bytes) -> io::Result<Command> {
     let unknown = |why: String| {
         io::Error::new(
@@ -199,7 +199,7 @@ mod tests {
             ..put
         };
         assert!(decode(&newer).unwrap_err().to_string().contains("entry 7"));
-        // Field 99 of a later release, and in none that is known.
+        // Field 99, as a later release might write it, and no known field.
         let unknown_kind = Bytes::from_static(&[0x9a, 0x06, 0]);
         assert!(super::decode(7, unknown_kind).is_err());
         assert!(super::decode(7, Bytes::from_static(b"\xff")).is_err());

@@ -19,14 +19,14 @@ use super::{Mutant, Point};
 const POINTS: &str = "BATON_CHAOS_POINTS";
 const MUTANT: &str = "BATON_CHAOS_MUTANT";
 
-/// How often each point was reached since the process began.
+/// Hit count of each failpoint since the process started.
 static HITS: [AtomicU64; Point::ALL.len()] = [const { AtomicU64::new(0) }; Point::ALL.len()];
 static ARMED: Mutex<BTreeMap<u8, Armed>> = Mutex::new(BTreeMap::new());
 
-/// What a point is armed with.
+/// The action of an armed failpoint.
 #[derive(Clone, Debug)]
 struct Armed {
-    /// As it was written.
+    /// The action's source text.
     action: String,
     kind: Kind,
 }
@@ -37,17 +37,17 @@ enum Kind {
     Stall { time: Duration, hits_left: u64 },
 }
 
-/// Decides in a simulation how long whoever reaches a point waits.
+/// Simulation callback that returns how long to stall at a failpoint.
 type Simulated = Rc<dyn Fn(Point) -> Duration>;
 
 thread_local! {
     static SIMULATED: RefCell<Option<Simulated>> = const { RefCell::new(None) };
 }
 
-/// Reads what the environment arms and plants, and tells it.
+/// Arms the failpoints and activates the mutant that the environment names, and logs a warning.
 ///
 /// # Errors
-/// It names something that does not exist.
+/// A variable is malformed, or names an unknown failpoint, action or mutant.
 pub fn start() -> Result<(), String> {
     if let Ok(points) = std::env::var(POINTS) {
         arm(&points).map_err(|error| format!("{POINTS}: {error}"))?;
@@ -61,10 +61,10 @@ pub fn start() -> Result<(), String> {
     Ok(())
 }
 
-/// Arms the points of a list as [`chaos`](super) describes it, and disarms all others.
+/// Arms the failpoints in `list` and disarms all others. See [`chaos`](super) for the syntax.
 ///
 /// # Errors
-/// It names something that does not exist; then nothing is changed.
+/// The list is malformed, or names an unknown failpoint, action or mutant. Nothing is changed in that case.
 pub fn arm(list: &str) -> Result<(), String> {
     let (mut armed, mut chosen) = (BTreeMap::new(), None);
     for item in list.split(',').filter(|item| !item.is_empty()) {
@@ -116,7 +116,7 @@ fn parse(item: &str) -> Result<(u8, Armed), String> {
     Ok((*point as u8, Armed { action, kind }))
 }
 
-/// Every point, how often it was reached, and what it is armed with.
+/// Returns every failpoint with its hit count and action.
 pub fn points() -> Value {
     let armed = ARMED.lock();
     let point = |point: &Point| {
@@ -129,7 +129,7 @@ pub fn points() -> Value {
     json!({ "points": Point::ALL.iter().map(point).collect::<Vec<_>>() })
 }
 
-/// Every planted bug, what it breaks, and whether it is in effect.
+/// Returns every mutant, what it breaks, and whether it is active.
 pub fn mutants() -> Value {
     let mutant = |mutant: &Mutant| {
         json!({
@@ -141,13 +141,13 @@ pub fn mutants() -> Value {
     json!({ "mutants": Mutant::ALL.iter().map(mutant).collect::<Vec<_>>() })
 }
 
-/// In this thread, `decide` is asked at every point in place of what is armed: how long whoever reached it waits. Where the
-/// code is not asynchronous nobody waits, so that time stands still. `None` ends it.
+/// Replaces all actions on this thread with `decide`, which returns how long to stall at a failpoint. Synchronous code never
+/// stalls, so simulated time does not advance there. `None` restores the armed actions.
 pub fn simulate(decide: Option<Rc<dyn Fn(Point) -> Duration>>) {
     SIMULATED.with(|simulated| *simulated.borrow_mut() = decide);
 }
 
-/// The code has come to a point. What it is armed with happens; a stall stops this thread.
+/// Hits a failpoint in synchronous code and runs its action. A stall blocks the thread.
 #[allow(
     clippy::disallowed_methods,
     reason = "stopping the thread is what was asked for"
@@ -159,7 +159,7 @@ pub fn point(point: Point) {
     }
 }
 
-/// The same where the code is asynchronous: a stall stops only this task.
+/// Hits a failpoint in asynchronous code and runs its action. A stall suspends only the task.
 pub async fn reach(point: Point) {
     let (_, stall) = record_hit(point);
     if !stall.is_zero() {
@@ -167,7 +167,7 @@ pub async fn reach(point: Point) {
     }
 }
 
-/// Whether this is a simulation, and how long to wait.
+/// Counts a hit, and crashes if one is due. Returns whether this is a simulation, and how long to stall.
 fn record_hit(point: Point) -> (bool, Duration) {
     HITS[point as usize].fetch_add(1, Ordering::Relaxed);
     if let Some(decide) = SIMULATED.with(|simulated| simulated.borrow().clone()) {
@@ -190,7 +190,7 @@ fn record_hit(point: Point) -> (bool, Duration) {
     (false, stall)
 }
 
-/// Now, by the wall clock: what was now when it was first asked, and as long later as the wall clock has moved since.
+/// Returns an `Instant` that follows the wall clock: the instant of the first call plus the wall time elapsed since.
 #[allow(
     clippy::disallowed_methods,
     reason = "what a planted bug takes for the right clock"
@@ -202,9 +202,9 @@ pub fn by_wall_clock() -> Instant {
     *began + moved.unwrap_or_default()
 }
 
-/// Ends the process as if it were killed: nothing is flushed, and nobody is told.
+/// Kills the process with SIGKILL, without flushing or notifying anything.
 fn crash(point: Point) -> ! {
-    // Not through the log, which may drop it.
+    // Bypass the server log, which may drop the message.
     let _ = writeln!(std::io::stderr(), "chaos: crash at {}", point.name());
     let _ = kill_process(getpid(), Signal::KILL);
     std::process::abort()

@@ -26,7 +26,7 @@ pub use baton_state_machine::planted::{Mutant, planted, planted_once};
 
 macro_rules! points {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
-        /// A point of the code.
+        /// A failpoint.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(u8)]
         pub enum Point {
@@ -35,10 +35,10 @@ macro_rules! points {
 
         #[cfg(feature = "chaos")]
         impl Point {
-            /// All of them.
+            /// All failpoints.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// How it is called.
+            /// Returns the name by which the failpoint is armed.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)+
@@ -49,79 +49,79 @@ macro_rules! points {
 }
 
 points! {
-    /// A batch of the log is about to be written.
+    /// Before a WAL batch is written.
     LogBeforeWrite = "log.before_write",
-    /// A batch of the log was written and is about to be synced.
+    /// After a WAL batch is written, before it is synced.
     LogBeforeSync = "log.before_sync",
-    /// A batch of the log is durable, and nobody was told yet.
+    /// After a WAL batch is synced, before it is acknowledged.
     LogAfterSync = "log.after_sync",
-    /// A segment of the log is whole and about to get its name.
+    /// Before a fully prepared WAL segment is renamed into place.
     SegmentBeforeRename = "segment.before_rename",
-    /// A segment of the log has its name, which is not durable yet.
+    /// After a WAL segment is renamed, before the rename is durable.
     SegmentAfterRename = "segment.after_rename",
-    /// A purged segment of the log is about to go.
+    /// Before a purged WAL segment is removed.
     PurgeBeforeRemove = "purge.before_remove",
-    /// A purged segment of the log is gone, which is not durable yet.
+    /// After a purged WAL segment is removed, before the removal is durable.
     PurgeAfterRemove = "purge.after_remove",
-    /// A vote is about to be saved.
+    /// Before a vote is saved.
     VoteBeforeSave = "vote.before_save",
-    /// A vote is durable, and nobody was told yet.
+    /// After a vote is durable, before it is acknowledged.
     VoteAfterSave = "vote.after_save",
-    /// Conflicting entries are about to be voided.
+    /// Before conflicting entries are truncated.
     TruncateBefore = "truncate.before",
-    /// A batch of committed entries is about to be applied.
+    /// Before a batch of committed entries is applied.
     ApplyBefore = "apply.before",
-    /// A batch is applied to the state; its rows are not queued yet.
+    /// After a batch is applied to the state, before its rows are queued.
     ApplyBeforeRows = "apply.before_rows",
-    /// The rows of a batch are queued; nobody was told of it yet.
+    /// After the rows of a batch are queued, before any notification.
     ApplyAfterRows = "apply.after_rows",
-    /// Watchers were told of a batch; those who proposed it were not.
+    /// After watchers are notified of a batch, before its proposers are.
     ApplyBeforeAnswer = "apply.before_answer",
-    /// Rows are about to be written to the state store.
+    /// Before rows are written to the state store.
     FlushBeforeWrite = "flush.before_write",
-    /// Rows were written to the state store.
+    /// After rows are written to the state store.
     FlushAfterWrite = "flush.after_write",
-    /// The state store is about to be synced.
+    /// Before the state store is synced.
     FlushBeforeSync = "flush.before_sync",
-    /// The state store is durable.
+    /// After the state store is synced.
     FlushAfterSync = "flush.after_sync",
-    /// A snapshot is about to be made.
+    /// Before a snapshot is built.
     SnapshotBuild = "snapshot.build",
-    /// A chunk of a snapshot is about to be sent.
+    /// Before a snapshot chunk is sent.
     SnapshotSend = "snapshot.send",
-    /// A chunk of a snapshot came in.
+    /// After a snapshot chunk is received.
     SnapshotReceive = "snapshot.receive",
-    /// A snapshot came in whole and is about to replace the state store.
+    /// After a snapshot is fully received, before it replaces the state store.
     InstallBeforeReplace = "install.before_replace",
-    /// The new state store is whole, and the old one still the one in use.
+    /// After the new state store is complete, before it becomes current.
     ReplaceBeforeCurrent = "replace.before_current",
-    /// The new state store is the one in use; the old one is still there.
+    /// After the new state store becomes current, before the old one is removed.
     ReplaceAfterCurrent = "replace.after_current",
-    /// The state store was replaced, and the state in memory was not.
+    /// After the state store is replaced, before the in-memory state is.
     InstallAfterReplace = "install.after_replace",
-    /// A batch of compacted rows is about to be removed.
+    /// Before a batch of compacted rows is removed.
     CompactBatch = "compact.batch",
-    /// A response with events is about to go to a watch stream.
+    /// Before a response with events is sent on a watch stream.
     WatchSend = "watch.send",
-    /// A watcher is about to read history that is no longer in memory.
+    /// Before a watcher reads history that is no longer in memory.
     WatchScan = "watch.scan",
-    /// A snapshot was installed, and watchers are about to be told what they missed.
+    /// After a snapshot is installed, before watchers are notified of the changes that they missed.
     WatchReset = "watch.reset",
-    /// An observer of an election is about to look for the leader.
+    /// Before an election observer looks up the leader.
     ObserveLook = "observe.look",
-    /// The end of leases is about to be proposed.
+    /// Before lease expirations are proposed.
     LeaseExpire = "lease.expire",
-    /// A lease was renewed in memory; that this member still leads is about to be confirmed.
+    /// After a lease is renewed in memory, before leadership is confirmed.
     LeaseRenew = "lease.renew",
-    /// The leader is about to be asked for a read index.
+    /// Before a read index is requested from the leader.
     ReadIndexSend = "read_index.send",
-    /// The leader has a read index for another member and is about to answer.
+    /// Before the leader returns a read index to another member.
     ReadIndexAnswer = "read_index.answer",
-    /// A read index came from the leader.
+    /// After a read index is received from the leader.
     ReadIndexReceive = "read_index.receive",
-    /// A proposal is about to be sent to the leader.
+    /// Before a proposal is forwarded to the leader.
     ForwardSend = "forward.send",
-    /// A proposal of another member came to the leader.
+    /// After the leader receives a forwarded proposal.
     ForwardReceive = "forward.receive",
 }
 
@@ -137,19 +137,19 @@ pub use mutations::{
     split_events, split_off_positions,
 };
 
-/// The code has come to a point. Nothing, in this build.
+/// Hits a failpoint in synchronous code. A no-op in this build.
 #[cfg(not(feature = "chaos"))]
 #[inline(always)]
 pub fn point(_: Point) {}
 
-/// The same where the code is asynchronous.
+/// Hits a failpoint in asynchronous code. A no-op in this build.
 #[cfg(not(feature = "chaos"))]
 #[inline(always)]
 pub fn reach(_: Point) -> std::future::Ready<()> {
     std::future::ready(())
 }
 
-/// Now, by the clock that is meant.
+/// Returns the monotonic time, because this build has no wall-clock mutant.
 #[cfg(not(feature = "chaos"))]
 #[inline(always)]
 pub fn by_wall_clock() -> tokio::time::Instant {

@@ -27,21 +27,21 @@ pub fn guess_revision(
     (pending() == 1 && matches!(op, Some(Op::Put(_)))).then_some(revision + 1)
 }
 
-/// Says that entries are durable before the log has them.
+/// Reports entries as durable before the WAL is synced.
 pub fn ack_before_sync(done: &mut Box<dyn FnOnce(io::Result<()>) + Send>) {
     if planted(Mutant::AckBeforeSync) {
         std::mem::replace(done, Box::new(|_| {}))(Ok(()));
     }
 }
 
-/// Makes a proposal that another member forwards before it is made.
+/// Proposes a forwarded command one extra time.
 pub async fn apply_twice<F: Future>(propose: impl FnOnce() -> F) {
     if planted(Mutant::AppliedTwice) {
         propose().await;
     }
 }
 
-/// Takes all events but the last out of a response, to be sent in one each.
+/// Removes all events but the last from a response, so that each is sent in a response of its own.
 pub fn split_events(events: &mut Vec<Bytes>) -> impl Iterator<Item = Vec<Bytes>> {
     let apart = match planted(Mutant::SplitEvents) {
         true => events.len().saturating_sub(1),
@@ -50,7 +50,7 @@ pub fn split_events(events: &mut Vec<Bytes>) -> impl Iterator<Item = Vec<Bytes>>
     events.drain(..apart).map(|event| vec![event])
 }
 
-/// The time that deadlines of leases are counted by.
+/// Returns the current time for lease deadlines.
 pub fn now() -> Instant {
     match planted(Mutant::WallClockLeases) {
         true => by_wall_clock(),
@@ -58,21 +58,21 @@ pub fn now() -> Instant {
     }
 }
 
-/// Before the end of leases is proposed.
+/// Delays the proposal of lease expirations.
 pub async fn delay_expiry() {
     if planted(Mutant::LateExpiry) {
         sleep(Duration::from_secs(20)).await;
     }
 }
 
-/// Between looking who the members are and changing them.
+/// Delays a membership change after the current membership has been read.
 pub async fn delay_membership_change() {
     if planted(Mutant::MembersOvertaken) {
         sleep(Duration::from_millis(300)).await;
     }
 }
 
-/// Takes the positions out of a batch, to be written ahead of it.
+/// Removes the applied-position rows from a batch, so that they are written ahead of it.
 pub fn split_off_positions(batch: &mut Vec<RowChange>) -> Option<Vec<RowChange>> {
     let is_position = |row: &mut RowChange| row.key.starts_with(b"server/");
     planted(Mutant::AppliedApart).then(|| batch.extract_if(.., is_position).collect())
