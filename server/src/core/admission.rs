@@ -9,14 +9,14 @@ use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RequestOp, 
 use super::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
 
-/// Entries committed and not yet applied at which writes are refused.
+/// Maximum number of committed but unapplied entries before writes are rejected.
 const BACKLOG_MAX: u64 = 5000;
-/// What a pair is taken to cost beside its key and value.
+/// Assumed storage overhead of a key-value pair.
 const PAIR_OVERHEAD_BYTES: u64 = 256;
-/// What a lease is taken to cost.
+/// Assumed storage cost of a lease.
 const LEASE_BYTES: u64 = 64;
 
-/// Refuses writes this member could not take.
+/// Rejects writes that exceed the quota or would overload this member.
 #[derive(Clone)]
 pub struct Admission {
     core: Core,
@@ -32,17 +32,17 @@ impl fmt::Debug for Admission {
     }
 }
 
-/// The store is at its quota.
+/// Error for a write that would exceed the storage quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NoSpace;
 
 impl Admission {
-    /// `quota_bytes` is what the store may hold, `None` for no limit.
+    /// Creates the admission control with a storage quota, or `None` for no limit.
     pub fn new(core: Core, quota_bytes: Option<u64>) -> Self {
         Self { core, quota_bytes }
     }
 
-    /// The quota in force, 0 where there is none.
+    /// Returns the quota, or 0 if there is none.
     pub fn quota_bytes(&self) -> u64 {
         self.quota_bytes.unwrap_or(0)
     }
@@ -53,10 +53,10 @@ impl Admission {
         self.quota_bytes.is_some_and(|quota| used > quota / 4 * 3)
     }
 
-    /// Refuses while applying lags behind too far.
+    /// Checks the apply backlog.
     ///
     /// # Errors
-    /// It does.
+    /// Too many committed entries are waiting to be applied.
     pub fn backlog(&self) -> Result<(), ProposeError> {
         let status = self.core.raft_status();
         if status.committed.saturating_sub(status.applied) > BACKLOG_MAX {
@@ -65,8 +65,8 @@ impl Admission {
         Ok(())
     }
 
-    /// Refuses what would take the store to its quota, and then has every member refuse writes until
-    /// an operator disarms the alarm.
+    /// Checks that `cost` more bytes fit in the quota. If not, raises the `NOSPACE` alarm, which makes every member reject writes
+    /// until an operator disarms it.
     ///
     /// # Errors
     /// The store is full.
@@ -101,22 +101,22 @@ impl Admission {
     }
 }
 
-/// What a put may add to the store.
+/// Estimates the bytes that a put adds to the store.
 pub fn put_cost(request: &PutRequest) -> u64 {
     pair_cost(request.key.len() + request.value.len())
 }
 
-/// What a pair of so many bytes adds to the store.
+/// Estimates the bytes that a key-value pair of this size adds to the store.
 pub fn pair_cost(bytes: usize) -> u64 {
     PAIR_OVERHEAD_BYTES + bytes as u64
 }
 
-/// What a lease adds to the store.
+/// Estimates the bytes that a lease adds to the store.
 pub fn lease_cost() -> u64 {
     LEASE_BYTES
 }
 
-/// What the more expensive branch of a transaction may add to the store.
+/// Estimates the bytes that the more expensive branch of a transaction adds to the store.
 pub fn txn_cost(request: &TxnRequest) -> u64 {
     let branch = |ops: &[RequestOp]| -> u64 {
         ops.iter()

@@ -25,13 +25,13 @@ enum Backlog {
     Until(u64),
 }
 
-/// Why the member that was asked to lead does not.
+/// Why a leadership transfer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// It cannot take over. This member goes on.
+    /// The target cannot take over. This member remains the leader.
     #[error("the member cannot take over")]
     Refused,
-    /// Nobody led in time. Whether it will is unknown.
+    /// No new leader emerged in time. The transfer may still complete.
     #[error("request timed out")]
     Timeout,
     /// This member is stopping.
@@ -39,48 +39,48 @@ pub enum TransferError {
     Stopped,
 }
 
-/// Why the leader did not answer a question.
+/// Why a request to the leader failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
-    /// No leader is known, or not the one any more that was asked.
+    /// No leader is known, or leadership changed during the request.
     #[error("no leader")]
     NoLeader,
     /// This member is the leader itself.
     #[error("this member is the leader")]
     IsLeader,
-    /// The leader did not answer; nothing is known of the outcome.
+    /// The leader did not respond in time. The outcome is unknown.
     #[error("request timed out")]
     Timeout,
-    /// The leader could not be reached or refused.
+    /// The leader was unreachable or rejected the request.
     #[error(transparent)]
     Call(#[from] CallError),
 }
 
 impl Core {
-    /// Who leads, and every change of it.
+    /// Watches the current leader and term.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.leadership.clone()
     }
 
-    /// This member leads, as far as it knows.
+    /// Whether this member believes that it is the leader.
     pub fn is_leader(&self) -> bool {
         self.shared.leadership.borrow().leader == self.member_id()
     }
 
-    /// The members that vote.
+    /// Returns the IDs of the voting members.
     pub fn voters(&self) -> Vec<u64> {
         self.shared.raft.voters()
     }
 
-    /// On the leader, the follower to hand leadership to: one that answers, the furthest of them.
+    /// On the leader, returns the best target for a leadership transfer: the responsive voter with the highest match index.
     pub fn successor(&self) -> Option<u64> {
         let recently = self.shared.identity.election_timeout;
         let matched = self.shared.raft.voters_matched(recently);
         Some(matched.into_iter().max_by_key(|(_, index)| *index)?.0)
     }
 
-    /// Passes leadership to `to` and returns who leads next, which may be another member. Where nobody does, this member goes
-    /// on.
+    /// Transfers leadership to `to` and returns the next leader, which may be a different member. If no member takes over, this
+    /// member remains the leader.
     ///
     /// # Errors
     /// See [`TransferError`].
@@ -112,7 +112,7 @@ impl Core {
         let mut next = tokio::time::timeout(election_timeout, &mut moved).await;
         drop(handing_over);
         if next.is_err() {
-            // Its votes may be under way yet.
+            // The target's election may still be in progress.
             next = tokio::time::timeout(self.shared.identity.request_timeout, moved).await;
         }
         match next {
@@ -122,10 +122,10 @@ impl Core {
         }
     }
 
-    /// Asks the leader, which is another member. Only for questions that may be asked again.
+    /// Sends a request to a remote leader. Use it only for requests that are safe to retry.
     ///
     /// # Errors
-    /// If there is none, it is this one, it does not answer within the request timeout, or leadership changes before.
+    /// There is no leader, this member is the leader, the request fails or times out, or leadership changes first.
     pub async fn ask_leader(&self, question: call::Question) -> Result<reply::Answer, AskError> {
         let mut leadership = self.shared.leadership.clone();
         let leader = leadership.borrow_and_update().leader;
@@ -148,15 +148,15 @@ impl Core {
                 Ok(answer) => Ok(answer?),
                 Err(_) => Err(AskError::Timeout),
             },
-            // One that lost its power never answers, and nobody says so.
+            // A leader that lost power never responds, and its connection reports no error.
             _ = leadership.changed() => Err(AskError::NoLeader),
         }
     }
 
-    /// Asks another member what any of them can answer. The caller bounds the time.
+    /// Sends a request that any member can serve to `member`. The caller must apply a timeout.
     ///
     /// # Errors
-    /// It cannot be reached, or does not know the question.
+    /// The member is unreachable or does not support the request.
     pub async fn ask(
         &self,
         member: u64,
@@ -166,8 +166,8 @@ impl Core {
         peers.call(member, Purpose::Calls, question).await
     }
 
-    /// Where the answer takes long, asks again over another connection: on a bad link a lost packet holds up all that follows
-    /// it on the first, and a lock may end meanwhile.
+    /// Forwards a renewal, and hedges it on a second connection if the response is slow. On a lossy link, head-of-line blocking
+    /// on the first connection could let a lock expire.
     async fn ask_for_renewal(
         &self,
         leader: u64,
@@ -189,10 +189,10 @@ impl Core {
         }
     }
 
-    /// On the leader, returns once it has applied what was acknowledged anywhere, revocations among it: that is committed
-    /// here, though maybe not applied yet. `None` where it takes longer than an election timeout.
+    /// On the leader, waits until everything that any member has acknowledged, including revocations, is applied here. Such
+    /// entries are committed on the leader but may not be applied yet. Returns `None` after an election timeout.
     pub(crate) async fn caught_up(&self) -> Option<()> {
-        // What consensus publishes of itself may be older than what followers were told.
+        // Raft's published metrics may lag behind the commit index that followers have received.
         let committed = self.shared.raft.committed().await?;
         let caught_up = self.until_applied(committed.index);
         tokio::time::timeout(self.shared.identity.election_timeout, caught_up)
@@ -305,8 +305,8 @@ impl Core {
         Some(ttl)
     }
 
-    /// The time a lease has left by the clock of this member, inner `None` where there is no such
-    /// lease. `None` where this member does not lead.
+    /// Returns a lease's remaining TTL by this member's clock, or `Some(None)` if the lease does not exist. Returns `None` if
+    /// this member is not the leader.
     pub async fn remaining_here(&self, lessor: &Lessor, id: i64) -> Option<Option<Duration>> {
         self.read_barrier().await.ok()?;
         lessor.remaining(id).ok()

@@ -16,25 +16,25 @@ use crate::config::MemberRules;
 use crate::peer::CallError;
 use crate::raft::NotChanged;
 
-/// As long has a member to be connected before it counts as healthy.
+/// Minimum time that a member must have been connected to count as healthy.
 const STEADY: Duration = Duration::from_secs(5);
-/// How much of the leader's log a learner has to have before it gets a vote.
+/// Fraction of the leader's log that a learner must have before it is promoted.
 const IN_SYNC: f64 = 0.9;
-/// Pause before a change is tried again that another one came before.
+/// Delay before retrying a change that was not made, for example because a concurrent change came first.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Why the members are as they were.
+/// Why a membership change failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembersError {
-    /// The leader refused.
+    /// The leader rejected the change.
     #[error("refused: {0:?}")]
     Refused(MemberRefusal),
-    /// Time ran out, or this member is stopping. Whether they were changed is unknown.
+    /// The request timed out, or this member is stopping. The outcome is unknown.
     #[error(transparent)]
     Failed(#[from] ProposeError),
 }
 
-/// What became of a change that the leader was asked for.
+/// The outcome of one request to the leader for a membership change.
 enum ChangeOutcome {
     Answered(ChangeMembersResponse),
     NotMade,
@@ -42,7 +42,7 @@ enum ChangeOutcome {
 }
 
 impl Core {
-    /// Changes the members and returns those there are then.
+    /// Changes the membership and returns the resulting members.
     ///
     /// # Errors
     /// See [`MembersError`].
@@ -56,7 +56,7 @@ impl Core {
             () = tokio::time::sleep(limit) => return Err(ProposeError::Timeout.into()),
         }
         let state = self.state().read();
-        // A member that was removed may never hear of it from the log.
+        // A removed member may never receive the entry that removes it.
         let stay = state.members().values().filter(|member| match change {
             Kind::Remove(id) => member.id != id,
             _ => true,
@@ -131,7 +131,7 @@ impl Core {
         let answer = tokio::select! {
             biased;
             answer = answer => answer,
-            // One that lost its power never answers.
+            // A leader that lost power never responds.
             _ = leadership.wait_for(|now| now.term > term) => return ChangeOutcome::Unknown,
         };
         match answer {
@@ -141,12 +141,12 @@ impl Core {
         }
     }
 
-    /// Whether there was a member that never comes back.
+    /// Whether the member `id` was permanently removed from the cluster.
     pub fn was_removed(&self, id: u64) -> bool {
         self.shared.membership.lock().removed.contains(&id)
     }
 
-    /// Returns once this member has its vote, if it is to get one.
+    /// Waits until this member is promoted, if it is joining as a voter. Otherwise returns at once.
     pub async fn has_vote(&self) {
         let mut applied = self.shared.applied.clone();
         let voted = applied.wait_for(|_| {
@@ -156,7 +156,7 @@ impl Core {
         let _ = voted.await;
     }
 
-    /// While this member leads, gives every new member its vote as soon as it has the log. Never returns.
+    /// While this member leads, promotes each joining member to voter as soon as it has caught up. Never returns.
     pub async fn promote_new_members(self) {
         let mut tick = tokio::time::interval(self.shared.identity.election_timeout / 5);
         loop {
@@ -176,7 +176,7 @@ impl Core {
             if let Some(id) = ids.into_iter().find(is_ready) {
                 let term = self.shared.leadership.borrow().term;
                 let promote = Kind::Promote(id);
-                // It is tried again as long as there is need.
+                // A failed promotion is retried on the next tick.
                 let promoted = self.shared.raft.change_members(term, base, &promote).await;
                 if promoted.is_ok() {
                     tracing::info!(member = format!("{id:x}"), "a new member can vote now");
@@ -185,10 +185,10 @@ impl Core {
         }
     }
 
-    /// Changes the members on the leader of `term`.
+    /// Validates and commits a membership change on this member, as the leader of `term`.
     ///
     /// # Errors
-    /// See [`NotChanged`]; never that another change came first.
+    /// See [`NotChanged`]. `Overtaken` is retried and never returned.
     pub async fn change_members_here(
         &self,
         term: u64,
@@ -221,7 +221,7 @@ impl Core {
                 && let Some(to) = self.successor()
                 && self.transfer_leader(to).await.is_ok()
             {
-                // Whoever leads now removes this member, and nobody has to wait for an election.
+                // The new leader removes this member, which avoids waiting for an election timeout.
                 return Err(NotChanged::NotLeader);
             }
             match self.shared.raft.change_members(term, base, change).await {
@@ -241,7 +241,7 @@ impl Core {
     }
 }
 
-/// The members that came to the running cluster and have no vote yet.
+/// Returns the members that are joining a running cluster as voters and have not been promoted yet.
 fn joining(stored: &StoredMembership) -> Vec<u64> {
     let Some(membership) = &stored.membership else {
         return Vec::new();
@@ -252,18 +252,18 @@ fn joining(stored: &StoredMembership) -> Vec<u64> {
     joining.map(|(id, _)| *id).collect()
 }
 
-/// The members as their leader sees them.
+/// The leader's view of the members.
 struct LeaderView<'a> {
     me: u64,
     members: &'a BTreeMap<u64, Member>,
     /// How long another member has been connected.
     connected: &'a dyn Fn(u64) -> Option<Duration>,
-    /// How much of the log another member has.
+    /// The fraction of the leader's log that another member has.
     progress: &'a dyn Fn(u64) -> Option<f64>,
 }
 
 impl LeaderView<'_> {
-    /// Why the change is not made; the rules are etcd's.
+    /// Returns the reason to reject a change, if any, by etcd's rules.
     fn refusal(&self, rules: MemberRules, change: &Kind) -> Option<MemberRefusal> {
         use MemberRefusal::{
             IdExists, NotALearner, NotEnoughStarted, NotFound, NotInSync, TooManyLearners,
@@ -273,7 +273,7 @@ impl LeaderView<'_> {
         match change {
             Kind::Add(member) => {
                 let voters = self.voters().count();
-                // A second member may come to one, which then waits for it.
+                // A single-member cluster may add a second voter, although it then has no quorum until that voter starts.
                 let is_first = voters == 1 && self.started(None) == 1;
                 let lacks_started =
                     !member.is_learner && !is_first && self.started(None) < majority_of(voters + 1);
@@ -325,13 +325,13 @@ impl LeaderView<'_> {
         self.members.values().filter(|member| !member.is_learner)
     }
 
-    /// How many voters but `without` have ever served.
+    /// Counts the voters that have ever started, excluding `without`.
     fn started(&self, without: Option<u64>) -> usize {
         let voters = self.voters().filter(|member| Some(member.id) != without);
         voters.filter(|member| !member.name.is_empty()).count()
     }
 
-    /// How many voters have been connected for long enough.
+    /// Counts the voters that have been connected for at least [`STEADY`], including this member.
     fn steady(&self) -> usize {
         let is_steady = |member: &&Member| {
             member.id == self.me || (self.connected)(member.id).is_some_and(|time| time >= STEADY)
@@ -378,8 +378,8 @@ mod tests {
         }
     }
 
-    /// A letter for each member, of which the first leads: `s` steady, `n` newly connected, `d` down, `u` not started yet, `l` a
-    /// learner in sync, `b` one that is behind.
+    /// `members` has one letter per member, the leader first: `s` steady, `n` newly connected, `d` down, `u` not started yet, `l`
+    /// a learner in sync, `b` a learner that is behind.
     fn refusal(members: &str, rules: MemberRules, change: Kind) -> Option<MemberRefusal> {
         let kinds: BTreeMap<u64, char> = (1..).zip(members.chars()).collect();
         let members = kinds.iter().map(|(id, kind)| {

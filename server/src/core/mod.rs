@@ -48,17 +48,17 @@ pub use status::RaftStatus;
 /// Fixed properties of this member.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// This member.
+    /// ID of this member.
     pub member_id: u64,
-    /// Its cluster.
+    /// ID of the cluster.
     pub cluster_id: u64,
-    /// Time a request may take.
+    /// Maximum duration of a request.
     pub request_timeout: Duration,
-    /// Time without a leader's sign of life after which one is elected.
+    /// Time without a heartbeat from the leader after which an election starts.
     pub election_timeout: Duration,
-    /// Largest encoded command in bytes.
+    /// Maximum size of an encoded command.
     pub request_bytes_max: usize,
-    /// What this member looks at before it changes the members.
+    /// The checks that this member runs before a membership change.
     pub member_rules: MemberRules,
 }
 
@@ -74,7 +74,7 @@ pub(crate) struct Shared {
     pub digests: Arc<StateDigests>,
     pub auth: Arc<Auth>,
     pub pins: Arc<ReadPins>,
-    /// The data of this member differ from those of the others.
+    /// Whether this member has diverged from its peers.
     pub differs: watch::Receiver<bool>,
     pub raft: Raft,
     pub peers: Peers,
@@ -84,9 +84,9 @@ pub(crate) struct Shared {
     pub store: Arc<dyn StateStore>,
     pub leadership: watch::Receiver<Leadership>,
     pub applied: watch::Receiver<Option<log::LogId>>,
-    /// As of the last applied entry. It changes while the state is locked.
+    /// The membership as of the last applied entry. It is updated under the state's lock.
     pub membership: Arc<Mutex<log::StoredMembership>>,
-    /// The highest index that was known to be committed.
+    /// The highest commit index seen so far.
     pub committed: AtomicU64,
     pub rounds: ReadRounds,
     pub stopping: watch::Sender<bool>,
@@ -95,53 +95,53 @@ pub(crate) struct Shared {
     pub request_times: RequestTimes,
 }
 
-/// Shared by every service. Cheap to clone.
+/// The handle on the cluster that all services share. Cloning is cheap.
 #[derive(Clone)]
 pub struct Core {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Core {
-    /// Ids and limits of this member.
+    /// Returns the IDs and limits of this member.
     pub fn identity(&self) -> &Identity {
         &self.shared.identity
     }
 
-    /// This member.
+    /// Returns the ID of this member.
     pub fn member_id(&self) -> u64 {
         self.shared.identity.member_id
     }
 
-    /// Its cluster.
+    /// Returns the ID of the cluster.
     pub fn cluster_id(&self) -> u64 {
         self.shared.identity.cluster_id
     }
 
-    /// How long requests take.
+    /// Returns the request latency metrics.
     pub fn request_times(&self) -> &RequestTimes {
         &self.shared.request_times
     }
 
-    /// A number that this member gives out once, and others hardly ever.
+    /// Returns a number that is unique on this member, and across the cluster with high probability.
     pub fn unique_number(&self) -> u64 {
         self.shared.waiters.next_id()
     }
 
-    /// The replicated state as applied so far. Hold the guard briefly: applying waits for it. Lock it only in a
+    /// Returns the applied state. Hold its lock briefly, because it blocks the apply loop, and only in a
     /// [pausable](crate::base::core_thread::pausable) future.
     pub fn state(&self) -> &RwLock<State> {
         &self.shared.state
     }
 
-    /// The leases, users and roles as applied so far, readable while the state is locked.
+    /// Returns the applied leases, users and roles, which stay readable while the state is locked.
     pub fn lease_view(&self) -> &LeaseView {
         &self.shared.lease_view
     }
 
-    /// Whether a caller is still who it was found to be, by what this member knows by now.
+    /// Checks that the caller's authentication is still valid in this member's current state.
     ///
     /// # Errors
-    /// Its password may be another by now.
+    /// The caller's password may have changed.
     pub fn is_still(&self, caller: &Caller) -> Result<(), ApplyError> {
         match self.shared.auth.is_still(caller) {
             true => Ok(()),
@@ -149,27 +149,27 @@ impl Core {
         }
     }
 
-    /// Where reads under way say which revision they need.
+    /// Returns the pins with which running reads protect their revisions from compaction.
     pub fn pins(&self) -> &Arc<ReadPins> {
         &self.shared.pins
     }
 
-    /// What the state hashed to after the last entries.
+    /// Returns the state hashes of the most recent entries.
     pub fn state_hashes(&self) -> &StateHashes {
         &self.shared.hashes
     }
 
-    /// Values that are not in memory.
+    /// Returns the reader for values that are not in memory.
     pub fn history(&self) -> &Arc<History> {
         &self.shared.history
     }
 
-    /// Where watches are registered.
+    /// Returns the registry of watches.
     pub fn hub(&self) -> &Arc<WatchHub> {
         &self.shared.hub
     }
 
-    /// Where waiters of a line wait.
+    /// Returns the notifier that wakes waiters when a key is deleted.
     pub fn wakes(&self) -> &Arc<DeleteNotifier> {
         &self.shared.wakes
     }
@@ -179,12 +179,12 @@ impl Core {
         self.shared.stopping.subscribe()
     }
 
-    /// The revision below which history may be removed physically, and every rise of it.
+    /// Watches the revision below which history may be physically removed.
     pub fn compacted(&self) -> watch::Receiver<i64> {
         self.shared.compacted.clone()
     }
 
-    /// Where the members are reached by each other, and every change of it.
+    /// Watches the peer URLs of all members.
     pub fn peer_urls(&self) -> watch::Receiver<BTreeMap<u64, Vec<String>>> {
         self.shared.peers.members()
     }
@@ -194,12 +194,12 @@ impl Core {
         self.shared.peers.removed()
     }
 
-    /// Becomes true once the data of this member are found to differ from those that a majority holds.
+    /// Becomes true once this member is found to have diverged from a majority of the members.
     pub fn differs(&self) -> watch::Receiver<bool> {
         self.shared.differs.clone()
     }
 
-    /// A leader was known and this member has published itself.
+    /// Whether this member has seen a leader and published its attributes.
     pub fn is_ready(&self) -> bool {
         *self.shared.ready.borrow()
     }
@@ -209,21 +209,21 @@ impl Core {
         self.shared.ready.subscribe()
     }
 
-    /// Keeps others from writing the whole state store anew. `None` if somebody does so now.
+    /// Acquires the exclusive right to rewrite the state store. Returns `None` if a rewrite is in progress.
     pub fn rewriting(&self) -> Option<tokio::sync::MutexGuard<'_, ()>> {
         self.shared.rewriting.try_lock().ok()
     }
 
-    /// Gives space that removed rows occupy back to the file system.
+    /// Defragments the state store: returns the space of removed rows to the file system.
     ///
     /// # Errors
     /// If the state store fails.
     pub async fn reclaim(&self) -> std::io::Result<()> {
         let one = Arc::clone(&self.shared.rewriting).lock_owned().await;
-        // Rows are removed behind the answers.
+        // Rows are removed asynchronously, after the response, so wait for the flusher.
         drop(self.shared.flusher.snapshot().await?);
         let reclaimed = Arc::clone(&self.shared.store).reclaim();
-        // It goes on if its caller gives up.
+        // A separate task, so that the work continues if the caller is cancelled.
         let reclaimed = tokio::spawn(async move {
             let result = reclaimed.await;
             drop(one);
@@ -232,7 +232,7 @@ impl Core {
         reclaimed.await?
     }
 
-    /// The state as applied so far, which later writes do not change, and what the changes of keys take in it.
+    /// Returns a consistent snapshot of the applied state, and the size of the key history in it.
     ///
     /// # Errors
     /// If the state store fails.
@@ -240,21 +240,21 @@ impl Core {
         state_view(self.state(), self.history(), &self.shared.flusher).await
     }
 
-    /// Where chance of this start of the member comes from.
+    /// Returns the random seed of this run of the member.
     pub fn seed(&self) -> u64 {
         self.shared.raft.seed()
     }
 
-    /// Waits while there are so many that nothing is applied.
+    /// Waits while the flusher's backlog is large enough to stall the apply loop.
     pub async fn room_to_apply(&self) {
         self.shared.flusher.room(BACKLOG_BYTES_MAX).await;
     }
 
-    /// Leaves only those rows in the state store that are `needed`, unless the state was replaced since `generation`. Call it while
-    /// nobody else is [`rewriting`](Self::rewriting) it.
+    /// Rewrites the state store with only the `needed` rows, unless the state was replaced since `generation`. The caller must
+    /// hold the [`rewriting`](Self::rewriting) lock.
     ///
     /// # Errors
-    /// If they cannot be written anew. All rows are there then.
+    /// The rewrite failed. The store then keeps all its rows.
     pub async fn keep_rows(&self, needed: LiveRows, generation: u64) -> std::io::Result<()> {
         let flusher = &self.shared.flusher;
         let Some(view) = flusher.begin_copy(generation).await? else {

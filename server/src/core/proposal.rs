@@ -8,20 +8,20 @@ use baton_proto::log::{
 };
 use baton_state_machine::Response;
 
-/// Who asks where a member acts by itself: nobody, and nothing is forbidden.
+/// The caller of a member's internal proposals, which bypass authorization.
 pub const INTERNAL_CALLER: Option<&Caller> = None;
 
 /// A change of the replicated state.
 pub trait Proposal {
-    /// What applying it answers.
+    /// The result of applying the proposal.
     type Response;
-    /// What etcd's metrics call its kind, but for the end of the word.
+    /// The request's type name. Without the suffix `Request`, it is the type label in etcd's metrics.
     const NAME: &'static str;
 
-    /// Itself, as the log has it.
+    /// Converts the proposal into the operation of a log entry.
     fn into_op(self) -> Op;
 
-    /// Its answer among those of all kinds; `None` for that of another kind.
+    /// Extracts this proposal's response, or returns `None` for a response of another kind.
     fn response(answer: Response) -> Option<Self::Response>;
 }
 

@@ -26,50 +26,50 @@ use crate::raft::Proposed;
 use crate::storage::flusher::QUEUE_BYTES_MAX;
 use crate::telemetry::logging::since_epoch;
 
-/// Pause before a leader that could not be asked is asked again.
+/// Delay before retrying a settle request to an unreachable leader.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Why a proposal has no response.
+/// Why a proposal failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// It was applied and refused; nothing changed.
+    /// The state machine rejected the command. Nothing changed.
     #[error(transparent)]
     Refused(#[from] ApplyError),
-    /// Nothing was proposed: committed entries wait too long to be applied.
+    /// Not proposed: too many committed entries are waiting to be applied.
     #[error("too many requests")]
     TooManyRequests,
-    /// Nothing was proposed: the encoded command is over the limit.
+    /// Not proposed: the encoded command exceeds the size limit.
     #[error("request is too large")]
     TooLarge,
-    /// Time ran out. Whether it took effect is unknown.
+    /// The proposal timed out. The outcome is unknown.
     #[error("request timed out")]
     Timeout,
-    /// Time ran out right after the leader was lost. Whether it took effect is unknown.
+    /// The proposal timed out after being made around a leader failure. The outcome is unknown.
     #[error("request timed out, possibly due to previous leader failure")]
     TimeoutLeaderFailed,
-    /// Time ran out while no majority was reachable. Whether it took effect is unknown.
+    /// The proposal timed out while no quorum was reachable. The outcome is unknown.
     #[error("request timed out, possibly due to connection lost")]
     TimeoutConnectionLost,
-    /// Nothing was proposed: a member of an older release would not understand it.
+    /// Not proposed: the cluster's feature level is too low for the command.
     #[error(
         "a member of the cluster has not started yet, or is of a release that does not know this"
     )]
     MembersTooOld,
-    /// This member is stopping. Whether it took effect is unknown.
+    /// This member is stopping. The outcome is unknown.
     #[error("server stopped")]
     Stopped,
-    /// It took no effect, and nobody wants it made again.
+    /// The proposal had no effect, and the caller no longer wants it retried.
     #[error("superseded by another proposal")]
     Superseded,
 }
 
 impl ProposeError {
-    /// Whether the cluster is the reason, not what was proposed.
+    /// Whether the cluster caused the error, rather than the command.
     fn is_failure(&self) -> bool {
         self.is_unknown() || *self == Self::Stopped
     }
 
-    /// Whether it may have taken effect, and asking again would tell.
+    /// Whether the proposal may have taken effect, and a retry could find out.
     pub fn is_unknown(&self) -> bool {
         match self {
             Self::Timeout | Self::TimeoutLeaderFailed | Self::TimeoutConnectionLost => true,
@@ -83,11 +83,11 @@ impl ProposeError {
     }
 }
 
-/// A proposal that has failed if it is dropped now: nobody waits for it any longer.
+/// Counts a proposal as failed if it is dropped before it settles, that is, if its caller gives up.
 struct Failed(bool);
 
 impl Failed {
-    /// Takes `self`, for a closure that only wrote to the field would not keep the rest.
+    /// Takes `self` by value, because a closure that only assigned the field would not capture the whole guard.
     fn settle(mut self, is_failure: bool) {
         self.0 = is_failure;
     }
@@ -104,8 +104,8 @@ impl Drop for Failed {
 impl Core {
     /// Proposes a change and waits until it is applied *on this member*.
     ///
-    /// A proposal that certainly did not reach the log, or lost its place in it for good, is proposed
-    /// again until its time is over.
+    /// Retries until the request timeout if the proposal certainly never reached the Raft log, or was permanently overwritten
+    /// there.
     ///
     /// # Errors
     /// See [`ProposeError`]: each variant says whether the outcome is known.
@@ -128,11 +128,11 @@ impl Core {
         })
     }
 
-    /// The same without a limit of time. Once `superseded` returns, what is not proposed yet, or was in
-    /// vain, is not proposed any more, and ends as [`ProposeError::Superseded`].
+    /// Like [`propose`](Self::propose), without a timeout. Once `superseded` resolves, no further attempt is made: unless the
+    /// attempt in flight takes effect, the result is [`ProposeError::Superseded`].
     ///
-    /// In one term of one leader it may go on for as long as that lasts: a message to the leader that
-    /// was lost is never heard of. Dropped, the outcome is unknown.
+    /// The call may wait until the leader's term ends, because a lost message to the leader goes undetected. If the future is
+    /// dropped, the outcome is unknown.
     ///
     /// # Errors
     /// See [`ProposeError`]: each variant says whether the outcome is known.
@@ -178,14 +178,14 @@ impl Core {
                     leadership = Box::pin(self.leader_unless(superseded.as_mut())).await?;
                 }
                 let outcome = shared.waiters.wait(id, leadership.term);
-                // Not before: whoever waits by the time that this changes is told.
+                // Check only after registering: stopping notifies the proposals that are registered by then.
                 if *shared.stopping.borrow() {
                     return Err(ProposeError::Stopped);
                 }
                 if poll!(&mut superseded).is_ready() {
                     return Err(ProposeError::Superseded);
                 }
-                // The status may be older than what was applied; a waiter of a past term waits in vain.
+                // `leadership` may lag behind the apply loop, and a proposal registered for a past term never resolves.
                 let applied_term = shared.applied.borrow().map_or(0, |id| id.term);
                 if applied_term > leadership.term {
                     Box::pin(pause.wait(self)).await?;
@@ -207,7 +207,7 @@ impl Core {
         }
     }
 
-    /// The command that does `op`, for the log.
+    /// Encodes `op` as the command of a log entry.
     fn encode(&self, id: u64, caller: Option<&Caller>, op: Op) -> Result<Bytes, ProposeError> {
         let identity = &self.shared.identity;
         let mut command = Command {
@@ -226,13 +226,14 @@ impl Core {
         }
     }
 
-    /// Ends those that are under way, and all that are made from now on.
+    /// Fails all pending and future proposals.
     pub(crate) fn end_proposals(&self) {
         self.shared.stopping.send_replace(true);
         self.shared.waiters.stopped();
     }
 
-    /// When something is asked for that may change who holds a lock, where that is recorded. In milliseconds since 1970.
+    /// Returns the Unix time in milliseconds for the hold history, or 0 if the history is disabled or `op` cannot change a lock's
+    /// holder.
     fn time_for(&self, op: &Op) -> u64 {
         let may_change = match op {
             Op::Put(put) => put.lease != 0,
@@ -245,7 +246,7 @@ impl Core {
         }
     }
 
-    /// Gives a command the level that it needs, if all members have it.
+    /// Sets the feature level that a command needs. Fails if the cluster has not reached that level.
     fn fit_to_members(&self, command: &mut Command) -> Result<(), ProposeError> {
         let is_somebody = |c: &&mut Caller| {
             !c.user.is_empty() || !c.fencing_tokens.is_empty() || !c.retry_id.is_empty()
@@ -268,15 +269,15 @@ impl Core {
                     command.level = feature_level::WITH_CALLS;
                 }
                 true if needs_guards => command.level = feature_level::WITH_GUARDS,
-                // It might take effect twice.
+                // Without deduplication, a retry could be applied twice.
                 false if !caller.retry_id.is_empty() => return Err(ProposeError::MembersTooOld),
-                // There are no guards that would ask for them.
+                // No write guards exist at this level, so the tokens are not needed.
                 false => caller.fencing_tokens.clear(),
                 true => {}
             }
         }
         if let Some(caller) = caller.filter(|c| !c.user.is_empty()) {
-            // A release without users would do it for anyone.
+            // A release without authentication would apply the command without checking permissions.
             let mut needed = feature_level::WITH_USERS;
             match level >= feature_level::WITH_DATA_CHECKS {
                 true => needed = feature_level::WITH_DATA_CHECKS,
@@ -290,13 +291,13 @@ impl Core {
         Ok(())
     }
 
-    /// A command that was refused because users or roles had changed since its caller was identified, to be proposed again.
-    /// `None` if the caller may be somebody else.
+    /// Updates the auth revision of a command that was rejected because users or roles changed after its caller authenticated.
+    /// Returns `None` if the caller's credentials may no longer be valid.
     fn asked_by_now(&self, command: &Bytes) -> Option<Bytes> {
         let auth = &self.shared.auth;
         let mut command = Command::decode(command.clone()).ok()?;
         let caller = command.caller.as_mut()?;
-        // Before it is asked who that is: what changes afterwards is refused again.
+        // Read the revision before revalidating the caller, so that any later change rejects the command again.
         let auth_revision = *auth.revision().borrow();
         if caller.auth_revision == 0 || !auth.is_still(caller) {
             return None;
@@ -305,7 +306,7 @@ impl Core {
         Some(command.encode_to_vec().into())
     }
 
-    /// Hands the command to the leader and waits for what becomes of it.
+    /// Submits the command to the leader and waits for its outcome.
     async fn outcome(
         &self,
         id: u64,
@@ -340,7 +341,7 @@ impl Core {
         Box::pin(self.outcome_elsewhere(command, leadership, outcome)).await
     }
 
-    /// The same where another member leads.
+    /// Forwards the command to a remote leader and waits for its outcome.
     async fn outcome_elsewhere(
         &self,
         command: &Bytes,
@@ -363,7 +364,7 @@ impl Core {
             biased;
             known = &mut outcome => return known.unwrap_or(Outcome::Unknown),
             answer = forwarded => match answer {
-                // Nothing happened there.
+                // The leader did not propose the command.
                 Err(CallError::Unreachable(..) | CallError::Refused(_)) => return Outcome::NotProposed,
                 Ok(_) => return outcome.await.unwrap_or(Outcome::Unknown),
                 Err(CallError::Lost(_)) => {}
@@ -376,8 +377,8 @@ impl Core {
         }
     }
 
-    /// Returns once everything is applied here that the leader took from this member over a stream that broke. Whatever has
-    /// no outcome by then was not proposed.
+    /// Waits until this member has applied every proposal that the leader accepted from it over a broken stream. A proposal that
+    /// still has no outcome then was never appended.
     async fn settled(&self, leadership: Leadership) {
         let shared = &*self.shared;
         let Leadership { term, leader, .. } = leadership;
@@ -391,7 +392,7 @@ impl Core {
                         .await;
                     return;
                 }
-                // It leads no more, or is of a release that cannot tell. The end of the term will.
+                // The peer is no longer the leader, or its release lacks this request. The end of the term decides the outcome.
                 Ok(_) | Err(CallError::Refused(_)) => return std::future::pending().await,
                 Err(CallError::Unreachable(..) | CallError::Lost(_)) => {
                     tokio::time::sleep(SETTLE_INTERVAL).await;
@@ -433,25 +434,25 @@ impl Core {
         ProposeError::Timeout
     }
 
-    /// Proposals of this member whose outcome is not known yet.
+    /// Returns the number of this member's proposals whose outcome is not known yet.
     pub fn proposals_pending(&self) -> usize {
         self.shared.waiters.count()
     }
 
-    /// Waits while more rows wait to be written to the state store than proposals may add to.
+    /// Applies backpressure: waits while the flusher's queue exceeds the limit for new proposals.
     pub async fn room_to_propose(&self) {
         self.shared.flusher.room(QUEUE_BYTES_MAX).await;
     }
 }
 
-/// Growing pauses between attempts, cut short by a change of leader.
+/// Exponential backoff between attempts, cut short by a leader change.
 #[derive(Default)]
 struct Pause {
     millis: u64,
 }
 
 impl Pause {
-    /// Fails once consensus has ended: there will be no leader here any more, and nothing to wait for.
+    /// Fails once Raft has shut down, because this member will never see another leader.
     async fn wait(&mut self, core: &Core) -> Result<(), ProposeError> {
         self.millis = (self.millis * 2).clamp(2, 64);
         let mut leadership = core.shared.leadership.clone();

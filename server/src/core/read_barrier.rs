@@ -5,11 +5,11 @@ use metrics::counter;
 use super::{Core, ReadError};
 
 impl Core {
-    /// Returns once everything committed before the call is applied on this member (the read index of
-    /// the Raft dissertation, 6.4). Calls made together share one round to the leader.
+    /// Waits until this member has applied everything that was committed before the call (ReadIndex, section 6.4 of the Raft
+    /// dissertation). Concurrent calls share one round trip to the leader.
     ///
     /// # Errors
-    /// If no majority confirms a leader within the request timeout, or the server stops.
+    /// No quorum confirmed a leader within the request timeout, or the server is stopping.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
         if self.is_alone() {
             return Ok(());
@@ -25,10 +25,10 @@ impl Core {
         result
     }
 
-    /// Returns once a majority confirmed, after the call, that this member leads.
+    /// Waits until a quorum has confirmed, after the call began, that this member is the leader.
     ///
     /// # Errors
-    /// If it does not within two election timeouts: a round that is under way has to end first.
+    /// No quorum confirmed it within two election timeouts. The second one allows a round in flight to finish first.
     pub async fn confirm_leader(&self) -> Result<(), ReadError> {
         if self.is_alone() {
             return Ok(());
@@ -40,8 +40,8 @@ impl Core {
         }
     }
 
-    /// Whether this member leads and there is no other. Then all that was ever acknowledged is applied here: what others did
-    /// before they were removed stands in the log before that, and a new one hears of nothing before this member knows of it.
+    /// Whether this member is the leader and the only member. If so, it has applied every acknowledged write: writes through
+    /// former members precede their removal in the log, and a new member receives no entries before this member knows of it.
     fn is_alone(&self) -> bool {
         let Some(applied) = *self.shared.applied.borrow() else {
             return false;

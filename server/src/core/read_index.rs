@@ -15,19 +15,20 @@ use crate::base::chaos::{Mutant, Point, planted, reach};
 use crate::peer::Peers;
 use crate::raft::{Leadership, Raft};
 
-/// Pause before a round is tried again.
+/// Delay before a round is retried.
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// Rounds under way at the same time: more would save little time where the leader is far away, and fill a slow link.
+/// Maximum number of concurrent rounds. More would save little latency with a distant leader, and would saturate a slow link.
 const ROUNDS_MAX: u32 = 4;
-/// How long a round has to itself at least. Near the leader it ends before, and the next one serves all the more.
+/// Minimum delay between the starts of overlapping rounds. With a nearby leader a round ends sooner, so rounds do not overlap and
+/// batches are larger.
 const ROUND_MIN: Duration = Duration::from_millis(5);
 /// A round that takes longer counts as slow.
 const SLOW: Duration = Duration::from_millis(500);
 
-/// Why a linearizable read cannot be answered.
+/// Why a linearizable read failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// No majority confirmed a leader in time.
+    /// No quorum confirmed a leader in time.
     #[error("request timed out")]
     Timeout,
     /// This member is stopping.
@@ -50,7 +51,7 @@ impl ReadRequest {
     }
 }
 
-/// Where rounds are asked for. Cheap to clone.
+/// The handle for requesting ReadIndex rounds. Cloning is cheap.
 #[derive(Clone)]
 pub struct ReadRounds {
     reads: mpsc::UnboundedSender<ReadRequest>,
@@ -58,24 +59,24 @@ pub struct ReadRounds {
     confirmations: mpsc::UnboundedSender<ReadRequest>,
 }
 
-/// What the rounds need to know.
+/// The dependencies of the task that runs the rounds.
 pub struct Rounds {
-    /// This member.
+    /// ID of this member.
     pub member_id: u64,
-    /// Consensus here.
+    /// The local Raft node.
     pub raft: Raft,
-    /// The way to a leader elsewhere.
+    /// Connections to the peers, for reaching a remote leader.
     pub peers: Peers,
-    /// Who leads.
+    /// The current leader and term.
     pub leadership: watch::Receiver<Leadership>,
-    /// What is applied here.
+    /// The last applied entry.
     pub applied: watch::Receiver<Option<log::LogId>>,
-    /// Time a leader on another member has to answer before it is asked again. It asks a majority first, which may be far away.
+    /// Timeout after which a request to a remote leader is retried. It includes the leader's own round trip to a quorum.
     pub answer_time: Duration,
 }
 
 impl ReadRounds {
-    /// The handle, and the work to be run on the core's runtime.
+    /// Returns the handle and its background work, which must run on the core thread's runtime.
     pub fn new(rounds: Rounds) -> (Self, impl Future<Output = ()>) {
         let (reads, read_queue) = mpsc::unbounded_channel();
         let (confirmations, confirmation_queue) = mpsc::unbounded_channel();
@@ -98,20 +99,20 @@ impl ReadRounds {
         rx.await.unwrap_or(Err(ReadError::Stopped))
     }
 
-    /// Returns once everything committed before the call is applied here.
+    /// Waits until this member has applied everything that was committed before the call.
     pub async fn applied(&self) -> Result<(), ReadError> {
         Self::ask(&self.reads, ReadRequest::Applied).await
     }
 
-    /// Returns once a majority confirmed that this member leads.
+    /// Waits until a quorum has confirmed that this member is the leader.
     pub async fn confirmed(&self) -> Result<(), ReadError> {
         Self::ask(&self.confirmations, ReadRequest::Confirmed).await
     }
 }
 
 impl Rounds {
-    /// One round serves all who asked since the one before began. That may be under way still, but has a part of its time to
-    /// itself.
+    /// Serves the queue in rounds, each for all requests that arrived since the previous round began. Rounds may overlap,
+    /// staggered by a fraction of the last round's duration.
     async fn run(&self, mut queue: mpsc::UnboundedReceiver<ReadRequest>) {
         let mut under_way = FuturesUnordered::new();
         let (mut begun, mut took) = (Instant::now(), Duration::ZERO);
@@ -175,8 +176,8 @@ impl Rounds {
         }
     }
 
-    /// Asks until somebody answers or nobody waits any more: the read index with the term of its
-    /// entry, and whether it is this member's own.
+    /// Requests a read index until it gets one or all callers have gone. Returns the index with its entry's term, and whether
+    /// this member issued it as the leader.
     async fn round(&self, batch: &mut Vec<ReadRequest>) -> Option<(log::LogId, bool)> {
         let mut leadership = self.leadership.clone();
         let mut slow_at = Instant::now() + SLOW;
@@ -194,7 +195,7 @@ impl Rounds {
                 let answer = tokio::select! {
                     biased;
                     answer = tokio::time::timeout(self.answer_time, call) => answer.ok(),
-                    // Whoever lost its power says nothing of it.
+                    // A leader that lost power never responds.
                     _ = leadership.changed() => None,
                 };
                 if let Some(Ok(reply::Answer::ReadIndex(read))) = answer {
@@ -207,7 +208,7 @@ impl Rounds {
                 counter!("etcd_server_slow_read_indexes_total").increment(1);
                 slow_at = Instant::now() + SLOW;
             }
-            // Everyone in the batch asked before this attempt; the next one serves them as well.
+            // All requests in the batch predate the next attempt too, so it can serve them.
             batch.retain(|asked| !asked.tx().is_closed());
             if batch.is_empty() {
                 return None;
@@ -217,12 +218,10 @@ impl Rounds {
     }
 }
 
-/// Whether everything that was committed when a leader gave out the read index `read` is applied
-/// where `applied` is the last entry.
+/// Whether applying up to `applied` includes everything that was committed when a leader issued the read index `read`.
 ///
-/// The read index may be that of the entry by which the leader opened its term, and that entry may be
-/// lost with its leader and never be applied anywhere. Whoever leads a later term has everything that was
-/// committed before in front of its own first entry.
+/// The read index may be that of the first entry of the leader's term, which can be lost with the leader and never applied. An
+/// applied entry of a later term also suffices, because every previously committed entry precedes it.
 fn covers(applied: log::LogId, read: log::LogId) -> bool {
     (applied.term, applied.index) >= (read.term, read.index)
 }

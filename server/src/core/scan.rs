@@ -12,32 +12,31 @@ use crate::base::core_thread;
 use crate::core::Core;
 use crate::watch::HistoryView;
 
-/// Keys visited under one hold of the state's lock.
+/// Number of keys visited per acquisition of the state's lock.
 const STEP_KEYS: usize = 512;
-/// Values fetched before others have their turn. Each may have to come from a slow disk.
+/// Number of values fetched between yields. Each may need a slow disk read.
 const STEP_VALUES: usize = 16;
-/// Keys of a range that are visited at once when a read begins. After the next write, deleted keys have to be visited, too, and a
-/// queue may have millions of them.
+/// Number of keys visited in the first step of a read. After the next write the scan must visit deleted keys too, and a queue may
+/// have millions of them.
 const FIRST_KEYS: usize = 2048;
 /// A read of more steps is finished, which includes sorting, off the RPC thread.
 const OFFLOAD_STEPS: usize = 16;
-/// Times the state may be replaced by a snapshot under a read before it is given up.
+/// Maximum number of attempts at a read that snapshot installations keep invalidating.
 const ATTEMPTS_MAX: usize = 5;
 
-/// Why nothing was read.
+/// Why a scan failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ScanError {
-    /// What was asked for cannot be had.
+    /// The state machine rejected the request.
     #[error(transparent)]
     Refused(#[from] ApplyError),
-    /// The state store does not hold values that the index names.
+    /// The state store lacks values that the index lists.
     #[error("the state store lacks values that the index lists")]
     HistoryLost,
 }
 
-/// Runs a scan: begins it under the state's lock, pins what it reads, steps, and finishes it outside of
-/// the lock; all over again where the state was replaced meanwhile. Evaluates to the result, and the
-/// current revision when the scan began.
+/// Runs a scan: begins it under the state's lock, pins its revision, advances it in steps, and finishes it outside the lock.
+/// Restarts if the state was replaced in the meantime. Evaluates to the result and the store's revision when the scan began.
 macro_rules! scan {
     ($core:expr, $begin:expr, $oldest:ident, $first:expr) => {{
         let core: &Core = $core;
@@ -93,11 +92,11 @@ macro_rules! scan {
     }};
 }
 
-/// Reads a range of this member's state, which `caller` must have the right to. The header is left to whoever asks, and gets
-/// the current revision for it.
+/// Reads a range from this member's state on behalf of `caller`. Returns the response without a header, and the current revision
+/// for that header.
 ///
 /// # Errors
-/// The caller may not, or the revision is compacted or not reached.
+/// The caller lacks permission, or the revision is compacted or in the future.
 pub async fn range(
     core: &Core,
     caller: &Caller,
@@ -115,10 +114,10 @@ pub async fn range(
     )
 }
 
-/// Reads a pair that this member needs for itself.
+/// Reads one key for internal use, without authorization.
 ///
 /// # Errors
-/// The state store lacks it.
+/// The state store lacks the value.
 pub async fn pair(core: &Core, key: &Bytes) -> Result<Option<KeyValue>, ScanError> {
     let request = RangeRequest {
         key: key.clone(),
@@ -129,10 +128,10 @@ pub async fn pair(core: &Core, key: &Bytes) -> Result<Option<KeyValue>, ScanErro
     Ok(found?.0.kvs.pop())
 }
 
-/// Runs a transaction of ranges only on this member's state, all at one revision. Like [`range`] otherwise.
+/// Runs a read-only transaction on this member's state at a single revision. Otherwise like [`range`].
 ///
 /// # Errors
-/// The caller may not, or a revision is compacted or not reached.
+/// The caller lacks permission, or a revision is compacted or in the future.
 pub async fn txn(
     core: &Core,
     caller: &Caller,
@@ -153,7 +152,7 @@ pub async fn txn(
 /// Hashes this member's state up to `revision`, 0 meaning the current one.
 ///
 /// # Errors
-/// The revision is compacted or not reached.
+/// The revision is compacted or in the future.
 pub async fn hash(core: &Core, revision: i64) -> Result<(HashKv, i64), ScanError> {
     scan!(
         core,

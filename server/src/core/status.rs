@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use super::Core;
 use crate::raft::View;
 
-/// Where this member stands in its cluster.
+/// This member's Raft status.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RaftStatus {
     /// The current term.
@@ -17,19 +17,20 @@ pub struct RaftStatus {
     pub committed: u64,
     /// Index of the last applied entry.
     pub applied: u64,
-    /// This member has no vote.
+    /// Whether this member is a learner.
     pub is_learner: bool,
 }
 
 impl Core {
-    /// Where this member stands. Nothing in it goes back while the process runs, and the leader is that of the term.
+    /// Returns this member's status. The term and indexes never decrease while the process runs, and the leader belongs to the
+    /// reported term.
     pub fn raft_status(&self) -> RaftStatus {
         let leadership = *self.shared.leadership.borrow();
         let applied = self.applied_index();
         let view = self.shared.raft.view();
         RaftStatus {
             term: view.term,
-            // Where consensus has gone on to another term meanwhile, the leader of the one before is none.
+            // If Raft has moved to another term in the meantime, do not report the previous term's leader.
             leader: match leadership.term == view.term {
                 true => leadership.leader,
                 false => view.leader,
@@ -40,7 +41,7 @@ impl Core {
         }
     }
 
-    /// The highest index ever known to be committed, at least `known`. Consensus goes back in what it says of it: a new
+    /// Returns the highest commit index seen so far, at least `known`. The index that Raft reports can decrease, because a new
     /// leader tells its followers only what was committed in its own term.
     fn committed_index(&self, known: u64) -> u64 {
         let highest = &self.shared.committed;
@@ -56,7 +57,7 @@ impl Core {
         self.shared.applied.borrow().map_or(0, |id| id.index)
     }
 
-    /// Returns once the entry `index` is applied here.
+    /// Waits until this member has applied the entry at `index`.
     pub async fn until_applied(&self, index: u64) {
         let mut applied = self.shared.applied.clone();
         let is_there = applied.wait_for(|last| last.map_or(0, |id| id.index) >= index);
@@ -65,7 +66,7 @@ impl Core {
         }
     }
 
-    /// Returns once this member has the revision.
+    /// Waits until this member's state has reached `revision`.
     pub async fn until_revision(&self, revision: i64) {
         let mut applied = self.shared.applied.clone();
         loop {
@@ -79,25 +80,25 @@ impl Core {
         }
     }
 
-    /// The term that this member is in, 0 if consensus has stopped.
+    /// Returns the current term, or 0 if Raft has shut down.
     pub async fn term(&self) -> u64 {
         self.shared.raft.term().await.unwrap_or(0)
     }
 
-    /// What consensus knows of itself now.
+    /// Returns Raft's current view of its own state.
     pub fn view(&self) -> View {
         self.shared.raft.view()
     }
 
-    /// Bytes the applied state occupies on disk.
+    /// Returns the size of the state store on disk.
     pub fn disk_bytes(&self) -> u64 {
         self.shared.store.disk_bytes()
     }
 
-    /// Bytes of disk that the applied state may still grow by.
+    /// Returns the free disk space available to the state store.
     ///
     /// # Errors
-    /// What the system says.
+    /// The file system query failed.
     pub fn free_disk_bytes(&self) -> io::Result<u64> {
         self.shared.store.free_disk_bytes()
     }
