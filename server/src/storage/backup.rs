@@ -18,30 +18,30 @@ use serde_json::json;
 use crate::storage::read_position;
 use crate::storage::{AllRows, Snapshot};
 
-/// The oldest etcd that starts from these files. Later ones raise the version of the cluster by themselves.
+/// The oldest etcd version that can start from a backup. Newer versions raise the cluster version automatically.
 const ETCD_VERSION: &str = "3.6.0";
-/// Bytes of rows that are read without a rest: a few milliseconds of work.
+/// Bytes of rows read between calls to `rest`: a few milliseconds of work.
 const BYTES_AT_A_TIME: usize = 256 << 10;
 
-/// The state at one moment.
+/// A point-in-time view of the state, to be written as a backup.
 pub struct Backup<'a> {
     view: Arc<dyn Snapshot>,
-    /// What the changes of keys take in it.
+    /// Size of the key history in `view`.
     size: Size,
-    /// Called again and again meanwhile, to hold the work up for others or to end it.
+    /// Called periodically while writing. It may block to throttle the backup, or return an error to cancel it.
     rest: &'a dyn Fn() -> io::Result<()>,
-    /// Everything but the keys.
+    /// The state without the keys.
     state: State,
     applied: LogId,
-    /// Members that never come back.
+    /// IDs of removed members, which can never rejoin.
     removed: Vec<u64>,
 }
 
 impl<'a> Backup<'a> {
-    /// Of a view in which the changes of keys take `size`. While it is written, `rest` is called every few milliseconds.
+    /// Creates a backup of `view`, whose key history has the size `size`. Writing it calls `rest` every few milliseconds.
     ///
     /// # Errors
-    /// If it cannot be read.
+    /// The view cannot be read.
     pub fn new(
         view: Arc<dyn Snapshot>,
         size: Size,
@@ -66,15 +66,15 @@ impl<'a> Backup<'a> {
         })
     }
 
-    /// Where its parts go in a file.
+    /// Computes the layout of the backup file.
     ///
     /// # Errors
-    /// If it cannot be a file of etcd's.
+    /// The state cannot be represented in etcd's snapshot format.
     pub fn layout(&self) -> io::Result<Layout> {
         Layout::of(|writer| self.fill(writer))
     }
 
-    /// Writes the file but for its SHA-256.
+    /// Writes the file without its trailing SHA-256.
     ///
     /// # Errors
     /// If the view cannot be read, or `out` cannot be written.
@@ -93,10 +93,10 @@ impl<'a> Backup<'a> {
         out.write_all(&digest)
     }
 
-    /// Buckets come in the order of their names, rows in that of their keys.
+    /// Writes all buckets in name order, and their rows in key order.
     fn fill(&self, writer: &mut Writer<'_>) -> io::Result<()> {
         writer.bucket(bucket::ALARM)?;
-        // What concerns a single member is nothing to those who begin with this.
+        // Omit alarms about individual members, which mean nothing to a restored cluster.
         let alarms = self
             .state
             .alarms_of(0)
@@ -114,7 +114,7 @@ impl<'a> Backup<'a> {
         writer.row(b"authRevision", &auth.revision().to_be_bytes())?;
         writer.bucket(bucket::ROLES)?;
         for name in auth.roles() {
-            // What root may do is not written down.
+            // The root role's permissions are implicit and not stored.
             let stored = Some(name).filter(|name| *name != ROOT);
             let permissions = stored.and_then(|name| auth.permissions(name));
             let role = Role {
@@ -141,12 +141,12 @@ impl<'a> Backup<'a> {
             main: self.state.compact_revision(),
             sub: 0,
         };
-        // One more: see `write_changes`.
+        // Reserve room for the tombstone that `write_changes` may add.
         let (rows, bytes) = (self.size.rows + 1, self.size.bytes + 18);
         writer.keys(rows, bytes, |writer| self.write_changes(compacted, writer))?;
 
         writer.bucket(bucket::LEASE)?;
-        // By their bytes: ids below zero come last.
+        // Rows are in byte order, so negative IDs come last.
         let from = |id| self.state.leases_from(id);
         for (id, lease) in from(0).chain(from(i64::MIN).take_while(|(id, _)| *id < 0)) {
             writer.row(&id.to_be_bytes(), &stored_lease(id, lease).encode_to_vec())?;
@@ -165,7 +165,7 @@ impl<'a> Backup<'a> {
         writer.bucket(bucket::META)?;
         writer.row(b"consistent_index", &self.applied.index.to_be_bytes())?;
         if compacted.main > 0 {
-            // Only ordered, not finished: rows may be left that etcd then removes when it starts.
+            // Mark the compaction as scheduled, not finished: compacted rows may remain, and etcd removes them at startup.
             writer.row(b"scheduledCompactRev", &compacted.row_key())?;
         }
         writer.row(b"term", &self.applied.term.to_be_bytes())
@@ -200,8 +200,8 @@ impl<'a> Backup<'a> {
             Ok(())
         })?;
         if compacted.main > last {
-            // etcd takes its revision from the last row, but compaction may have removed that: the deletion of no key stands
-            // for it.
+            // etcd derives its revision from the last row, which compaction may have removed. Write a tombstone with an empty key
+            // in its place.
             let mut deletion = compacted.row_key().to_vec();
             deletion.push(b't');
             writer.row(&deletion, b"")?;
@@ -227,7 +227,7 @@ fn stored_lease(id: i64, lease: &Lease) -> StoredLease {
     }
 }
 
-/// A member's id and what is known of it, as etcd writes them.
+/// Returns a member's ID and JSON attributes in etcd's encoding.
 fn member(member: &Member) -> (String, String) {
     let mut known = json!({
         "id": member.id,

@@ -28,13 +28,13 @@ use crate::storage::{
     StateStore,
 };
 
-/// The entry that stands for all that was restored: the first of every new cluster.
+/// The log position of the restored state: the first entry of every new cluster.
 const BEGINNING: LogId = LogId { term: 0, index: 0 };
 
-/// What to do where starting again does not help.
+/// Recovery advice for errors that a restart cannot fix.
 const RESTORE_AGAIN_HELP: &str = "This member has not served yet: remove the directory, and run `batonctl snapshot restore FILE --data-dir NEW` again";
 
-/// Why a backup cannot be taken in. Nothing of it is lost.
+/// An error from importing a backup. No data from the backup is lost.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs)]
 pub enum RestoreError {
@@ -56,7 +56,7 @@ pub enum RestoreError {
     Io(#[from] io::Error),
 }
 
-/// Makes `path` the data directory of a member, if a backup waits there. Its log goes to `wal_dir`, if that is given.
+/// Imports the restored backup in `path`, if there is one, and claims the data directory. The WAL goes in `wal_dir`, if given.
 ///
 /// # Errors
 /// See [`RestoreError`].
@@ -66,7 +66,7 @@ pub async fn take_in(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreE
     };
     let mut data_dir = DataDir::open(path)?;
     if data_dir.identity().is_some() {
-        // Another process was first.
+        // Another process has already imported the backup.
         return Ok(());
     }
     if let Some(wal_dir) = wal_dir {
@@ -156,7 +156,7 @@ async fn durably(start: impl FnOnce(wal::Done)) -> io::Result<()> {
     is_done.await.unwrap_or_else(closed)
 }
 
-/// Fills the state store with what the cluster begins with.
+/// Replaces the contents of the state store with the cluster's initial state.
 fn replace(
     state: &dyn StateStore,
     database: &Database,
@@ -184,7 +184,8 @@ fn replace(
     let beginning = InitialState {
         compact_revision: match restored.bump_revision {
             0 => keys.compact_revision,
-            // Nobody has seen it, so nobody sees revisions go back; and who asks for one in between learns that it is gone.
+            // No client has seen the bumped revision, so revisions never appear to go back. A request for a skipped revision
+            // fails as compacted.
             bump => keys.revision + bump,
         },
         leases: contents.leases,
@@ -214,7 +215,7 @@ fn replace(
     let hash = StoredStateHash {
         is_comparable: false,
         log_id: Some(BEGINNING),
-        // The same where, and only where, the same was restored.
+        // Equal on two members if and only if they restored the same state.
         hash: cluster.cluster_id,
     };
     let own = [
@@ -227,12 +228,13 @@ fn replace(
     Ok(())
 }
 
-/// What has to be known of all changes before the first is taken over.
+/// The results of a first pass over the key history, which are needed to import it.
 struct Keys {
-    /// The current one.
+    /// The current revision.
     revision: i64,
     compact_revision: i64,
-    /// The last changes of keys whose lease is gone, which etcd keeps for ever. Here no key can have such a lease.
+    /// The last change of each key whose lease no longer exists. etcd keeps such keys forever. Baton allows no dangling lease, so
+    /// they are imported without one.
     without_lease: BTreeMap<Bytes, (i64, u32)>,
 }
 
@@ -248,7 +250,7 @@ impl Keys {
             let KeyValue { key, lease, .. } = change.pair;
             keys.revision = keys.revision.max(change.revision);
             if key.is_empty() {
-                // It stands for its revision alone, as the compact revision does here.
+                // A row with an empty key only records a revision. Baton uses the compact revision for that.
                 keys.compact_revision = keys.compact_revision.max(change.revision);
             } else if !change.is_deletion && lease != 0 && !contents.leases.contains_key(&lease) {
                 let key = Bytes::copy_from_slice(&key);
@@ -261,7 +263,7 @@ impl Keys {
         Ok(keys)
     }
 
-    /// A change as the state store has it.
+    /// Converts a change to a state store row.
     fn row(&self, change: Change) -> Option<(Table, Bytes, Bytes)> {
         let place = (change.revision, change.place);
         let KeyValue { key, .. } = &change.pair;

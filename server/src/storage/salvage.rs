@@ -230,7 +230,7 @@ mod tests {
     use super::*;
     use crate::storage::{AllRows, MemStore, StateStore};
 
-    /// A store after these writes. The key `bump` stands for a revision bump on account of member 0.
+    /// Returns a store with these writes applied. The key `bump` stands for a revision bump on account of member 0.
     fn store(writes: &[(&'static str, &'static str)]) -> Arc<dyn Snapshot> {
         let (mut state, store) = (State::new(), MemStore::new());
         for &(key, value) in writes {

@@ -10,32 +10,31 @@ use rand::{Rng, SeedableRng};
 
 use super::{Disk, DiskFile};
 
-/// What a disk writes whole or not at all.
+/// The unit that a disk writes atomically.
 const SECTOR: u64 = 512;
 
-/// A directory in memory. Clones are the same directory.
+/// An in-memory directory. Clones share the same directory.
 ///
-/// Reads see every write at once; [`crash`](Self::crash) then decides, sector by sector, which of the
-/// writes since the last sync had reached the disk. What happens is a function of the seed and of the
-/// calls.
+/// Reads see every write immediately. [`crash`](Self::crash) decides, sector by sector, which unsynced writes reached the disk.
+/// The outcome is deterministic for a given seed and sequence of calls.
 #[derive(Clone)]
 pub struct SimDisk {
     state: Arc<Mutex<State>>,
-    /// The epoch in which the process lives that this was attached to; its calls fail in any other.
+    /// Epoch of the simulated process that this handle is attached to. Calls fail in any other epoch.
     process: Option<u64>,
 }
 
 struct State {
     rng: StdRng,
     files: BTreeMap<u64, Inode>,
-    /// Files by name, as seen now.
+    /// Current directory entries.
     names: BTreeMap<String, u64>,
-    /// Files by name, as a crash would leave them.
+    /// Directory entries as of the last directory sync.
     durable_names: BTreeMap<String, u64>,
-    /// Changes of names since the directory was synced.
+    /// Directory operations since the last directory sync.
     dir_ops: Vec<DirOp>,
     next_inode: u64,
-    /// Counts crashes. Files opened before one are of no use after it.
+    /// Incremented by each crash or process exit, which invalidates all open files.
     epoch: u64,
     syncs_until_error: Option<u64>,
     writes_until_error: Option<u64>,
@@ -65,7 +64,7 @@ enum DirOp {
 }
 
 impl SimDisk {
-    /// An empty directory.
+    /// Creates an empty directory.
     pub fn new(seed: u64) -> Self {
         Self {
             state: Arc::new(Mutex::new(State {
@@ -85,8 +84,8 @@ impl SimDisk {
         }
     }
 
-    /// The power fails. Of what was not synced, any part may be left: all, nothing, or single
-    /// sectors, and of the changes of names the first few. Calls on open files fail from now on.
+    /// Simulates a power failure. All, none or a random subset of the unsynced sectors survive, along with a prefix of the
+    /// unsynced directory operations. Calls on open files fail from now on.
     pub fn crash(&self) {
         let (mut rng, dir_ops) = {
             let mut state = self.state.lock();
@@ -105,8 +104,8 @@ impl SimDisk {
         self.crash_as(dir_ops, &mut |_, _, changes| choose(changes));
     }
 
-    /// The disk as a process has it that starts now: calls fail once that process has ended, by [`crash`](Self::crash) or
-    /// [`abandon`](Self::abandon).
+    /// Returns a handle for a newly started simulated process. Its calls fail once [`crash`](Self::crash) or
+    /// [`abandon`](Self::abandon) has ended that process.
     #[must_use]
     pub fn attach(&self) -> Self {
         Self {
@@ -115,21 +114,21 @@ impl SimDisk {
         }
     }
 
-    /// The process that has files open ends. What it wrote stays; its calls fail from now on.
+    /// Simulates a process exit. The process's writes are kept, and its further calls fail.
     pub fn abandon(&self) {
         self.state.lock().epoch += 1;
     }
 
-    /// The power fails. Of what was not synced, just those sectors are left that `keeps` picks by
-    /// file name and sector number; changes of names are lost.
+    /// Simulates a power failure that keeps only the unsynced sectors that `keeps` selects by file name and sector number.
+    /// Unsynced directory operations are lost.
     pub fn crash_keeping(&self, mut keeps: impl FnMut(&str, u64) -> bool) {
         self.crash_as(0, &mut |name, sector, changes| {
             if keeps(name, sector) { changes } else { 0 }
         });
     }
 
-    /// `choose` gets the name of a file, a sector of it, and the number of unsynced changes, and says
-    /// how many of them have reached that sector.
+    /// Simulates a power failure. Given a file name, a sector and the number of unsynced changes, `choose` returns how many of
+    /// them reached that sector.
     fn crash_as(&self, dir_ops: usize, choose: &mut dyn FnMut(&str, u64, usize) -> usize) {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -153,25 +152,25 @@ impl SimDisk {
         state.writes_until_error = None;
     }
 
-    /// The `nth` sync from now on, counted from 1, fails, and takes with it any part of what it
-    /// should have made durable: later syncs will not bring that back.
+    /// Makes the `nth` sync from now (counting from 1) fail and lose a random part of the unsynced data. Later syncs do not
+    /// recover that data.
     pub fn fail_sync(&self, nth: u64) {
         self.state.lock().syncs_until_error = Some(nth);
     }
 
-    /// The `nth` write from now on, counted from 1, fails.
+    /// Makes the `nth` write from now (counting from 1) fail.
     pub fn fail_write(&self, nth: u64) {
         self.state.lock().writes_until_error = Some(nth);
     }
 
-    /// No write and no sync is to fail any more.
+    /// Cancels the pending write and sync failures.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.syncs_until_error = None;
         state.writes_until_error = None;
     }
 
-    /// Everything on it is removed, for good.
+    /// Permanently erases all files.
     pub fn wipe(&self) {
         let mut state = self.state.lock();
         state.epoch += 1;
@@ -181,29 +180,29 @@ impl SimDisk {
         state.dir_ops.clear();
     }
 
-    /// How many changes a crash could take.
+    /// Returns the number of changes that a crash could lose.
     pub fn unsynced(&self) -> usize {
         let state = self.state.lock();
         let of_files = state.files.values().map(|file| file.pending.len());
         of_files.sum::<usize>() + state.dir_ops.len()
     }
 
-    /// Bytes that fit on the disk; no limit if `None`. Writes into existing bytes always succeed.
+    /// Sets the disk's capacity in bytes, or no limit if `None`. Overwrites of existing bytes always succeed.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state.lock().capacity = bytes;
     }
 
-    /// Bytes in all files.
+    /// Returns the total size of all files in bytes.
     pub fn used(&self) -> u64 {
         self.state.lock().used()
     }
 
-    /// From now on a sync of a file only says that it was done: a control, which checkers have to find out.
+    /// Makes file syncs report success without persisting anything. This is a negative control that the checkers must detect.
     pub fn lie(&self) {
         self.state.lock().lies = true;
     }
 
-    /// Another disk in the same state, unsynced changes included.
+    /// Returns an independent copy of the disk, including its unsynced changes.
     pub fn copy(&self) -> Self {
         let state = self.state.lock();
         let copy = Self::new(0);
@@ -237,7 +236,7 @@ impl SimDisk {
         sectors
     }
 
-    /// Changes bytes behind the back of whoever uses the file, durably.
+    /// Durably corrupts a file by applying `change` to its contents, unnoticed by its users.
     ///
     /// # Panics
     /// If there is no such file.
@@ -249,7 +248,7 @@ impl SimDisk {
         file.now.clone_from(&file.durable);
     }
 
-    /// The state, for a call of the process that it is attached to.
+    /// Locks the state. Fails if the attached process has exited.
     fn of_process(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.state.lock();
         match self.process {
@@ -269,7 +268,7 @@ impl State {
         self.dir_ops.push(op);
     }
 
-    /// Removes files that no name leads to. (Ours are never used after they were removed.)
+    /// Removes files that no directory entry refers to. The WAL never uses a file after unlinking it.
     fn drop_orphans(&mut self) {
         let Self {
             files,
@@ -305,8 +304,8 @@ impl State {
 }
 
 impl Inode {
-    /// Moves to `durable` what of the pending changes has reached the disk. `choose` gets a sector
-    /// and the number of changes, and says how many of them did.
+    /// Moves the pending changes that reached the disk to `durable`, and drops the rest. Given a sector and the number of
+    /// changes, `choose` returns how many reached that sector.
     fn settle(&mut self, choose: &mut dyn FnMut(u64, usize) -> usize) {
         let changes = self.pending.len();
         let mut chosen = BTreeMap::<u64, usize>::new();
@@ -421,7 +420,7 @@ impl Disk for SimDisk {
 
 /// A file of a [`SimDisk`].
 pub struct SimFile {
-    /// As the process has it that opened the file.
+    /// The disk, attached to the process that opened the file.
     disk: SimDisk,
     inode: u64,
 }
@@ -493,7 +492,7 @@ impl DiskFile for SimFile {
     }
 }
 
-/// Counts down; true when it gets to zero.
+/// Decrements the counter and returns true when it reaches zero.
 fn tick(counter: &mut Option<u64>) -> bool {
     if let Some(left) = counter {
         *left -= 1;

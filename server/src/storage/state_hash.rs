@@ -56,7 +56,7 @@ struct Inner {
 }
 
 impl StateHashes {
-    /// The hashes of a member that has applied nothing.
+    /// Creates the hashes of a member that has applied no entries.
     pub fn new() -> Self {
         let inner = Inner {
             running: Some(BEGINNING),
@@ -162,7 +162,8 @@ pub fn decode(row: Option<Bytes>, applied: LogId) -> io::Result<Option<StoredSta
     Ok(Some(stored))
 }
 
-/// Each part seeds the hash of the next, and xxh3 covers a part's length, so different lists of rows cannot run together.
+/// Computes the hash after an entry. Each part seeds the hash of the next, and xxh3 covers a part's length, so the boundaries
+/// between parts are unambiguous.
 fn after(before: u64, id: LogId, rows: &[RowChange]) -> u64 {
     let mut log_id = [0; 16];
     log_id[..8].copy_from_slice(&id.index.to_be_bytes());
