@@ -15,53 +15,52 @@ use super::ring::{FindPair, Recorded, encode_event};
 use crate::base::chaos::{Mutant, Point, planted, reach};
 use crate::storage::compactor::{Pin, ReadPins};
 
-/// Revisions looked at, and distinct revisions sent, in one [`Cursor::read`].
+/// Maximum number of revisions per read of the ring, and per batch that [`Cursor::read`] returns.
 const REVISIONS_MAX: usize = 1000;
-/// Bytes of events after which a batch takes no further revision.
+/// Soft limit on a batch's size in bytes. A revision is never split.
 const BATCH_BYTES: usize = 1 << 20;
-/// Revisions whose events one scan collects, at some eighty bytes each. No small number, for every scan visits all keys.
+/// Maximum number of revisions that one scan covers, at about 80 bytes per event. Large, because every scan visits all keys.
 const SCAN_REVISIONS: i64 = 1_000_000;
-/// Previous values read before others have their turn. Each may have to come from a slow disk.
+/// Number of previous values read between yields. Each may need a read from a slow disk.
 const READ_MAX: usize = 16;
-/// Keys visited under one hold of the state's lock.
+/// Number of keys visited per acquisition of the state's lock.
 const SCAN_KEYS: usize = 512;
-/// Times the state may be replaced under a read before it is given up.
+/// Maximum number of retries when a snapshot replaces the state during a read.
 const TORN_MAX: u32 = 5;
 
-/// Where a cursor reads.
+/// The data sources that a cursor reads from.
 #[derive(Clone, Copy, Debug)]
 pub struct Source<'a> {
-    /// The index of what is no longer in the ring.
+    /// The state, whose index locates revisions that the ring has evicted.
     pub state: &'a RwLock<State>,
     /// The ring, and values that are not in memory.
     pub history: &'a History,
-    /// Keeps what is being read from being removed.
+    /// Keeps compaction from removing the revisions being read.
     pub pins: &'a Arc<ReadPins>,
 }
 
-/// What a cursor found.
+/// The result of [`Cursor::read`].
 #[derive(Debug)]
 pub enum Read {
-    /// Something to send.
+    /// Events to send.
     Events(Batch),
-    /// Nothing up to where the cursor was to go.
+    /// No more events match up to the last announced revision.
     CaughtUp,
-    /// The next event was compacted away. The watch is over.
+    /// The next revision was compacted, which ends the watch.
     Compacted {
         /// The lowest revision that can still be watched from.
         compact_revision: i64,
     },
-    /// Old values are missing though nothing was compacted: the state store does not hold what the
-    /// index says.
+    /// Old values are missing although they were not compacted: the state store is inconsistent with the index.
     Lost,
 }
 
-/// Events of whole revisions, ready for the wire.
+/// The encoded events of one or more whole revisions.
 #[derive(Debug, Default)]
 pub struct Batch {
-    /// Each an `events` field of a `WatchResponse`.
+    /// Each element is an encoded `events` field of a `WatchResponse`.
     pub events: Vec<Bytes>,
-    /// Their length together.
+    /// Total size of `events` in bytes.
     pub bytes: usize,
     /// Revision of the last event.
     pub last: i64,
@@ -78,33 +77,32 @@ impl Batch {
         self.events.push(wire);
     }
 
-    /// No further revision fits.
+    /// Returns whether the batch has no room for another revision.
     fn is_full(&self) -> bool {
         self.bytes >= BATCH_BYTES || self.revisions >= REVISIONS_MAX
     }
 }
 
-/// Everything before `next` was sent or does not match; everything from `next` to `to` is to be read.
-/// What matches beyond `to` will be announced by the hub.
+/// A watcher's read position. Revisions before `next` were sent or do not match, and `next..=to` remains to be read. The hub
+/// announces any matches after `to`.
 #[derive(Debug)]
 pub struct Cursor {
     with_prev: bool,
-    /// What the store was compacted to when the watcher came: up to here previous values are gone for
-    /// it, even where the ring still has them, so that members answer alike.
+    /// The compact revision when the watcher registered. Events up to it omit `prev_kv` even if the ring still has the value, so
+    /// that all members respond alike.
     compacted_before: i64,
     next: i64,
     to: i64,
-    /// Found by a scan of history and not sent yet; everything between `next` and `backlog_to` that
-    /// matches.
+    /// The unsent results of a history scan: all matching events from `next` to `backlog_to`.
     backlog: VecDeque<PastEvent>,
     backlog_to: i64,
     torn: u32,
 }
 
 impl Cursor {
-    /// The cursor of a watcher that was just registered.
+    /// Creates the cursor for a newly registered watcher.
     ///
-    /// `compact_revision` is that of the store at the same moment.
+    /// `compact_revision` is the store's compact revision at registration.
     pub fn new(watcher: &Watcher, with_prev: bool, compact_revision: i64) -> Self {
         let Registered { mut from, to, .. } = watcher.registered();
         if from <= to {
@@ -122,26 +120,26 @@ impl Cursor {
         }
     }
 
-    /// There is nothing to read.
+    /// Returns whether all announced revisions have been read.
     pub fn is_caught_up(&self) -> bool {
         self.next > self.to
     }
 
-    /// Every matching event below this revision was read.
+    /// Returns the next revision to read. All matching events before it have been read.
     pub fn next(&self) -> i64 {
         self.next
     }
 
-    /// Takes over what the hub announced.
+    /// Extends the cursor by an interval that the hub announced.
     pub fn announce(&mut self, due: Due) {
         if self.is_caught_up() {
-            // Between what was announced before and this nothing matches.
+            // Skip ahead: nothing matches between the previous interval and this one.
             self.next = self.next.max(due.first);
         }
         self.to = self.to.max(due.last);
     }
 
-    /// Reads on to the next events. Bounded in what it returns, and it lets other tasks run.
+    /// Reads the next batch of events. The batch's size is bounded, and long reads yield to other tasks.
     pub async fn read(&mut self, watcher: &Watcher, source: Source<'_>) -> Read {
         while !self.is_caught_up() {
             let ring = source.history.ring();
@@ -192,7 +190,7 @@ impl Cursor {
         (!batch.events.is_empty()).then_some(Read::Events(batch))
     }
 
-    /// Finds what matches and is no longer in the ring.
+    /// Scans the index for matching events that the ring has evicted, and queues them in the backlog.
     async fn scan(&mut self, watcher: &Watcher, source: Source<'_>) -> Option<Read> {
         reach(Point::WatchScan).await;
         let ring = source.history.ring();
@@ -256,7 +254,7 @@ impl Cursor {
                     ..KeyValue::default()
                 },
             };
-            // What a compaction after the scan made unreadable may be gone.
+            // A compaction since the scan may have removed the previous value.
             let prev = event
                 .prev
                 .filter(|_| self.with_prev && event.rev.main > compact_revision)

@@ -15,9 +15,9 @@ use super::ring::Ring;
 /// Reads one row of the revision table of the state store.
 pub type ReadRow = Box<dyn Fn(&[u8]) -> io::Result<Option<Bytes>> + Send + Sync>;
 
-/// Every pair that was ever written and is not compacted away.
+/// Read access to every key-value pair that has not been compacted.
 ///
-/// A revision is in the [`Ring`] until the state store has it, so it is found in one of the two.
+/// A revision stays in the [`Ring`] until it is in the state store, so one of the two always has it.
 pub struct History {
     ring: Arc<Ring>,
     read_row: ReadRow,
@@ -30,17 +30,17 @@ impl fmt::Debug for History {
 }
 
 impl History {
-    /// `read_row` reads the revision table of the state store.
+    /// Creates a history over `ring`, with `read_row` to read the state store's revision table.
     pub fn new(ring: Arc<Ring>, read_row: ReadRow) -> Self {
         Self { ring, read_row }
     }
 
-    /// The recent part.
+    /// Returns the ring of recent revisions.
     pub fn ring(&self) -> &Arc<Ring> {
         &self.ring
     }
 
-    /// A reader for one request, outside the apply loop.
+    /// Returns a reader for one request, for use outside the apply loop.
     pub fn view(&self) -> HistoryView<'_> {
         HistoryView {
             history: self,
@@ -48,18 +48,18 @@ impl History {
         }
     }
 
-    /// `None` where nothing stands at `rev`.
+    /// Returns the key-value pair written at `rev`, or `None` if there is none.
     ///
     /// # Panics
-    /// If the state store fails or has a row that is no key-value pair: what it holds can no longer
-    /// be trusted, and the log is there to rebuild it.
+    /// If the state store fails or a row cannot be decoded. The store can then no longer be trusted, and can be rebuilt from the
+    /// log.
     pub fn find(&self, rev: Rev) -> Option<KeyValue> {
         if let Some(recorded) = self.ring.get(rev.main) {
             let index = usize::try_from(rev.sub).ok()?;
             let event = recorded.events().get(index)?;
             return Some(match event.kind {
                 EventKind::Put => event.kv.clone(),
-                // As the state store keeps a tombstone.
+                // Match the state store's encoding of a tombstone.
                 EventKind::Delete => KeyValue {
                     key: event.kv.key.clone(),
                     ..KeyValue::default()
@@ -96,11 +96,10 @@ fn row_key(rev: Rev) -> [u8; 18] {
     key
 }
 
-/// Reads history while the state may be replaced underneath by a snapshot of the leader.
+/// A history reader that tolerates a concurrent snapshot installation.
 ///
-/// A request looks up the index under the state's lock and reads old values after letting go of it.
-/// A snapshot installed in between may have compacted what the index named; then the view is
-/// [`torn`](Self::torn), what was read from it is worthless and the request starts over.
+/// A request reads the index under the state's lock, and old values after releasing the lock. A snapshot installed in between may
+/// have compacted those values. The view is then [`torn`](Self::torn), and the request must discard its results and restart.
 #[derive(Debug)]
 pub struct HistoryView<'a> {
     history: &'a History,
@@ -108,7 +107,7 @@ pub struct HistoryView<'a> {
 }
 
 impl HistoryView<'_> {
-    /// Something was not found.
+    /// Returns whether any read failed to find its revision.
     pub fn torn(&self) -> bool {
         self.torn.load(Ordering::Relaxed)
     }

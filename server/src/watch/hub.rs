@@ -33,30 +33,30 @@ use tokio::sync::Notify;
 use super::ranges::{Ranges, UpperBound};
 use super::ring::Ring;
 
-/// What a watcher wants to see.
+/// The filter that selects a watcher's events.
 #[derive(Clone, Debug)]
 pub struct WatcherSpec {
-    /// The keys.
+    /// The watched key or range.
     pub keys: Watched,
-    /// First revision; 0 for the one after the current one.
+    /// First revision to deliver, or 0 to start after the current revision.
     pub start_revision: i64,
-    /// No PUT events.
+    /// Filters out PUT events.
     pub no_put: bool,
-    /// No DELETE events.
+    /// Filters out DELETE events.
     pub no_delete: bool,
 }
 
-/// The keys of a watcher: one, or a range.
+/// A watched key or key range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watched {
     start: Bytes,
-    /// `None` for the one key `start`.
+    /// `None` if only the key `start` is watched.
     end: Option<UpperBound>,
 }
 
 impl Watched {
-    /// From a watch request: an empty key is the smallest key, an empty end means one key, an end
-    /// of one zero byte means all keys from `key` on. `None` if no key can lie between them.
+    /// Parses the range of a watch request. An empty `key` means the smallest key, an empty `range_end` means a single key, and a
+    /// `range_end` of one zero byte means all keys from `key` on. Returns `None` if the range is empty.
     pub fn new(key: Bytes, range_end: Bytes) -> Option<Self> {
         let start = if key.is_empty() {
             Bytes::from_static(&[0])
@@ -72,7 +72,7 @@ impl Watched {
         Some(Self { start, end })
     }
 
-    /// Whether `key` is one of them.
+    /// Returns whether `key` is watched.
     pub fn contains(&self, key: &[u8]) -> bool {
         match &self.end {
             None => self.start == *key,
@@ -81,7 +81,7 @@ impl Watched {
         }
     }
 
-    /// As the key and range end of a request.
+    /// Returns the range as the `key` and `range_end` of a request.
     pub fn bounds(&self) -> (Bytes, Bytes) {
         let end = match &self.end {
             None => Bytes::new(),
@@ -93,12 +93,12 @@ impl Watched {
 }
 
 impl WatcherSpec {
-    /// Whether an event is among what the watcher wants, its revision aside.
+    /// Returns whether an event matches the watcher's keys and filters, regardless of its revision.
     pub fn wants(&self, kind: EventKind, key: &[u8]) -> bool {
         self.wants_kind(kind) && self.keys.contains(key)
     }
 
-    /// Whether events of this kind are.
+    /// Returns whether events of this kind pass the watcher's filters.
     pub fn wants_kind(&self, kind: EventKind) -> bool {
         match kind {
             EventKind::Put => !self.no_put,
@@ -107,42 +107,42 @@ impl WatcherSpec {
     }
 }
 
-/// Revisions announced to a watcher: the first and the last that matched.
+/// An interval of revisions announced to a watcher.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
-    /// The first.
+    /// The first matching revision.
     pub first: i64,
-    /// The last; those between may or may not match.
+    /// The last matching revision. Revisions in between may or may not match.
     pub last: i64,
 }
 
-/// Where a watch stream learns what it has to send. Shared by all its watchers.
+/// The pending announcements of a watch stream, shared by all its watchers.
 #[derive(Debug, Default)]
 pub struct Mailbox {
-    /// By watcher, in order.
+    /// Sorted by watcher ID.
     due: Mutex<Vec<(u64, Due)>>,
     notify: Notify,
 }
 
 impl Mailbox {
-    /// An empty one.
+    /// Creates an empty mailbox.
     pub fn new() -> Arc<Self> {
         Arc::default()
     }
 
-    /// What was announced since the last call, by watcher.
+    /// Takes the announcements since the last call, sorted by watcher ID.
     pub fn take(&self) -> Vec<(u64, Due)> {
         let mut taken = Vec::new();
         self.swap(&mut taken);
         taken
     }
 
-    /// The same, in exchange for an empty list whose memory is used for what comes next.
+    /// Like [`take`](Self::take), but swaps with `taken` to reuse its allocation. `taken` must be empty.
     pub fn swap(&self, taken: &mut Vec<(u64, Due)>) {
         std::mem::swap(&mut *self.due.lock(), taken);
     }
 
-    /// Returns when something may have been announced since the last call. Safe to drop half-way.
+    /// Waits until there may be new announcements since the last call. Cancel safe.
     pub async fn announced(&self) {
         self.notify.notified().await;
     }
@@ -165,7 +165,7 @@ impl Mailbox {
 #[derive(Debug)]
 pub struct WatchHub {
     ring: Arc<Ring>,
-    /// The same as in `inner`, for those who register nothing.
+    /// A copy of `inner.published` that can be read without the lock.
     published: AtomicI64,
     inner: Mutex<Inner>,
     puts: Counter,
@@ -186,12 +186,12 @@ struct Inner {
 #[derive(Debug)]
 struct Entry {
     spec: WatcherSpec,
-    /// Revisions before it are not announced.
+    /// Earlier revisions are not announced.
     from: i64,
     mailbox: Arc<Mailbox>,
 }
 
-/// A registered watcher. Dropping it ends the registration.
+/// A registered watcher. Dropping it unregisters the watcher.
 #[derive(Debug)]
 pub struct Watcher {
     hub: Arc<WatchHub>,
@@ -200,19 +200,19 @@ pub struct Watcher {
     registered: Registered,
 }
 
-/// Where a watcher stands when it is registered.
+/// A watcher's position at registration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Registered {
-    /// The current revision: what the response to its creation says.
+    /// The current revision, which the watch's creation response reports.
     pub revision: i64,
-    /// The first revision the watcher wants.
+    /// The first revision to deliver.
     pub from: i64,
-    /// The last revision it has to read on its own account; before `from` if there is none.
+    /// The last revision that the watcher must read without an announcement. Less than `from` if there is none.
     pub to: i64,
 }
 
 impl WatchHub {
-    /// A hub over a state that stands at `revision`.
+    /// Creates a hub for a state at `revision`.
     pub fn new(ring: Arc<Ring>, revision: i64) -> Arc<Self> {
         Arc::new(Self {
             ring,
@@ -230,12 +230,12 @@ impl WatchHub {
         })
     }
 
-    /// Recent events.
+    /// Returns the ring of recent events.
     pub fn ring(&self) -> &Arc<Ring> {
         &self.ring
     }
 
-    /// Everything up to this revision was announced to whom it concerns.
+    /// Returns the revision up to which all matching watchers have been notified.
     pub fn published(&self) -> i64 {
         self.published.load(Ordering::Acquire)
     }
@@ -245,11 +245,10 @@ impl WatchHub {
         self.inner.lock().watchers.len()
     }
 
-    /// Announces revisions. They are in the ring, the state shows them, and the first is the one
-    /// after the last published.
+    /// Announces revisions to the matching watchers. The revisions must already be in the ring and visible in the state.
     ///
     /// # Panics
-    /// If it is not.
+    /// If a revision does not follow the last published one.
     pub fn publish(&self, revisions: &[Arc<RevisionEvents>]) {
         let mut puts = 0;
         let mut put_bytes = 0;
@@ -281,8 +280,8 @@ impl WatchHub {
         self.deletes.increment(deletes);
     }
 
-    /// The state was replaced by a snapshot of the leader that stands at `revision`. Call it when
-    /// the new state can be read and the ring was reset.
+    /// Announces the revisions that a snapshot at `revision` skipped. Call it once the new state is readable and the ring is
+    /// reset.
     pub fn reset(&self, revision: i64) {
         let mut inner = self.inner.lock();
         let missed = inner.published + 1;
@@ -300,8 +299,8 @@ impl WatchHub {
         self.published.store(revision, Ordering::Release);
     }
 
-    /// Adds a watcher. `seen` is a revision the client may already have read on this member: a
-    /// watcher that starts "now" starts after it, even if it is not published yet.
+    /// Registers a watcher. `seen` is a revision that the client may already have read on this member. A watcher without a start
+    /// revision starts after `seen`, even if that is not published yet.
     pub fn register(
         self: &Arc<Self>,
         spec: WatcherSpec,
@@ -389,17 +388,17 @@ impl Inner {
 }
 
 impl Watcher {
-    /// Unique on this member while it runs; what the [`Mailbox`] calls the watcher.
+    /// Returns the watcher's ID in the [`Mailbox`]. It is unique within this process.
     pub fn id(&self) -> u64 {
         self.id
     }
 
-    /// What it wants.
+    /// Returns the watcher's filter.
     pub fn spec(&self) -> &WatcherSpec {
         &self.spec
     }
 
-    /// Where it stood when it was registered.
+    /// Returns the watcher's position at registration.
     pub fn registered(&self) -> Registered {
         self.registered
     }

@@ -34,12 +34,12 @@ struct Member {
     rows: Rows,
     /// Applied, not yet in the store.
     unflushed: Vec<(i64, Vec<RowChange>)>,
-    /// Applied, not yet announced.
+    /// Applied, not yet published.
     unpublished: Vec<Arc<RevisionEvents>>,
     removing: CompactCursor,
 }
 
-/// An empty state with little in memory.
+/// Returns a loader for a state with a tiny value cache.
 fn loading() -> Loading {
     Loading::keeping(ValueCacheLimits {
         long_bytes: 4,
@@ -117,7 +117,7 @@ impl Member {
         self.unflushed.push((0, rows));
     }
 
-    /// Takes over the state of another member.
+    /// Installs a snapshot of `leader`.
     fn install(&mut self, leader: &mut Self) {
         leader.flush(leader.unflushed.len());
         let rows = leader.rows.lock().clone();
@@ -144,13 +144,13 @@ struct Client {
     cursor: Cursor,
     mailbox: Arc<Mailbox>,
     with_prev: bool,
-    /// Every matching event before it was received.
+    /// All matching events before this revision were received.
     next: i64,
     cancelled: bool,
 }
 
 impl Client {
-    /// The next revision that has events for it, and these.
+    /// Returns the next revision with events for this watcher, and those events.
     fn expected(&self, model: &BTreeMap<i64, Arc<RevisionEvents>>) -> Option<(i64, Vec<Event>)> {
         model.range(self.next..).find_map(|(revision, events)| {
             let events: Vec<Event> = events
@@ -203,9 +203,9 @@ impl Client {
 #[derive(Clone, Copy, PartialEq)]
 enum Planted {
     Nothing,
-    /// An announcement is lost now and then.
+    /// Occasionally drops an announcement.
     LostAnnouncement,
-    /// A batch is delivered twice now and then.
+    /// Occasionally delivers a batch twice.
     RepeatedBatch,
 }
 
@@ -321,7 +321,7 @@ async fn turn(
             if compact_revision > compacted {
                 return Err(format!("compacted at {compact_revision}, not {compacted}"));
             }
-            // What lies between may or may not have concerned it; nobody can tell any more.
+            // Whether the compacted revisions matched the watcher can no longer be determined.
             if compact_revision <= client.cursor.next() {
                 return Err("cancelled though nothing it needs is gone".into());
             }
@@ -335,7 +335,7 @@ async fn run(seed: u64, planted: Planted) -> Result<usize, String> {
     let rng = &mut StdRng::seed_from_u64(seed);
     let mut leader = Member::new(State::new());
     let mut member = Member::new(loading().finish().unwrap());
-    // What the leader applied and the member has yet to apply.
+    // Operations that the leader has applied and the member has not.
     let mut lag: Vec<Op> = Vec::new();
     let mut model: BTreeMap<i64, Arc<RevisionEvents>> = BTreeMap::new();
     let mut clients: Vec<Client> = Vec::new();

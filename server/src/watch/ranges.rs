@@ -8,12 +8,12 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 
-/// Where a range ends.
+/// The end of a key range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum UpperBound {
-    /// Before this key.
+    /// Exclusive upper bound.
     Before(Bytes),
-    /// Nowhere.
+    /// Unbounded.
     Open,
 }
 
@@ -26,7 +26,7 @@ impl UpperBound {
     }
 }
 
-/// Ranges, each with the ids of its watchers.
+/// The watched ranges, each with the IDs of its watchers.
 #[derive(Debug, Default)]
 pub(crate) struct Ranges {
     nodes: Vec<Node>,
@@ -129,7 +129,7 @@ impl Ranges {
         None
     }
 
-    /// Splits into what is smaller than (start, end) and the rest.
+    /// Splits `tree` into the nodes less than (start, end) and the rest.
     fn split(
         &mut self,
         tree: Option<usize>,
@@ -153,7 +153,7 @@ impl Ranges {
         }
     }
 
-    /// Joins two trees, all of `left` being smaller than all of `right`.
+    /// Merges two trees. Every node in `left` must be less than every node in `right`.
     fn merge(&mut self, left: Option<usize>, right: Option<usize>) -> Option<usize> {
         let (Some(l), Some(r)) = (left, right) else {
             return left.or(right);

@@ -13,7 +13,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, k
 /// Field number of `WatchResponse.events`.
 const EVENTS_FIELD: u32 = 11;
 
-/// How much a [`Ring`] keeps.
+/// Capacity limits of a [`Ring`].
 #[derive(Clone, Copy, Debug)]
 pub struct RingLimits {
     /// Bytes of keys and values, previous values included.
@@ -31,14 +31,14 @@ impl Default for RingLimits {
     }
 }
 
-/// Finds the pair that was written at a revision, unless compaction removed it.
+/// Looks up the key-value pair written at a revision. Returns `None` if compaction removed it.
 pub type FindPair<'a> = &'a (dyn Fn(Rev) -> Option<mvccpb::KeyValue> + Sync);
 
-/// One revision, with the encoding of its events once somebody asked for it.
+/// One revision's events, with their lazily cached wire encoding.
 #[derive(Debug)]
 pub struct Recorded {
     events: Arc<RevisionEvents>,
-    /// One for each event. Most revisions are never watched.
+    /// One slot per event, allocated lazily because most revisions are never watched.
     wire: OnceLock<Box<[Wire]>>,
     bytes: usize,
 }
@@ -59,25 +59,25 @@ impl Recorded {
         }
     }
 
-    /// The revision.
+    /// Returns the revision number.
     pub fn revision(&self) -> i64 {
         self.events.revision
     }
 
-    /// Its events, in the order of their operations; the index of one is its sub-revision.
+    /// Returns the events in operation order. An event's index is its sub-revision.
     pub fn events(&self) -> &[Event] {
         &self.events.events
     }
 
-    /// The event at `index` as it stands in a `WatchResponse`: field key, length, `mvccpb.Event`.
-    /// Encoded on first use and shared by every watcher that is sent it.
+    /// Returns the event at `index`, encoded as an `events` field of a `WatchResponse`: field key, length and `mvccpb.Event`. The
+    /// encoding is cached on first use and shared by all watchers.
     ///
-    /// `previous` is given where the pair before is to be part of it, and finds what isn't in memory.
+    /// Pass `previous` to include `prev_kv`. It looks up previous values that are not in memory.
     pub fn wire(&self, index: usize, previous: Option<FindPair<'_>>) -> Bytes {
         let events = &self.events.events;
         let wire = || events.iter().map(|_| Wire::default()).collect();
         let (event, wire) = (&events[index], &self.wire.get_or_init(wire)[index]);
-        // A change without a predecessor looks the same either way.
+        // An event without a previous value has the same encoding either way.
         match (previous, &event.previous) {
             (Some(find), Some(previous)) => wire
                 .with_prev
@@ -92,13 +92,13 @@ impl Recorded {
 }
 
 fn event_bytes(event: &Event) -> usize {
-    /// Counters, pointers and the room for the cached encodings.
+    /// Per-event overhead of counters, pointers and the slots for cached encodings.
     const OVERHEAD: usize = 256;
     let pair = |kv: &mvccpb::KeyValue| kv.key.len() + kv.value.len();
     OVERHEAD + pair(&event.kv) + event.previous.as_ref().map_or(0, Previous::bytes)
 }
 
-/// One `events` field of a `WatchResponse`.
+/// Encodes one `events` field of a `WatchResponse`.
 pub(crate) fn encode_event(
     kind: EventKind,
     kv: &mvccpb::KeyValue,
@@ -129,8 +129,8 @@ pub(crate) fn encode_event(
 ///   |  may be evicted   |  must be kept    |
 /// ```
 ///
-/// What the state store does not have yet stays here whatever the limits say, so that a value can
-/// always be read from one of the two.
+/// Revisions that are not in the state store yet are kept regardless of the limits, so every value is readable from the ring or
+/// the store.
 #[derive(Debug)]
 pub struct Ring {
     limits: RingLimits,
@@ -181,8 +181,7 @@ impl Inner {
 }
 
 impl Ring {
-    /// An empty ring whose next revision is `revision + 1`; everything up to `revision` is in the
-    /// state store.
+    /// Creates an empty ring whose next revision is `revision + 1`. Everything up to `revision` must be in the state store.
     pub fn new(revision: i64, limits: RingLimits) -> Self {
         Self {
             limits,
@@ -199,7 +198,7 @@ impl Ring {
     /// Records the next revision.
     ///
     /// # Panics
-    /// If it is not the one after the last: a gap here would be a gap in every watch.
+    /// If the revision does not follow the last one. A gap here would be a gap in every watch.
     pub fn push(&self, events: Arc<RevisionEvents>) {
         let recorded = Arc::new(Recorded::new(events));
         let mut inner = self.inner.write();
@@ -212,15 +211,15 @@ impl Ring {
         inner.evict(self.limits);
     }
 
-    /// Every revision up to `revision` can be read from the state store from now on.
+    /// Records that all revisions up to `revision` are in the state store, which allows evicting them.
     pub fn flushed_to(&self, revision: i64) {
         let mut inner = self.inner.write();
         inner.flushed = inner.flushed.max(revision);
         inner.evict(self.limits);
     }
 
-    /// Gives away everything: the state is replaced by a snapshot that stands at `revision`. Call it
-    /// under the lock under which the state is replaced, and drop what it returns outside: that takes a while.
+    /// Empties the ring because a snapshot at `revision` replaces the state. Call it under the lock that replaces the state, and
+    /// drop the returned revisions outside that lock, because dropping them is slow.
     pub fn reset(&self, revision: i64) -> VecDeque<Arc<Recorded>> {
         let mut inner = self.inner.write();
         inner.bytes = 0;
@@ -230,24 +229,23 @@ impl Ring {
         std::mem::take(&mut inner.revisions)
     }
 
-    /// Counts the resets. A scan of the state that is made in steps begins anew if this changed
-    /// between two of them: the second part of it came from another state.
+    /// Returns the number of resets. An incremental scan of the state must restart if this changes between two steps, because
+    /// they read different states.
     pub fn generation(&self) -> u64 {
         self.inner.read().generation
     }
 
-    /// One revision, if it is still here.
+    /// Returns a revision, if it is still in the ring.
     pub fn get(&self, revision: i64) -> Option<Arc<Recorded>> {
         self.inner.read().get(revision).cloned()
     }
 
-    /// The oldest revision that is here, or the one that will be pushed next.
+    /// Returns the oldest revision in the ring, or the next one to be pushed if the ring is empty.
     pub fn first(&self) -> i64 {
         self.inner.read().first
     }
 
-    /// Up to `limit` revisions from `from` to `to`, both included. `None` if `from` is no longer
-    /// (or not yet) here.
+    /// Returns up to `limit` revisions in `from..=to`, or `None` if `from` was evicted or has not been pushed yet.
     pub fn read(&self, from: i64, to: i64, limit: usize) -> Option<Vec<Arc<Recorded>>> {
         let inner = self.inner.read();
         let position = inner.position(from).filter(|_| from <= inner.last())?;
