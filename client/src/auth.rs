@@ -10,7 +10,7 @@ use crate::rules::Rpc;
 use crate::{Client, Error};
 
 impl Client {
-    /// Turns authentication on: everyone then has to log in. There has to be a user `root` with the role `root`.
+    /// Enables authentication for all clients. A user `root` with the role `root` must exist.
     ///
     /// # Errors
     /// See [`Error`].
@@ -23,7 +23,7 @@ impl Client {
         )
     }
 
-    /// Turns authentication off: everyone may then do everything.
+    /// Disables authentication, which gives every client full access.
     ///
     /// # Errors
     /// See [`Error`].
@@ -36,7 +36,7 @@ impl Client {
         )
     }
 
-    /// Whether authentication is on, and the revision of users and roles.
+    /// Returns whether authentication is enabled, and the auth revision.
     ///
     /// # Errors
     /// See [`Error`].
@@ -49,7 +49,7 @@ impl Client {
         )
     }
 
-    /// Gets a token for this user. A client with credentials does this by itself.
+    /// Exchanges a user name and password for an auth token. A client with credentials does this automatically.
     ///
     /// # Errors
     /// See [`Error`].
@@ -69,7 +69,7 @@ impl Client {
         )
     }
 
-    /// Adds a user. Without a password, the user can only log in with a client certificate.
+    /// Adds a user. A user without a password can authenticate only with a client certificate.
     ///
     /// # Errors
     /// See [`Error`].
@@ -92,7 +92,7 @@ impl Client {
         )
     }
 
-    /// The roles of a user.
+    /// Returns the roles of a user.
     ///
     /// # Errors
     /// See [`Error`].
@@ -108,7 +108,7 @@ impl Client {
         )
     }
 
-    /// All users.
+    /// Lists all users.
     ///
     /// # Errors
     /// See [`Error`].
@@ -158,7 +158,7 @@ impl Client {
         )
     }
 
-    /// Gives a user a role.
+    /// Grants a role to a user.
     ///
     /// # Errors
     /// See [`Error`].
@@ -178,7 +178,7 @@ impl Client {
         )
     }
 
-    /// Takes a role away from a user.
+    /// Revokes a role from a user.
     ///
     /// # Errors
     /// See [`Error`].
@@ -214,7 +214,7 @@ impl Client {
         )
     }
 
-    /// The permissions of a role. Keys are as the server has them, with the namespace.
+    /// Returns the permissions of a role. The client's namespace is not stripped from their keys.
     ///
     /// # Errors
     /// See [`Error`].
@@ -230,7 +230,7 @@ impl Client {
         )
     }
 
-    /// All roles.
+    /// Lists all roles.
     ///
     /// # Errors
     /// See [`Error`].
@@ -259,7 +259,7 @@ impl Client {
         )
     }
 
-    /// Allows a role to read or write a range of keys. Give the keys as the server has them, with the namespace.
+    /// Grants a role read or write access to a key range. The client's namespace is not applied, so pass the full keys.
     ///
     /// # Errors
     /// See [`Error`].
@@ -279,7 +279,7 @@ impl Client {
         )
     }
 
-    /// Takes a permission away from a role. The range has to be exactly the one that was granted.
+    /// Revokes a permission from a role. The range must exactly match the one that was granted.
     ///
     /// # Errors
     /// See [`Error`].

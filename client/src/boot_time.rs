@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use crate::simulation;
 
-/// An instant on a clock that keeps running while the machine is suspended (`CLOCK_BOOTTIME`), or on the monotonic
-/// clock where there is none.
+/// An instant on a clock that keeps running while the machine is suspended (`CLOCK_BOOTTIME`). Platforms other than Linux use
+/// the monotonic clock.
 ///
-/// Leases expire on the server while this machine is suspended, but [`std::time::Instant`] stands still.
+/// Use it for lease deadlines: a lease can expire on the server during a suspend, while [`std::time::Instant`] stands still.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BootInstant(Duration);
 
 impl BootInstant {
-    /// Now.
+    /// Returns the current instant.
     pub fn now() -> Self {
         if let Some(time) = simulation::time() {
             return Self(time);
@@ -28,24 +28,24 @@ impl BootInstant {
         ))
     }
 
-    /// The time since `earlier`, or zero if that is later.
+    /// Returns the time elapsed from `earlier` to this instant, or zero if `earlier` is later.
     pub fn since(self, earlier: Self) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
 
-    /// This much later.
+    /// Returns the instant `time` after this one, saturating on overflow.
     #[must_use]
     pub fn plus(self, time: Duration) -> Self {
         Self(self.0.saturating_add(time))
     }
 
-    /// This much earlier.
+    /// Returns the instant `time` before this one, saturating at the clock's origin.
     #[must_use]
     pub fn minus(self, time: Duration) -> Self {
         Self(self.0.saturating_sub(time))
     }
 
-    /// The time left until this instant, or zero if it has passed.
+    /// Returns the time left until this instant, or zero if it has passed.
     pub fn remaining(self) -> Duration {
         self.since(Self::now())
     }

@@ -22,17 +22,17 @@ use crate::token::Token;
 use crate::watch_hub::{self, Begin, Command};
 use crate::{Delete, Error, Get, Options, Put, Tls, Txn, Watch, WatchError, Watcher, renewals};
 
-/// What clones of a client share.
+/// State shared by all clones of a client.
 pub(crate) struct Shared {
     pub(crate) core: Arc<Core>,
-    /// The task that serves watches, once there was one.
+    /// Channel to the watch task, which is spawned on first use.
     watches: Mutex<Option<mpsc::UnboundedSender<Command>>>,
     next_watch: AtomicU64,
-    /// The task that serves renewals, once there was one.
+    /// Channel to the lease renewal task, which is spawned on first use.
     renewals: Mutex<Option<mpsc::UnboundedSender<renewals::Ask>>>,
 }
 
-/// A client of a cluster. Cheap to clone; clones share their connections, streams and token.
+/// A client for a Baton or etcd cluster. Cloning is cheap, and clones share their connections, streams and auth token.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), baton_client::Error> {
@@ -46,8 +46,8 @@ pub(crate) struct Shared {
 /// # }
 /// ```
 ///
-/// You can drop the future of any request. Whatever was sent by then may still take effect: as if no answer had come, the
-/// outcome is [unknown](crate::Outcome::Unknown).
+/// You can cancel any request by dropping its future. A request that was already sent may still take effect, so its outcome is
+/// [unknown](crate::Outcome::Unknown).
 #[derive(Clone)]
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
@@ -63,19 +63,20 @@ impl std::fmt::Debug for Client {
 }
 
 impl Client {
-    /// A client of the cluster at these endpoints (`host:port`, `http://…`, `https://…`, `unix:…`, `unixs:…`), with
-    /// default options. It connects when it is first used.
+    /// Creates a client with default options. It connects on first use.
+    ///
+    /// Each endpoint has the form `host:port`, `http://…`, `https://…`, `unix:…` or `unixs:…`.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if there is no endpoint, or one is not an address.
+    /// [`Error::Invalid`] if `endpoints` is empty or contains an invalid address.
     pub fn new<E: AsRef<str>>(endpoints: impl IntoIterator<Item = E>) -> Result<Self, Error> {
         Self::with_options(endpoints, Options::default())
     }
 
-    /// The same with your own options.
+    /// Like [`new`](Self::new), with custom options.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if there is no endpoint, one is not an address, or the options contradict each other.
+    /// [`Error::Invalid`] if `endpoints` is empty or contains an invalid address, or if the options are invalid.
     pub fn with_options<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
@@ -83,8 +84,10 @@ impl Client {
         Self::build(endpoints, options, None, None)
     }
 
-    /// The same, over streams that you open yourself: through a proxy, say, or in memory. `connect` gets an endpoint as it
-    /// was given. TLS is its business, too, and the certificates of the options aren't used.
+    /// Like [`with_options`](Self::with_options), with a custom transport such as a proxy tunnel or an in-memory stream.
+    ///
+    /// `connect` receives an endpoint as you specified it and opens a stream to it. It is also responsible for TLS: the
+    /// certificates in `options` are not used.
     ///
     /// ```no_run
     /// # fn example() -> Result<(), baton_client::Error> {
@@ -98,7 +101,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The same as [`with_options`](Self::with_options).
+    /// See [`with_options`](Self::with_options).
     pub fn with_connector<E: AsRef<str>, S, F>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
@@ -112,8 +115,10 @@ impl Client {
         Self::build(endpoints, options, None, Some(connector))
     }
 
-    /// The same, with certificates that can be renewed: `tls` is called before each new connection. If it fails, or returns
-    /// something that can't be used, the previous certificates stay in use.
+    /// Like [`with_options`](Self::with_options), with support for certificate rotation.
+    ///
+    /// The client calls `tls` before each new TLS connection. If the call fails or returns an unusable configuration, the
+    /// previous certificates stay in use.
     ///
     /// ```no_run
     /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -131,7 +136,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The same as [`with_options`](Self::with_options), and the error of the first call of `tls`.
+    /// See [`with_options`](Self::with_options). Also returns [`Error::Invalid`] if the first call to `tls` fails.
     pub fn with_renewed_tls<E: AsRef<str>>(
         endpoints: impl IntoIterator<Item = E>,
         options: Options,
@@ -178,11 +183,11 @@ impl Client {
         }
     }
 
-    /// A client for this endpoint alone, with the same options, for requests to one member. It has a connection of its
-    /// own.
+    /// Returns a client pinned to one endpoint, for requests to a specific member. It has the same options and its own
+    /// connection.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if this isn't an address.
+    /// [`Error::Invalid`] if `endpoint` is not a valid address.
     pub fn at(&self, endpoint: impl AsRef<str>) -> Result<Self, Error> {
         let core = &self.shared.core;
         let core = Core {
@@ -194,13 +199,13 @@ impl Client {
         Ok(Self::of(core, self.namespace.clone()))
     }
 
-    /// A client for the same endpoints, with the same options, that sends this token instead of logging in with a
-    /// password: a JSON Web Token, or one that the server issued. It has connections of its own.
+    /// Returns a client that authenticates with `token` instead of a password. The token is a JSON Web Token or a token issued
+    /// by the server. The new client has the same endpoints and options, and its own connections.
     ///
-    /// The token isn't renewed: once it has expired, requests are refused.
+    /// The token is not refreshed. Once it expires, the server rejects requests.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it contains characters that a token can't have.
+    /// [`Error::Invalid`] if `token` contains characters that are not valid in an HTTP header.
     pub fn with_token(&self, token: impl AsRef<str>) -> Result<Self, Error> {
         let core = &self.shared.core;
         let core = Core {
@@ -212,7 +217,7 @@ impl Client {
         Ok(Self::of(core, self.namespace.clone()))
     }
 
-    /// The same client with `prefix` put before every key, after the namespace that it already has.
+    /// Returns a clone that prepends `prefix` to every key. Namespaces nest: `prefix` follows this client's own namespace.
     #[must_use]
     pub fn namespaced(&self, prefix: impl AsRef<[u8]>) -> Self {
         Self {
@@ -221,22 +226,22 @@ impl Client {
         }
     }
 
-    /// The endpoints as they were given.
+    /// Returns the endpoints as they were specified.
     pub fn endpoints(&self) -> Vec<String> {
         self.shared.core.endpoints.texts()
     }
 
-    /// The endpoint that gets the next request: the one that answered last, or the first to be tried.
+    /// Returns the preferred endpoint for the next request: the last one that responded or, if none has, the first one to try.
     pub fn endpoint_in_use(&self) -> String {
         let endpoint = self.shared.core.endpoints.preferred();
         endpoint.address.text.clone()
     }
 
-    /// Replaces the endpoints of this client and its clones. Endpoints that stay keep their connection. Streams to
-    /// those that are removed go on until their connection ends.
+    /// Replaces the endpoints of this client and its clones. Retained endpoints keep their connections. Open streams to removed
+    /// endpoints continue until their connection closes.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if there is no endpoint, or one is not an address. The old ones then stay.
+    /// [`Error::Invalid`] if `endpoints` is empty or contains an invalid address. The current endpoints are then kept.
     pub fn set_endpoints<E: AsRef<str>>(
         &self,
         endpoints: impl IntoIterator<Item = E>,
@@ -245,7 +250,7 @@ impl Client {
         core.endpoints.replace(endpoints, &core.dialer)
     }
 
-    /// How a request is sent that waits no longer than the options say.
+    /// Returns the default send policy for `rpc`: require a leader, and time out after `request_timeout`.
     pub(crate) fn sending(&self, rpc: Rpc<'_>) -> Sending {
         Sending {
             effect: rules::effect(rpc),
@@ -262,7 +267,7 @@ impl Client {
         let mut request = get.into().request;
         self.namespace.range(&mut request)?;
         let sending = Sending {
-            // What a member has can be read from it without a leader.
+            // A serializable read is served from local state and needs no leader.
             require_leader: !request.serializable,
             ..self.sending(Rpc::Range)
         };
@@ -271,11 +276,11 @@ impl Client {
         Ok(response)
     }
 
-    /// The same in parts, for a range that is too large for one answer. All parts are of the same revision. Refused by
-    /// etcd before 3.7, and if the request has a sort order or a filter by revision.
+    /// Like [`get`](Self::get), but streams the result in chunks, for ranges that are too large for one response. All chunks
+    /// are read at the same revision.
     ///
     /// # Errors
-    /// See [`Error`].
+    /// See [`Error`]. The server rejects requests with a sort order or a revision filter. etcd before 3.7 rejects this call.
     pub async fn range_stream(&self, get: impl Into<Get>) -> Result<RangeParts, Error> {
         let mut request = get.into().request;
         self.namespace.range(&mut request)?;
@@ -290,7 +295,7 @@ impl Client {
         })
     }
 
-    /// Writes a key and its value.
+    /// Sets the value of a key.
     ///
     /// # Errors
     /// See [`Error`].
@@ -319,10 +324,10 @@ impl Client {
         Ok(response)
     }
 
-    /// Runs a transaction: one of two lists of operations, at a single revision.
+    /// Executes a transaction atomically, at a single revision.
     ///
     /// # Errors
-    /// See [`Error`]. A transaction that only reads counts as a read.
+    /// See [`Error`]. A read-only transaction is retried like a read.
     pub async fn txn(&self, txn: Txn) -> Result<pb::TxnResponse, Error> {
         let mut request = txn.request;
         self.namespace.txn(&mut request)?;
@@ -332,11 +337,11 @@ impl Client {
         Ok(response)
     }
 
-    /// Removes the history before `revision`: reads and watches can't go back further. With `physical`, this returns
-    /// once the space has been given back, and has no time limit.
+    /// Discards the history before `revision`, so that reads and watches can no longer access earlier revisions. With
+    /// `physical`, the call waits until the space has been reclaimed and has no timeout.
     ///
     /// # Errors
-    /// See [`Error`]. Refused if `revision` is already compacted, or in the future.
+    /// See [`Error`]. The server rejects a `revision` that is already compacted or is in the future.
     pub async fn compact(
         &self,
         revision: i64,
@@ -350,8 +355,8 @@ impl Client {
         ask!(self, sending, KvClient.compact(request))
     }
 
-    /// Starts a watch, and returns once the server has confirmed it: every change after that is reported. To start
-    /// several watches in one round trip, join the futures. All watches of a client share one stream.
+    /// Starts a watch and returns once the server has confirmed it. Every later change is delivered. All watches of a client
+    /// share one stream, so you can start several in one round trip by joining their futures.
     ///
     /// Dropping the future cancels the watch.
     ///
@@ -384,11 +389,11 @@ impl Client {
         }
     }
 
-    /// A connection to an endpoint for the generated clients in [`pb`]. It sends the client's token, but knows nothing
-    /// of its namespace. Requests are sent once, and fail if the connection does.
+    /// Returns a connection for use with the generated gRPC clients in [`pb`]. It sends the client's auth token but does not
+    /// apply the namespace. Requests are not retried, and fail if the connection fails.
     ///
     /// # Errors
-    /// [`Error::Unavailable`] if no endpoint can be reached, or the server's refusal of the user and password.
+    /// [`Error::Unavailable`] if no endpoint is reachable, or [`Error::Refused`] if the server rejects the credentials.
     pub async fn raw(&self) -> Result<Raw, Error> {
         let core = &self.shared.core;
         let limit = core.options.request_timeout;
@@ -398,7 +403,7 @@ impl Client {
         }
     }
 
-    /// The task that serves renewals.
+    /// Returns the channel to the lease renewal task.
     pub(crate) fn renewals(&self) -> mpsc::UnboundedSender<renewals::Ask> {
         served(&self.shared.renewals, |asks| {
             tokio::spawn(renewals::serve(self.shared.core.clone(), asks));
@@ -406,7 +411,7 @@ impl Client {
     }
 }
 
-/// The way to a task, which is spawned if there is none (any more: its runtime may be gone).
+/// Returns the channel to a background task. Spawns the task on first use, and again if it has ended with its runtime.
 fn served<T>(
     sender: &Mutex<Option<mpsc::UnboundedSender<T>>>,
     spawn: impl FnOnce(mpsc::UnboundedReceiver<T>),
@@ -421,7 +426,7 @@ fn served<T>(
     new
 }
 
-/// The stream of [`Client::range_stream`]. Dropping it ends it.
+/// The response stream of [`Client::range_stream`]. Dropping it cancels the stream.
 #[derive(Debug)]
 pub struct RangeParts {
     parts: Parts<pb::RangeStreamResponse>,
@@ -429,7 +434,7 @@ pub struct RangeParts {
 }
 
 impl RangeParts {
-    /// The next keys, or `None` at the end. Only the last part has a header and a count. Cancel safe.
+    /// Returns the next chunk of keys, or `None` at the end. Only the last chunk has a header and a count. Cancel safe.
     ///
     /// # Errors
     /// See [`Parts::next`].

@@ -8,8 +8,8 @@ use crate::rules::Rpc;
 use crate::{Client, Error};
 
 impl Client {
-    /// Lists the members. With `linearizable`, the list is confirmed with the leader; without, it is what the member
-    /// that is asked knows, which takes no leader.
+    /// Lists the members. With `linearizable`, the list is confirmed with the leader. Otherwise it is the responding member's
+    /// local view, which needs no leader.
     ///
     /// # Errors
     /// See [`Error`].
@@ -22,7 +22,7 @@ impl Client {
         ask!(self, sending, ClusterClient.member_list(request))
     }
 
-    /// Adds a member that other members reach at these URLs. A learner has no vote.
+    /// Adds a member with the given peer URLs. A learner replicates the Raft log but does not vote.
     ///
     /// # Errors
     /// See [`Error`].
@@ -55,7 +55,7 @@ impl Client {
         )
     }
 
-    /// Changes the URLs at which other members reach a member.
+    /// Updates the peer URLs of a member.
     ///
     /// # Errors
     /// See [`Error`].
@@ -75,7 +75,7 @@ impl Client {
         )
     }
 
-    /// Gives a learner a vote.
+    /// Promotes a learner to a voting member.
     ///
     /// # Errors
     /// See [`Error`].
@@ -88,8 +88,8 @@ impl Client {
         )
     }
 
-    /// Makes the client URLs of all members with a vote the new endpoints, and returns them. Members that haven't
-    /// started yet have none; if no member has any, the endpoints stay as they are.
+    /// Replaces the endpoints with the client URLs of all voting members, and returns them. A member that has not started yet
+    /// has no client URLs. If no member has any, the endpoints are unchanged.
     ///
     /// # Errors
     /// See [`Error`].

@@ -7,43 +7,43 @@ use tonic::{Code, Status};
 /// Whether a failed request took effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// No. You can safely repeat it.
+    /// The request did not take effect and is safe to retry.
     NotDone,
-    /// Maybe, now or later. Repeat it only if doing it twice does no harm.
+    /// The request may have taken effect, or may still do so. Retry it only if it is idempotent.
     Unknown,
 }
 
-/// Why a request failed.
+/// The error returned by a failed request.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The server refused it. Nothing was done.
+    /// The server rejected the request. It had no effect.
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// No endpoint accepted it in time. Nothing was done.
+    /// No endpoint accepted the request before the timeout. It had no effect.
     #[error("no endpoint could be reached within {waited:?}: {last}")]
     Unavailable {
         /// How long the client tried.
         waited: Duration,
-        /// The last failure.
+        /// The most recent failure of each failing endpoint.
         last: String,
     },
-    /// It was sent, but no answer came: it may or may not have been done.
+    /// The request was sent, but no conclusive response arrived. It may or may not have taken effect.
     #[error("the outcome is unknown: {reason}")]
     Unknown {
-        /// Why no answer came.
+        /// Description of the failure.
         reason: String,
     },
-    /// The request is invalid, and was not sent.
+    /// The request is invalid and was not sent.
     #[error("{0}")]
     Invalid(String),
-    /// The server's answer can't be understood. If the request was a change, it may or may not have been done.
+    /// The server's response is malformed. A write may or may not have taken effect.
     #[error("the server's answer makes no sense: {0}")]
     Malformed(String),
 }
 
 impl Error {
-    /// Whether the request took effect.
+    /// Returns whether the request may have taken effect.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Refused(_) | Self::Unavailable { .. } | Self::Invalid(_) => Outcome::NotDone,
@@ -51,7 +51,7 @@ impl Error {
         }
     }
 
-    /// The server's refusal, if this is one.
+    /// Returns the server's rejection if this is [`Error::Refused`].
     pub fn refusal(&self) -> Option<&Refusal> {
         match self {
             Self::Refused(refusal) => Some(refusal),
@@ -60,13 +60,13 @@ impl Error {
     }
 }
 
-/// A server's refusal, in its own words.
+/// The gRPC status with which a server rejected a request.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// The gRPC code.
+    /// The gRPC status code.
     pub code: Code,
-    /// The message, by which etcd's clients tell errors apart.
+    /// The status message, which etcd clients use to distinguish errors.
     pub message: String,
 }
 
@@ -78,12 +78,12 @@ impl Refusal {
         }
     }
 
-    /// The lease doesn't exist, or no longer does.
+    /// Returns `true` if the lease does not exist, for example because it expired or was revoked.
     pub fn is_lease_not_found(&self) -> bool {
         self.message == "etcdserver: requested lease not found"
     }
 
-    /// The lease of a waiting call to the lock or election service ended before its turn came.
+    /// Returns `true` if the lease of a lock or campaign request ended while the request was waiting.
     pub fn is_session_expired(&self) -> bool {
         matches!(
             self.message.as_str(),
@@ -91,27 +91,27 @@ impl Refusal {
         )
     }
 
-    /// There is already a lease with this id.
+    /// Returns `true` if a lease with the requested ID already exists.
     pub fn is_lease_exists(&self) -> bool {
         self.message == "etcdserver: lease already exists"
     }
 
-    /// The requested revision is in the future.
+    /// Returns `true` if the requested revision is in the future.
     pub fn is_future_revision(&self) -> bool {
         self.message == "etcdserver: mvcc: required revision is a future revision"
     }
 
-    /// The store has reached its quota, and accepts only deletions and compactions.
+    /// Returns `true` if the store has exceeded its quota. The only writes that it then accepts are deletions and compactions.
     pub fn is_no_space(&self) -> bool {
         self.message == "etcdserver: mvcc: database space exceeded"
     }
 
-    /// The user isn't allowed to do this.
+    /// Returns `true` if the user lacks permission for the request.
     pub fn is_permission_denied(&self) -> bool {
         self.code == Code::PermissionDenied || self.message == "etcdserver: permission denied"
     }
 
-    /// The server doesn't know who is asking: the user, password or token is missing or wrong.
+    /// Returns `true` if authentication failed because the user name, password or token is missing or invalid.
     pub fn is_unauthenticated(&self) -> bool {
         self.code == Code::Unauthenticated
             || matches!(
@@ -122,12 +122,12 @@ impl Refusal {
             )
     }
 
-    /// The server doesn't have this call.
+    /// Returns `true` if the server does not implement the RPC.
     pub fn is_unimplemented(&self) -> bool {
         self.code == Code::Unimplemented
     }
 
-    /// The requested revision has been compacted.
+    /// Returns `true` if the requested revision has been compacted.
     pub fn is_compacted(&self) -> bool {
         self.message == "etcdserver: mvcc: required revision has been compacted"
     }

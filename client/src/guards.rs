@@ -8,8 +8,10 @@ use crate::rules::Rpc;
 use crate::{Client, Error};
 
 impl Client {
-    /// From now on, whoever changes a key that begins with `prefix` has to prove that it holds `lock`, or leads the election of
-    /// that name. Takes the place of an earlier guard of this prefix. A namespace is not added to either of them.
+    /// Adds a write guard. To change a key that starts with `prefix`, a client must then prove that it holds `lock`, or leads
+    /// the election of that name.
+    ///
+    /// Replaces any existing guard on the same prefix. The client's namespace is applied to neither `prefix` nor `lock`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -26,7 +28,7 @@ impl Client {
         ask!(self, sending, BatonClient.add_guard(request)).map(drop)
     }
 
-    /// Lets everybody write under `prefix` again.
+    /// Removes the write guard on `prefix`.
     ///
     /// # Errors
     /// See [`Error`].
@@ -38,7 +40,7 @@ impl Client {
         ask!(self, sending, BatonClient.remove_guard(request)).map(drop)
     }
 
-    /// All guards, by their prefixes.
+    /// Lists all write guards, ordered by prefix.
     ///
     /// # Errors
     /// See [`Error`].
@@ -49,7 +51,8 @@ impl Client {
         Ok(answer.guards)
     }
 
-    /// From now on, records who holds which lock or leads, and remembers the last `count`. 0 ends that, and forgets all.
+    /// Enables the hold history, which records lock holders and election leaders and retains the last `count` finished holds. A
+    /// `count` of 0 disables and clears the history.
     ///
     /// # Errors
     /// See [`Error`].
@@ -59,8 +62,9 @@ impl Client {
         ask!(self, sending, BatonClient.keep_history(request)).map(drop)
     }
 
-    /// Who held `lock`, in the order in which they got it; with an empty name, all locks and elections. At most 1000: for more,
-    /// ask again with the number of the last as `after`.
+    /// Returns the recorded holds of `lock` in acquisition order. An empty name selects all locks and elections.
+    ///
+    /// A response contains at most 1000 holds. To get the next page, pass the number of the last hold as `after`.
     ///
     /// # Errors
     /// See [`Error`].

@@ -6,7 +6,8 @@ use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request;
 
-/// The first key after all those that begin with `prefix`; `\0`, which stands for no end, if there is none.
+/// Returns the exclusive end of the range of keys that start with `prefix`. Returns `\0`, meaning unbounded, if `prefix` is
+/// empty or all `0xff` bytes.
 pub fn prefix_end(prefix: impl AsRef<[u8]>) -> Bytes {
     let prefix = prefix.as_ref();
     match prefix.iter().rposition(|byte| *byte != 0xff) {
@@ -23,7 +24,7 @@ fn bytes(data: impl AsRef<[u8]>) -> Bytes {
     Bytes::copy_from_slice(data.as_ref())
 }
 
-/// etcd's wire has no empty key: the least one is `\0`.
+/// Returns the start of a prefix range. etcd does not allow an empty key, so the smallest key is `\0`.
 fn prefix_start(prefix: &[u8]) -> Bytes {
     if prefix.is_empty() {
         Bytes::from_static(b"\0")
@@ -62,28 +63,28 @@ macro_rules! from_keys {
     };
 }
 
-/// A read of a key or a range of keys. Linearizable, unless it is made [`serializable`](Self::serializable).
+/// A request to read a key or a range of keys. Reads are linearizable unless you call [`serializable`](Self::serializable).
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Get {
-    /// The message that is sent.
+    /// The underlying protobuf message.
     pub request: pb::RangeRequest,
 }
 
 from_keys!(Get);
 
 impl Get {
-    /// One key.
+    /// Reads a single key.
     pub fn key(key: impl AsRef<[u8]>) -> Self {
         Self::range(key, "")
     }
 
-    /// All keys that begin with `prefix`.
+    /// Reads all keys that start with `prefix`.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         let prefix = prefix.as_ref();
         Self::range(prefix_start(prefix), prefix_end(prefix))
     }
 
-    /// The keys from `start` up to, but not including, `end`. `\0` stands for no end.
+    /// Reads the keys from `start` (inclusive) to `end` (exclusive). An `end` of `\0` means unbounded.
     pub fn range(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
         Self {
             request: pb::RangeRequest {
@@ -94,21 +95,21 @@ impl Get {
         }
     }
 
-    /// At most this many keys; 0 means all.
+    /// Returns at most `limit` keys. 0 means no limit.
     #[must_use]
     pub fn limit(mut self, limit: i64) -> Self {
         self.request.limit = limit;
         self
     }
 
-    /// As they were at this revision; 0 means now.
+    /// Reads the keys as of `revision`. 0 means the current revision.
     #[must_use]
     pub fn revision(mut self, revision: i64) -> Self {
         self.request.revision = revision;
         self
     }
 
-    /// In this order.
+    /// Sorts the results by `target`.
     #[must_use]
     pub fn sort(mut self, target: SortTarget, order: SortOrder) -> Self {
         self.request.sort_target = target.into();
@@ -116,40 +117,40 @@ impl Get {
         self
     }
 
-    /// Only the key that was created first.
+    /// Returns only the key with the lowest create revision.
     #[must_use]
     pub fn first_created(self) -> Self {
         self.sort(SortTarget::Create, SortOrder::Ascend).limit(1)
     }
 
-    /// Only the key that was created last.
+    /// Returns only the key with the highest create revision.
     #[must_use]
     pub fn last_created(self) -> Self {
         self.sort(SortTarget::Create, SortOrder::Descend).limit(1)
     }
 
-    /// Only keys created at this revision or before.
+    /// Returns only keys created at or before `revision`.
     #[must_use]
     pub fn max_create_revision(mut self, revision: i64) -> Self {
         self.request.max_create_revision = revision;
         self
     }
 
-    /// Reads from the member that is asked, which may be behind the others.
+    /// Reads from the local state of the member that receives the request. This needs no quorum, but the result may be stale.
     #[must_use]
     pub fn serializable(mut self) -> Self {
         self.request.serializable = true;
         self
     }
 
-    /// Without values. From 3.7 on, etcd leaves out the leases, too.
+    /// Omits the values. etcd 3.7 and later also omit the lease IDs.
     #[must_use]
     pub fn keys_only(mut self) -> Self {
         self.request.keys_only = true;
         self
     }
 
-    /// Only the number of keys.
+    /// Returns only the number of keys.
     #[must_use]
     pub fn count_only(mut self) -> Self {
         self.request.count_only = true;
@@ -157,10 +158,10 @@ impl Get {
     }
 }
 
-/// A write of one key.
+/// A request to write one key.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Put {
-    /// The message that is sent.
+    /// The underlying protobuf message.
     pub request: pb::PutRequest,
 }
 
@@ -171,7 +172,7 @@ impl<K: AsRef<[u8]>, V: AsRef<[u8]>> From<(K, V)> for Put {
 }
 
 impl Put {
-    /// Writes this value to this key.
+    /// Sets `key` to `value`.
     pub fn new(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
         Self {
             request: pb::PutRequest {
@@ -182,7 +183,7 @@ impl Put {
         }
     }
 
-    /// Binds the key to this lease, which deletes it when it ends; 0 means none.
+    /// Attaches the key to a lease. The key is deleted when the lease expires or is revoked. 0 means no lease.
     #[must_use]
     pub fn lease(mut self, id: i64) -> Self {
         self.request.lease = id;
@@ -197,28 +198,28 @@ impl Put {
     }
 }
 
-/// A deletion of a key or a range of keys.
+/// A request to delete a key or a range of keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Delete {
-    /// The message that is sent.
+    /// The underlying protobuf message.
     pub request: pb::DeleteRangeRequest,
 }
 
 from_keys!(Delete);
 
 impl Delete {
-    /// One key.
+    /// Deletes a single key.
     pub fn key(key: impl AsRef<[u8]>) -> Self {
         Self::range(key, "")
     }
 
-    /// All keys that begin with `prefix`.
+    /// Deletes all keys that start with `prefix`.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         let prefix = prefix.as_ref();
         Self::range(prefix_start(prefix), prefix_end(prefix))
     }
 
-    /// The keys from `start` up to, but not including, `end`. `\0` stands for no end.
+    /// Deletes the keys from `start` (inclusive) to `end` (exclusive). An `end` of `\0` means unbounded.
     pub fn range(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
         Self {
             request: pb::DeleteRangeRequest {
@@ -237,11 +238,11 @@ impl Delete {
     }
 }
 
-/// A condition of a transaction. With [`over`](Self::over) it has to hold for every key in a range; an empty range counts as
+/// A transaction condition. With [`over`](Self::over), it must hold for every key in a range, and an empty range is treated as
 /// one missing key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Compare {
-    /// The message that is sent.
+    /// The underlying protobuf message.
     pub compare: pb::Compare,
 }
 
@@ -263,47 +264,47 @@ impl Compare {
         }
     }
 
-    /// Compares the revision at which `key` was created; 0 if it doesn't exist.
+    /// Compares the revision at which `key` was created. A missing key has create revision 0.
     pub fn create_revision(key: impl AsRef<[u8]>, result: CompareResult, revision: i64) -> Self {
         let union = TargetUnion::CreateRevision(revision);
         Self::new(key, result, CompareTarget::Create, union)
     }
 
-    /// Compares the revision at which `key` was last changed; 0 if it doesn't exist.
+    /// Compares the revision at which `key` was last modified. A missing key has mod revision 0.
     pub fn mod_revision(key: impl AsRef<[u8]>, result: CompareResult, revision: i64) -> Self {
         let union = TargetUnion::ModRevision(revision);
         Self::new(key, result, CompareTarget::Mod, union)
     }
 
-    /// Compares how often `key` was written since it was created; 0 if it doesn't exist.
+    /// Compares the version of `key`: the number of writes to it since its creation. A missing key has version 0.
     pub fn version(key: impl AsRef<[u8]>, result: CompareResult, version: i64) -> Self {
         let union = TargetUnion::Version(version);
         Self::new(key, result, CompareTarget::Version, union)
     }
 
-    /// Compares the value of `key`. False if it doesn't exist.
+    /// Compares the value of `key`. The comparison is false if the key does not exist.
     pub fn value(key: impl AsRef<[u8]>, result: CompareResult, value: impl AsRef<[u8]>) -> Self {
         let union = TargetUnion::Value(bytes(value));
         Self::new(key, result, CompareTarget::Value, union)
     }
 
-    /// Compares the lease of `key`; 0 if it has none or doesn't exist.
+    /// Compares the lease ID of `key`, which is 0 if the key has no lease or does not exist.
     pub fn lease(key: impl AsRef<[u8]>, result: CompareResult, id: i64) -> Self {
         let union = TargetUnion::Lease(id);
         Self::new(key, result, CompareTarget::Lease, union)
     }
 
-    /// `key` doesn't exist.
+    /// Succeeds if `key` does not exist.
     pub fn absent(key: impl AsRef<[u8]>) -> Self {
         Self::create_revision(key, CompareResult::Equal, 0)
     }
 
-    /// `key` exists, and was created at this revision.
+    /// Succeeds if `key` exists and was created at `revision`.
     pub fn created_at(key: impl AsRef<[u8]>, revision: i64) -> Self {
         Self::create_revision(key, CompareResult::Equal, revision)
     }
 
-    /// The same for every key from the given one up to, but not including, `end`.
+    /// Applies the comparison to every key from its own key (inclusive) to `end` (exclusive).
     #[must_use]
     pub fn over(mut self, end: impl AsRef<[u8]>) -> Self {
         self.compare.range_end = bytes(end);
@@ -314,7 +315,7 @@ impl Compare {
 /// One operation of a transaction.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Op {
-    /// The message that is sent.
+    /// The underlying protobuf message.
     pub op: pb::RequestOp,
 }
 
@@ -352,7 +353,8 @@ impl From<Txn> for Op {
     }
 }
 
-/// A transaction: does one list of operations if all conditions hold, and otherwise the other, at a single revision.
+/// An atomic if/then/else transaction. It executes one list of operations if all conditions hold and another list otherwise, at
+/// a single revision.
 ///
 /// ```
 /// use baton_client::{Compare, Get, Put, Txn};
@@ -364,31 +366,31 @@ impl From<Txn> for Op {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Txn {
-    /// The message that is sent.
+    /// The underlying protobuf message.
     pub request: pb::TxnRequest,
 }
 
 impl Txn {
-    /// An empty transaction.
+    /// Creates an empty transaction.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Adds a condition. All of them have to hold.
+    /// Adds a condition. The transaction succeeds only if all conditions hold.
     #[must_use]
     pub fn when(mut self, compare: Compare) -> Self {
         self.request.compare.push(compare.compare);
         self
     }
 
-    /// Adds an operation for when all conditions hold.
+    /// Adds an operation to execute if all conditions hold.
     #[must_use]
     pub fn then(mut self, op: impl Into<Op>) -> Self {
         self.request.success.push(op.into().op);
         self
     }
 
-    /// Adds an operation for when any of them doesn't.
+    /// Adds an operation to execute if any condition fails.
     #[must_use]
     pub fn or_else(mut self, op: impl Into<Op>) -> Self {
         self.request.failure.push(op.into().op);

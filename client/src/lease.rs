@@ -14,17 +14,19 @@ use crate::{BootInstant, Client, Error};
 /// A successful renewal of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Renewal {
-    /// When the request was *sent*. The server starts counting later, so whoever counts from here is done before the
-    /// server is.
+    /// The time at which the request was *sent*. The server restarts the TTL later than this, so a deadline computed from
+    /// `sent` passes before the lease expires on the server.
     pub sent: BootInstant,
-    /// The time to live from then on.
+    /// The time to live, counted from `sent`.
     pub ttl: Duration,
 }
 
 impl Client {
-    /// Grants a lease. The server rounds `ttl` up to whole seconds and to its minimum; the answer has the time that was
-    /// granted. With `id` 0 the server chooses the id, and the request is repeated if its outcome is unknown: a lease
-    /// that nobody heard of expires by itself.
+    /// Grants a lease. `ttl` is rounded up to whole seconds and to the server's minimum, and the response contains the granted
+    /// TTL.
+    ///
+    /// If `id` is 0, the server chooses the lease ID. The request is then retried even if its outcome is unknown, because an
+    /// orphaned lease expires on its own.
     ///
     /// # Errors
     /// See [`Error`].
@@ -38,7 +40,7 @@ impl Client {
         ask!(self, sending, LeaseClient.lease_grant(request))
     }
 
-    /// Ends a lease, and deletes its keys at a single revision.
+    /// Revokes a lease and deletes its keys at a single revision.
     ///
     /// # Errors
     /// See [`Error`].
@@ -51,21 +53,22 @@ impl Client {
         )
     }
 
-    /// Renews a lease once. Returns `None` if it no longer exists. The renewals of all leases share one stream, which
-    /// moves to another endpoint if it breaks or falls silent. Renewals that weren't answered are sent again there, for
-    /// as long as the options allow a request to take.
+    /// Renews a lease once. Returns `None` if the lease no longer exists.
+    ///
+    /// All renewals share one keep-alive stream. If the stream breaks or times out, the client fails over and resends the
+    /// pending renewals, until [`Options::request_timeout`](crate::Options::request_timeout) elapses.
     ///
     /// If you drop the future, the lease may or may not be renewed.
     ///
     /// # Errors
-    /// See [`Error`]. A renewal can always be repeated.
+    /// See [`Error`]. A renewal is always safe to retry.
     pub async fn renew(&self, id: i64) -> Result<Option<Renewal>, Error> {
         let (answer, answered) = oneshot::channel();
         let _ = self.renewals().send(Ask { id, answer });
         let limit = self.shared.core.options.request_timeout;
         match tokio::time::timeout(limit, answered).await {
             Ok(Ok(answer)) => answer,
-            // Only if the runtime is shutting down.
+            // Happens only while the runtime is shutting down.
             Ok(Err(_)) => Err(Error::Unknown {
                 reason: "the task that serves renewals ended".to_owned(),
             }),
@@ -73,7 +76,8 @@ impl Client {
         }
     }
 
-    /// How much time a lease has left, and with `keys`, its keys. For a lease that doesn't exist, the time is -1.
+    /// Returns the remaining TTL of a lease and, if `keys` is set, its attached keys. The TTL is -1 if the lease does not
+    /// exist.
     ///
     /// # Errors
     /// See [`Error`].
@@ -89,7 +93,7 @@ impl Client {
         Ok(response)
     }
 
-    /// All leases.
+    /// Lists all leases.
     ///
     /// # Errors
     /// See [`Error`].

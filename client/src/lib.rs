@@ -1,8 +1,8 @@
 #![doc = include_str!("../README.md")]
 //!
 //! # Requests
-//! A [`Client`] is cheap to clone and share. Requests are plain values ([`Get`], [`Put`], [`Delete`], [`Txn`],
-//! [`Watch`]); answers are the messages of the API ([`pb`]).
+//! A [`Client`] is cheap to clone and share. Requests are plain values ([`Get`], [`Put`], [`Delete`], [`Txn`], [`Watch`]), and
+//! responses are the API's protobuf messages ([`pb`]).
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -29,31 +29,32 @@
 //! ```
 //!
 //! # Endpoints
-//! A client has one connection to each endpoint that it uses. It begins with a random one, and stays with it for as long
-//! as that answers. It moves on to the next if an endpoint can't be reached, leaves a read unanswered for
-//! [`Options::attempt_timeout`], or says that it knows no leader. An endpoint that failed is left alone for a while: 25 ms
-//! at first, and up to 1 s if it keeps failing, so that a dead one isn't tried first each time. Requests ask members that
-//! know no leader to refuse them at once instead of waiting for one, except serializable reads and requests about a single
-//! member.
+//! A client keeps one connection to each endpoint that it uses. It starts with a random endpoint and stays there as long as
+//! that endpoint responds. It fails over to the next one if the endpoint is unreachable, does not respond to a read within
+//! [`Options::attempt_timeout`], or reports that it has no leader. A failed endpoint is skipped for a backoff period that grows
+//! from 25 ms to 1 s (with jitter), so a dead endpoint is not tried first every time.
 //!
-//! With the feature `srv`, `Domain` finds the endpoints in DNS.
+//! Requests require a leader: a member that has none rejects them immediately instead of waiting for an election. Serializable
+//! reads and requests about a single member are exempt.
 //!
-//! # What is repeated
-//! Within its [`Options::request_timeout`], a request is repeated only if that can do no harm:
+//! With the `srv` feature, `Domain` discovers endpoints through DNS SRV records.
 //!
-//! * *Reads and renewals* are repeated after every failure except a refusal. A transaction that only reads counts as a
-//!   read.
-//! * *Changes* are repeated only if they were certainly not made: no connection could be established; the connection was
-//!   closed before the request was sent; the server closed it and said that it had not processed the request (GOAWAY,
-//!   REFUSED_STREAM); or the server gave an answer that it only gives before it proposes anything (`too many requests`,
-//!   `no leader`, `rpc not supported for learner`, a token that it doesn't accept). If a change was sent and there is no
-//!   answer, or none that settles it, you get [`Error::Unknown`].
-//! * *Lock and campaign* are repeated like reads: their key is named after the lease, so a second request finds the
-//!   first one's key.
+//! # Retries
+//! The client retries a request within [`Options::request_timeout`], but only when a retry is safe:
 //!
-//! [`Error::outcome`] says whether a failed change was certainly not made, or may have been. The client repeats nothing
-//! else. A request may also take effect *after* you have given up on its answer. To be sure, read, and write again under a
-//! [`Compare`] that can hold only once.
+//! * *Reads and lease renewals* are retried after any failure except a rejection by the server. A read-only transaction counts
+//!   as a read.
+//! * *Writes* are retried only if they definitely did not take effect: no connection could be established; the connection
+//!   closed before the request was sent; the server reported that it did not process the request (GOAWAY, REFUSED_STREAM); or
+//!   the server returned an error that it only returns before proposing to Raft (`too many requests`, `no leader`,
+//!   `rpc not supported for learner`, an invalid auth token). If a write was sent and the response is missing or inconclusive,
+//!   the call returns [`Error::Unknown`].
+//! * *Lock and campaign requests* are idempotent and are retried like reads. Their key is named after the lease, so a retry
+//!   finds the key that the first attempt created.
+//!
+//! The client retries nothing else. [`Error::outcome`] tells you whether a failed write definitely did not take effect, or may
+//! have. A request can also take effect *after* you have stopped waiting for its response. To resolve an unknown outcome, read
+//! the key, then write again under a [`Compare`] that can succeed only once.
 //!
 //! # Leases
 //! ```no_run
@@ -71,11 +72,11 @@
 //! # Ok(())
 //! # }
 //! ```
-//! `baton-recipes` has sessions that do this, and locks, elections and queues on top.
+//! `baton-recipes` provides sessions that renew their lease automatically, and builds locks, elections and queues on them.
 //!
 //! # Namespaces
-//! [`Client::namespaced`] returns a client that works only on keys with a certain prefix. It adds the prefix to requests
-//! and removes it from answers.
+//! [`Client::namespaced`] returns a client that is confined to a key prefix. It adds the prefix to the keys in requests and
+//! strips it from responses.
 //!
 //! # Runtime
 //! The client needs a tokio runtime with time and IO enabled.

@@ -27,20 +27,20 @@ fn needs_lease(lease: i64) -> Result<(), Error> {
 }
 
 impl Client {
-    /// Waits until `lease` holds the lock `name`. Keep renewing the lease meanwhile. The answer has the key of the
-    /// lock; the revision at which that was created is the fencing token.
+    /// Acquires the lock `name` for `lease`, waiting until it is available. Keep renewing the lease while you wait. The
+    /// response contains the lock key, whose create revision is the fencing token.
     ///
-    /// The lock belongs to the lease: if you ask again with the same lease, you get it at once. So if the endpoint is
-    /// lost during the wait, the client asks another one, and keeps its place. `limit` is the longest time to wait;
-    /// `None` means as long as any endpoint can be reached.
+    /// The lease owns the lock, so a second call with the holder's lease succeeds immediately. If the endpoint fails during the
+    /// wait, the client fails over and keeps its position in the wait queue. `limit` is the maximum time to wait. With `None`,
+    /// the call waits as long as any endpoint is reachable.
     ///
-    /// If you drop the future, the server removes the place in line as soon as it notices. To be sure, revoke the
-    /// lease.
+    /// If you drop the future, the server removes the waiter as soon as it notices the cancellation. Revoke the lease to be
+    /// certain that the waiter is gone.
     ///
     /// # Errors
-    /// See [`Error`]. After [`Error::Unknown`], which is also what the end of the limit gives, the lease may have the
-    /// lock or get it later: ask again, [`unlock`](Self::unlock) the key `name/` followed by the lease in hexadecimal,
-    /// or revoke the lease.
+    /// See [`Error`]. An elapsed `limit` also returns [`Error::Unknown`]. After that error, the lease may hold the lock or
+    /// acquire it later. Either call `lock` again, [`unlock`](Self::unlock) the key (`name/` followed by the lease ID in
+    /// hexadecimal), or revoke the lease.
     pub async fn lock(
         &self,
         name: impl AsRef<[u8]>,
@@ -61,7 +61,7 @@ impl Client {
         Ok(response)
     }
 
-    /// Releases a lock: the server deletes this key, whoever it belongs to by then.
+    /// Releases a lock by deleting `key`. The server does not check who owns the key at that time.
     ///
     /// # Errors
     /// See [`Error`].
@@ -75,8 +75,8 @@ impl Client {
         ask!(self, self.sending(Rpc::Unlock), LockClient.unlock(request))
     }
 
-    /// Waits until `lease` leads the election `name`. Keep renewing the lease meanwhile. Repeated and limited like
-    /// [`lock`](Self::lock).
+    /// Campaigns in the election `name` and waits until `lease` is the leader. Keep renewing the lease while you wait. Retries
+    /// and `limit` work as for [`lock`](Self::lock).
     ///
     /// # Errors
     /// See [`lock`](Self::lock).
@@ -111,10 +111,10 @@ impl Client {
         leader
     }
 
-    /// Changes the value that a leader proclaims.
+    /// Updates the value that the leader publishes, without a new election.
     ///
     /// # Errors
-    /// See [`Error`]. Refused with `election: not leader` if it no longer leads.
+    /// See [`Error`]. The server returns `election: not leader` if `leader` has lost leadership.
     pub async fn proclaim(
         &self,
         leader: LeaderKey,
@@ -134,7 +134,7 @@ impl Client {
     /// Returns the leader of an election.
     ///
     /// # Errors
-    /// See [`Error`]. Refused with `election: no leader` if there is none.
+    /// See [`Error`]. The server returns `election: no leader` if the election has no leader.
     pub async fn leader(&self, name: impl AsRef<[u8]>) -> Result<LeaderResponse, Error> {
         let request = LeaderRequest {
             name: self.namespace.with(name.as_ref()),
@@ -154,7 +154,7 @@ impl Client {
         }
     }
 
-    /// Resigns as the leader, or stops being a candidate.
+    /// Gives up leadership, or withdraws a candidate.
     ///
     /// # Errors
     /// See [`Error`].
@@ -169,7 +169,7 @@ impl Client {
         )
     }
 
-    /// Follows who leads and what they proclaim. Sends nothing before the first call of [`Observer::next`].
+    /// Observes an election's leader and its value. No request is sent until the first call to [`Observer::next`].
     pub fn observe(&self, name: impl AsRef<[u8]>) -> Observer {
         Observer {
             client: self.clone(),
@@ -182,22 +182,22 @@ impl Client {
     }
 }
 
-/// Follows an election. After a failure it continues at another endpoint, with whoever leads by then.
+/// A stream of an election's leaders and their values. After a failure, it fails over and resumes with the current leader.
 #[derive(Debug)]
 pub struct Observer {
     client: Client,
     request: LeaderRequest,
     stream: Option<(Streaming<LeaderResponse>, String)>,
-    /// Key and revision told last.
+    /// Key and mod revision last returned, used to skip a duplicate after reconnecting.
     told: Option<(Bytes, i64)>,
 }
 
 impl Observer {
-    /// Waits for the next leader, or the next value of the same one. Values that were replaced while the connection was
+    /// Waits for a new leader, or for a new value from the current leader. Values that were replaced while the connection was
     /// down are skipped. Cancel safe.
     ///
     /// # Errors
-    /// See [`Error`]. You can call this again: it then starts anew.
+    /// See [`Error`]. Calling `next` again after an error opens a new stream.
     pub async fn next(&mut self) -> Result<LeaderResponse, Error> {
         loop {
             let stream = match &mut self.stream {
@@ -205,7 +205,7 @@ impl Observer {
                 None => {
                     let core = &self.client.shared.core;
                     let sending = Sending {
-                        // Some servers open the stream with the first leader.
+                        // Some servers send no response headers until there is a leader.
                         limit: None,
                         ..self.client.sending(Rpc::Observe)
                     };

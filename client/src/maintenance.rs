@@ -12,7 +12,7 @@ use crate::rules::Rpc;
 use crate::{Client, Error};
 
 impl Client {
-    /// About one member, with or without a leader.
+    /// Send policy for a request about one member, which needs no leader.
     fn sending_to_member(&self, rpc: Rpc<'_>) -> Sending {
         Sending {
             require_leader: false,
@@ -20,7 +20,7 @@ impl Client {
         }
     }
 
-    /// The same, and it may take as long as the store is large.
+    /// Like `sending_to_member`, without a timeout, for requests whose duration grows with the store.
     fn sending_long(&self, rpc: Rpc<'_>) -> Sending {
         Sending {
             limit: None,
@@ -28,7 +28,7 @@ impl Client {
         }
     }
 
-    /// The member's version, size, leader and problems.
+    /// Returns the member's version, store size, leader and errors.
     ///
     /// # Errors
     /// See [`Error`].
@@ -63,8 +63,8 @@ impl Client {
         )
     }
 
-    /// Returns the space of deleted data to the file system. The member may not serve meanwhile. There is no time limit
-    /// once the member has accepted the request.
+    /// Returns the store's unused space to the file system. The member may be unavailable in the meantime. The call has no
+    /// timeout once the member has accepted it.
     ///
     /// # Errors
     /// See [`Error`].
@@ -77,7 +77,7 @@ impl Client {
         )
     }
 
-    /// A hash of the member's whole store. There is no time limit once the member has accepted the request.
+    /// Returns a hash of the member's entire store. The call has no timeout once the member has accepted it.
     ///
     /// # Errors
     /// See [`Error`].
@@ -86,8 +86,8 @@ impl Client {
         ask!(self, sending, MaintenanceClient.hash(pb::HashRequest {}))
     }
 
-    /// A hash of the member's keys up to `revision` (0: all), which is the same on every member. There is no time limit
-    /// once the member has accepted the request.
+    /// Returns a hash of the MVCC store up to `revision` (0 for the current revision), which should match on every member. The
+    /// call has no timeout once the member has accepted it.
     ///
     /// # Errors
     /// See [`Error`].
@@ -100,7 +100,7 @@ impl Client {
         )
     }
 
-    /// A backup of the member's store, in pieces.
+    /// Streams a backup of the member's store.
     ///
     /// # Errors
     /// See [`Error`].
@@ -114,7 +114,7 @@ impl Client {
         Ok(Parts::new(stream?))
     }
 
-    /// Transfers leadership to the member with this id. Only the leader accepts this.
+    /// Transfers Raft leadership to the member `target_id`. The request must be sent to the current leader.
     ///
     /// # Errors
     /// See [`Error`].

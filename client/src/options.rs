@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{Error, Tls};
 
-/// A user name and its password.
+/// A user name and password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Credentials {
     /// The user's name.
@@ -21,31 +21,33 @@ impl std::fmt::Debug for Credentials {
     }
 }
 
-/// How a client connects and how long it waits. Every field has a default.
+/// Connection settings and timeouts. Every field has a default.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Time limit for connecting to one endpoint, including its first message. Default: 2 s.
+    /// Timeout for connecting to one endpoint, up to the server's first HTTP/2 frame. Default: 2 s.
     pub connect_timeout: Duration,
-    /// Time limit for a request, including all attempts. Default: 7 s, which is more than a server needs to elect a
-    /// leader or to report that it couldn't. Requests that wait by nature (lock, campaign), or that take longer the
-    /// larger the store is, have no limit while an endpoint is working on them; they fail only if no endpoint can be
-    /// reached for this long. A watch has to start within this time, and after that waits for endpoints for ever.
+    /// Timeout for a request, including all retries. Default: 7 s, which is longer than a server needs to elect a leader or to
+    /// report that it has none.
+    ///
+    /// Blocking requests (lock, campaign) and requests whose duration grows with the store do not time out while an endpoint is
+    /// processing them. They fail only if no endpoint is reachable for this long. A watch must start within this timeout, and
+    /// from then on reconnects indefinitely.
     pub request_timeout: Duration,
-    /// How long an endpoint may take to answer a request that can safely be repeated. After that, a read is also sent
-    /// to another endpoint, if there is one (each further one gets twice as long), and the streams for renewals and
-    /// watches are opened again, elsewhere or on a new connection. Default: 2 s.
+    /// Timeout for one attempt of a request that is safe to retry. When it elapses, a read is retried at another endpoint, if
+    /// there is one, and the timeout doubles with each attempt. The lease renewal and watch streams are reopened at another
+    /// endpoint or on a new connection. Default: 2 s.
     pub attempt_timeout: Duration,
-    /// Silence after which the client pings the server. Default: 10 s. Servers refuse less than 5 s.
+    /// Idle time after which the client sends an HTTP/2 keep-alive ping. Default: 10 s. Servers reject intervals below 5 s.
     pub keep_alive: Duration,
-    /// Time the server has to answer a ping. Default: 3 s.
+    /// Timeout for the reply to a keep-alive ping. Default: 3 s.
     pub keep_alive_timeout: Duration,
-    /// Size in bytes of the notifications that a watcher stores for its reader before it pauses. Default: 1 MiB.
+    /// Bytes of unread notifications that each watcher buffers before its watch is paused. Default: 1 MiB.
     pub watch_buffer: usize,
-    /// Prefix that is added to every key, and removed from every answer. Default: empty.
+    /// Prefix that is added to every key in requests and stripped from responses. Default: empty.
     pub namespace: Vec<u8>,
-    /// Certificates for encrypted connections. Default: the authorities that the operating system trusts.
+    /// TLS configuration. Default: trust the operating system's CAs.
     pub tls: Tls,
-    /// The user to log in as. Default: none.
+    /// Credentials to authenticate with. Default: none.
     pub credentials: Option<Credentials>,
 }
 
@@ -66,7 +68,7 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Refuses what can never work.
+    /// Rejects zero durations and an empty user name.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let times = [
             ("connect_timeout", self.connect_timeout),

@@ -7,7 +7,7 @@ use tonic::Streaming;
 use crate::rules::{self, Fate};
 use crate::{Error, Refusal};
 
-/// An answer that comes in parts. Dropping it ends the stream.
+/// A response that the server streams in chunks. Dropping it cancels the stream.
 #[derive(Debug)]
 pub struct Parts<T> {
     stream: Streaming<T>,
@@ -18,10 +18,10 @@ impl<T> Parts<T> {
         Self { stream }
     }
 
-    /// The next part, or `None` at the end. Cancel safe.
+    /// Returns the next chunk, or `None` at the end. Cancel safe.
     ///
     /// # Errors
-    /// See [`Error`]. The parts so far are then incomplete: ask again from the beginning.
+    /// See [`Error`]. After an error the response is incomplete and cannot be resumed, so send the request again.
     pub async fn next(&mut self) -> Result<Option<T>, Error> {
         self.stream
             .message()

@@ -10,7 +10,7 @@ use domain::rdata::Srv;
 use domain::resolv::StubResolver;
 use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
 
-/// A domain with SRV records for a cluster, in the form that etcd's `--discovery-srv` uses.
+/// A DNS domain whose SRV records list a cluster's members, in the format of etcd's `--discovery-srv`.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -23,16 +23,16 @@ use domain::resolv::stub::conf::{ResolvConf, ServerConf, Transport};
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Domain {
-    /// The name of the domain.
+    /// The domain name.
     pub name: String,
-    /// Distinguishes the records of one cluster from those of others in the domain. Empty if there is only one.
+    /// Suffix of the SRV service name that distinguishes clusters in the same domain. Empty if there is only one cluster.
     pub cluster: String,
-    /// The DNS server to ask, instead of those in `/etc/resolv.conf`.
+    /// The DNS server to query instead of those in `/etc/resolv.conf`.
     pub nameserver: Option<SocketAddr>,
 }
 
 impl Domain {
-    /// The domain `name`, with a single cluster.
+    /// Creates a `Domain` with no cluster suffix that uses the system's DNS servers.
     pub fn new(name: impl Into<String>) -> Self {
         Self {
             name: name.into(),
@@ -41,11 +41,11 @@ impl Domain {
         }
     }
 
-    /// The URLs of a service: `etcd-client` for those that clients connect to, `etcd-server` for those of members.
-    /// Records of `_SERVICE-ssl._tcp` become https URLs, those of `_SERVICE._tcp` http URLs.
+    /// Looks up the URLs of `service`: `etcd-client` for client URLs, or `etcd-server` for peer URLs. `_SERVICE-ssl._tcp`
+    /// records yield https URLs, and `_SERVICE._tcp` records yield http URLs.
     ///
     /// # Errors
-    /// There are no records, or DNS doesn't answer.
+    /// Fails if neither lookup yields a URL, because there are no records or the DNS queries failed.
     pub async fn urls(&self, service: &str) -> io::Result<Vec<String>> {
         let of = |kind: &str| {
             let cluster = match self.cluster.as_str() {
@@ -100,7 +100,7 @@ async fn look_up(resolver: &StubResolver, name: &str, scheme: &str) -> io::Resul
     for record in records.limit_to::<Srv<_>>() {
         let record = record.map_err(io::Error::other)?;
         let target = record.data().target();
-        // That stands for "none here".
+        // A target of "." means that the service is not available (RFC 2782).
         if !target.is_root() {
             let host = target.to_vec().to_string();
             let host = host.trim_end_matches('.');

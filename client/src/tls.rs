@@ -14,12 +14,12 @@ use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 
 use crate::Error;
 
-/// A certificate and its private key, both in PEM.
+/// A client certificate and its private key, both PEM-encoded.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Identity {
-    /// The certificate, followed by the intermediate ones.
+    /// The certificate chain: the client's certificate, followed by any intermediates.
     pub certificates: Vec<u8>,
-    /// Its private key.
+    /// The certificate's private key.
     pub key: Vec<u8>,
 }
 
@@ -29,7 +29,7 @@ impl std::fmt::Debug for Identity {
     }
 }
 
-/// Certificates for connections to endpoints that begin with `https://` or `unixs:`. Connections to others are never encrypted.
+/// TLS configuration for `https://` and `unixs:` endpoints. Connections to other endpoints are never encrypted.
 ///
 /// ```no_run
 /// # fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -50,21 +50,21 @@ impl std::fmt::Debug for Identity {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tls {
-    /// Certificates of the trusted authorities, in PEM. Empty means those that the operating system trusts.
+    /// PEM-encoded certificates of the trusted CAs. If empty, the operating system's trust store is used.
     pub ca: Vec<u8>,
-    /// The client's certificate, for servers that ask for one.
+    /// The client certificate, for servers that require mutual TLS.
     pub identity: Option<Identity>,
-    /// The name that the server's certificate has to have, if that isn't the endpoint's host.
+    /// The name to verify the server's certificate against. Defaults to the endpoint's host.
     pub server_name: Option<String>,
-    /// Accept any certificate. The connection is then encrypted, but to whoever answers: fine for a test, no protection
-    /// against an attacker.
+    /// Skips verification of the server's certificate. The connection is encrypted but open to man-in-the-middle attacks, so
+    /// use this only for testing.
     pub insecure_skip_verify: bool,
 }
 
-/// Gives the [`Tls`] for a new connection.
+/// Callback that supplies the [`Tls`] configuration for each new connection.
 pub(crate) type Source = Box<dyn Fn() -> io::Result<Tls> + Send + Sync>;
 
-/// [`Tls`] made ready for connections, when the first one needs it.
+/// Builds and caches the rustls connector for a [`Tls`] configuration.
 pub(crate) struct Ready {
     first: Tls,
     source: Option<Source>,
@@ -86,9 +86,9 @@ impl Connector {
 
 impl Ready {
     /// # Errors
-    /// [`Error::Invalid`] if certificates or keys cannot be read.
+    /// [`Error::Invalid`] if a certificate or key cannot be parsed.
     pub(crate) fn new(first: Tls, source: Option<Source>) -> Result<Self, Error> {
-        // The authorities of the operating system are only read when they are needed.
+        // The default configuration loads the system trust store, so defer it until a connection needs TLS.
         let is_default = first == Tls::default();
         let ready = Self {
             first,
@@ -101,7 +101,8 @@ impl Ready {
         Ok(ready)
     }
 
-    /// For a new connection: as it is now, or as it was if it makes no sense any more.
+    /// Returns the connector and server name for a new connection. Falls back to the previous configuration if the current one
+    /// cannot be loaded.
     pub(crate) fn connector(&self) -> Result<(TlsConnector, Option<String>), String> {
         let tls = match &self.source {
             Some(source) => source().map_err(|error| error.to_string()),
@@ -127,7 +128,7 @@ impl Ready {
     }
 }
 
-/// The name to look for in the server's certificate.
+/// Returns the name to verify the server's certificate against.
 pub(crate) fn server_name(
     given: Option<String>,
     host: &str,
@@ -136,7 +137,7 @@ pub(crate) fn server_name(
     ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is no name of a server"))
 }
 
-/// Why a connection was not opened, in plain words where the server wants another one.
+/// Formats a connection error, with a clearer message if the server does not use TLS or rejects the client certificate.
 pub(crate) fn explain(error: &io::Error) -> String {
     use AlertDescription as Alert;
     let source = error.get_ref().and_then(|source| source.downcast_ref());
@@ -151,7 +152,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
         Alert::CertificateRequired => {
             "the server wants a client certificate, and was shown none".to_owned()
         }
-        // Some of them are also said of a certificate that is missing.
+        // Servers also send some of these alerts for a missing certificate.
         Alert::BadCertificate
         | Alert::UnsupportedCertificate
         | Alert::CertificateRevoked

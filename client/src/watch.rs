@@ -9,25 +9,25 @@ use crate::mailbox::Mailbox;
 use crate::watch_hub::Command;
 use crate::{Error, Get};
 
-/// What to watch.
+/// A request to watch a key or a range of keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Watch {
-    /// The message that is sent.
+    /// The underlying protobuf message.
     pub request: pb::WatchCreateRequest,
 }
 
 impl Watch {
-    /// One key.
+    /// Watches a single key.
     pub fn key(key: impl AsRef<[u8]>) -> Self {
         Self::of(Get::key(key))
     }
 
-    /// All keys that begin with `prefix`.
+    /// Watches all keys that start with `prefix`.
     pub fn prefix(prefix: impl AsRef<[u8]>) -> Self {
         Self::of(Get::prefix(prefix))
     }
 
-    /// The keys from `start` up to, but not including, `end`. `\0` stands for no end.
+    /// Watches the keys from `start` (inclusive) to `end` (exclusive). An `end` of `\0` means unbounded.
     pub fn range(start: impl AsRef<[u8]>, end: impl AsRef<[u8]>) -> Self {
         Self::of(Get::range(start, end))
     }
@@ -42,24 +42,24 @@ impl Watch {
         }
     }
 
-    /// Starts with the changes of this revision; 0 means from now on.
+    /// Starts the watch at `revision` (inclusive). With 0, the watch delivers only new changes.
     ///
-    /// After a read, give the revision in its header plus one: then no change is missed or comes twice, and the server
-    /// doesn't have to search its history.
+    /// After a read, pass the revision in its response header plus one. No change is then missed or duplicated, and the server
+    /// does not have to scan its history.
     #[must_use]
     pub fn from(mut self, revision: i64) -> Self {
         self.request.start_revision = revision;
         self
     }
 
-    /// Events also have the previous value.
+    /// Includes the previous value in each event.
     #[must_use]
     pub fn prev_kv(mut self) -> Self {
         self.request.prev_kv = true;
         self
     }
 
-    /// Only deletions.
+    /// Delivers only delete events.
     #[must_use]
     pub fn deletes(mut self) -> Self {
         use pb::watch_create_request::FilterType;
@@ -67,7 +67,7 @@ impl Watch {
         self
     }
 
-    /// Only writes.
+    /// Delivers only put events.
     #[must_use]
     pub fn puts(mut self) -> Self {
         use pb::watch_create_request::FilterType;
@@ -75,7 +75,8 @@ impl Watch {
         self
     }
 
-    /// While nothing changes, the server reports now and then up to which revision everything has been seen.
+    /// Requests periodic progress notifications while there are no events. Each reports the revision that the watch has
+    /// reached.
     #[must_use]
     pub fn progress(mut self) -> Self {
         self.request.progress_notify = true;
@@ -83,46 +84,45 @@ impl Watch {
     }
 }
 
-/// What a watcher receives.
+/// A batch of events, or a progress notification, received by a [`Watcher`].
 #[derive(Clone, Debug, PartialEq)]
 pub struct Notification {
-    /// Everything up to this revision has been received, including this notification.
+    /// The revision up to which all events have been delivered, counting those in this notification.
     pub revision: i64,
-    /// All events of one or more revisions, in order. Empty if this only reports progress.
+    /// All events of one or more revisions, in order. Empty for a progress notification.
     pub events: Vec<mvccpb::Event>,
 }
 
-/// Why a watch ended.
+/// The error that ended a watch.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WatchError {
-    /// Events that the watcher hasn't received are compacted. Read the keys again, and watch from there.
+    /// Undelivered events have been compacted. Read the keys again, and start a new watch after the revision of that read.
     #[error("revisions below {compact_revision} are compacted")]
     Compacted {
-        /// The first revision from which a watch can still start.
+        /// The oldest revision at which a watch can still start.
         compact_revision: i64,
     },
-    /// The server ended the watch.
+    /// The server canceled the watch.
     #[error("the server canceled the watch: {reason}")]
     Canceled {
         /// The reason that the server gave.
         reason: String,
     },
-    /// The watch couldn't be started.
+    /// The watch could not be started or resumed.
     #[error(transparent)]
     Failed(#[from] Error),
 }
 
-/// A running watch. It outlives connections, members and the client that started it: after a failure it continues at
-/// another endpoint, right after the last revision that it received. Dropping it cancels the watch at the server.
+/// An active watch. It survives connection and member failures, and can outlive the client that started it. After a failure, it
+/// fails over and resumes right after the last revision that it received. Dropping it cancels the watch on the server.
 ///
 /// # Slow readers
 ///
-/// All watches of a client share one stream. Notifications are stored until you take them, up to
-/// [`Options::watch_buffer`](crate::Options::watch_buffer) bytes for each watcher. Beyond that, the watch is cancelled
-/// at the server, and started again where it stopped once half of them are taken. So a slow reader delays nobody else,
-/// and loses nothing, unless the revisions that it hasn't seen are compacted in the meantime: then it gets
-/// [`WatchError::Compacted`].
+/// All watches of a client share one stream. Each watcher buffers up to [`Options::watch_buffer`](crate::Options::watch_buffer)
+/// bytes of unread notifications. When the buffer overflows, the client cancels the watch on the server, and resumes it where
+/// it stopped once the buffer has drained to half. A slow reader therefore delays no other watcher. It also loses no events,
+/// unless they are compacted in the meantime, in which case it gets [`WatchError::Compacted`].
 #[derive(Debug)]
 pub struct Watcher {
     id: u64,
@@ -148,7 +148,7 @@ impl Watcher {
         }
     }
 
-    /// Waits until the server confirmed it.
+    /// Waits for the server to confirm the watch.
     pub(crate) async fn created(&mut self) -> Result<(), WatchError> {
         let Some(created) = &mut self.created else {
             return Ok(());
@@ -159,7 +159,7 @@ impl Watcher {
                 self.created_at = revision;
                 Ok(())
             }
-            // The hub let it fall, and said why.
+            // The hub dropped the watch and left the error in the mailbox.
             Err(_) => match self.next().await {
                 Err(error) => Err(error),
                 Ok(_) => Ok(()),
@@ -167,18 +167,18 @@ impl Watcher {
         }
     }
 
-    /// The revision of the store when the server confirmed the watch. Unless the watch has a revision to start from, it
-    /// reports everything after this one.
+    /// Returns the store's revision at the time the server confirmed the watch. A watch without a start revision delivers every
+    /// change after this revision.
     pub fn created_at(&self) -> i64 {
         self.created_at
     }
 
-    /// The next notification: whole revisions, in order, each of them once, however often the connection breaks. Cancel
-    /// safe: nothing is lost if you drop the future.
+    /// Waits for the next notification. Revisions are delivered whole, in order and exactly once, even across reconnects.
+    /// Cancel safe: dropping the future loses no events.
     ///
     /// # Errors
-    /// See [`WatchError`]. The watch is then over, and further calls return the same error. It never ends because no
-    /// endpoint can be reached: it waits for one.
+    /// See [`WatchError`]. An error ends the watch, and further calls return the same error. Unreachable endpoints are not an
+    /// error: the watch waits until it can reconnect.
     pub async fn next(&mut self) -> Result<Notification, WatchError> {
         let (taken, is_drained) = self.mailbox.take().await;
         if is_drained {
