@@ -7,25 +7,25 @@ use http::uri::{Authority, Scheme};
 
 use crate::Error;
 
-/// The port of an endpoint that names none.
+/// Port used if an endpoint does not specify one.
 const DEFAULT_PORT: u16 = 2379;
 
-/// How an endpoint is reached.
+/// The socket address of an endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     Tcp { host: String, port: u16 },
     Unix(PathBuf),
 }
 
-/// An endpoint as it was written, and what that means.
+/// A parsed endpoint and its original text.
 #[derive(Clone, Debug)]
 pub(crate) struct Address {
     pub(crate) text: String,
     pub(crate) target: Target,
     pub(crate) tls: bool,
-    /// Whom a request is for.
+    /// The HTTP/2 `:authority` of requests.
     pub(crate) authority: Authority,
-    /// Whom the server's certificate has to name.
+    /// The name to verify the server's certificate against.
     pub(crate) host: String,
 }
 
@@ -36,7 +36,7 @@ impl fmt::Display for Address {
 }
 
 impl Address {
-    /// Reads `host`, `host:port`, `http://…`, `https://…`, `unix:path`, `unix://path`, `unixs:…`.
+    /// Parses `host`, `host:port`, `http://…`, `https://…`, `unix:path`, `unix://path` or `unixs:…`.
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let text = text.trim();
         let invalid = |why: &str| {
@@ -113,7 +113,7 @@ impl Address {
     }
 }
 
-/// What holds whatever is given as an endpoint. Tests call it with some inputs, and a target in `tools/fuzz/` with many.
+/// Asserts the parser's invariants for arbitrary input. Shared by a test and a fuzz target in `tools/fuzz/`.
 #[cfg(any(test, fuzzing))]
 pub fn fuzz(text: &str) {
     match Address::parse(text) {

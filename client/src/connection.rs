@@ -19,25 +19,25 @@ use crate::address::{Address, Target};
 use crate::greeting::Greeted;
 use crate::{Error, Options, tls};
 
-/// What a server may send on one stream before the client has taken it in.
+/// HTTP/2 flow control window of each stream, in bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
-/// The same for all streams of a connection together.
+/// HTTP/2 flow control window of the whole connection, in bytes.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 
 const TOKEN: HeaderName = HeaderName::from_static("token");
 const REQUIRE_LEADER: HeaderName = HeaderName::from_static("hasleader");
 const CLIENT_API_VERSION: HeaderName = HeaderName::from_static("client-api-version");
-/// The version of the API this client speaks, as the server's metrics tell it.
+/// The etcd API version that the client reports. It appears in the server's metrics.
 const API_VERSION: HeaderValue = HeaderValue::from_static("3.7");
 const AGENT: HeaderValue =
     HeaderValue::from_static(concat!("baton-client/", env!("CARGO_PKG_VERSION")));
 
 type Opened = Result<SendRequest<Body>, String>;
 
-/// Opens connections in the client's place.
+/// A user-supplied transport that replaces the built-in TCP, Unix socket and TLS dialing.
 pub(crate) type Connector = Box<dyn Fn(&Address) -> BoxFuture<'static, Opened> + Send + Sync>;
 
-/// Speaks HTTP/2 on the streams that `connect` opens to an endpoint.
+/// Builds a connector that runs HTTP/2 over the streams that `connect` opens.
 pub(crate) fn connector<S, F>(
     options: &Options,
     connect: impl Fn(&str) -> F + Send + Sync + 'static,
@@ -57,7 +57,7 @@ where
     })
 }
 
-/// How connections are opened.
+/// Opens connections to endpoints.
 pub(crate) struct Dialer {
     options: Arc<Options>,
     tls: tls::Ready,
@@ -66,7 +66,7 @@ pub(crate) struct Dialer {
 
 impl Dialer {
     /// # Errors
-    /// [`Error::Invalid`] if certificates or keys cannot be read.
+    /// [`Error::Invalid`] if a certificate or key cannot be parsed.
     pub(crate) fn new(
         options: Arc<Options>,
         source: Option<tls::Source>,
@@ -80,10 +80,10 @@ impl Dialer {
         })
     }
 
-    /// Connects, within the time the options give for it.
+    /// Connects to `address` within `connect_timeout`.
     ///
     /// # Errors
-    /// Why not, for a person.
+    /// A human-readable description of the failure.
     pub(crate) async fn open(&self, address: Arc<Address>) -> Result<Connection, String> {
         let limit = self.options.connect_timeout;
         match tokio::time::timeout(limit, self.dial(&address)).await {
@@ -102,7 +102,7 @@ impl Dialer {
                 let stream = TcpStream::connect((host.as_str(), *port))
                     .await
                     .map_err(|error| error.to_string())?;
-                // Requests are small and waited for.
+                // Disable Nagle's algorithm: requests are small and latency-sensitive.
                 stream
                     .set_nodelay(true)
                     .map_err(|error| error.to_string())?;
@@ -123,7 +123,7 @@ impl Dialer {
         address: &Address,
     ) -> Opened {
         if !address.tls {
-            // A server that wants TLS hangs up on one who speaks without.
+            // A TLS server closes a plaintext connection, so add a hint to the error.
             let opened = handshake(&self.options, stream).await;
             return opened
                 .map_err(|why| format!("{why} (one that serves TLS is named https://HOST:PORT)"));
@@ -174,25 +174,25 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// It takes no more requests.
+    /// Whether the connection no longer accepts requests.
     pub(crate) fn is_closed(&self) -> bool {
         self.send.is_closed()
     }
 }
 
-/// A failure below gRPC. It travels as the source of a [`tonic::Status`].
+/// A transport error. It is the source of the [`tonic::Status`] that the call returns.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
-    /// Not one byte of the request was sent.
+    /// No part of the request was sent, so it is safe to retry.
     #[error("the connection was closed before the request was sent")]
     NotSent(#[source] hyper::Error),
-    /// It may have arrived.
+    /// The connection failed, and the server may have received the request.
     #[error("the connection broke: {0}")]
     Broke(#[source] hyper::Error),
 }
 
-/// A connection that adds to every request what the client always sends: its token, and whether the member has to know
-/// a leader. The generated clients in [`pb`](crate::pb) use it. See [`Client::raw`](crate::Client::raw).
+/// A connection for the generated gRPC clients in [`pb`](crate::pb), returned by [`Client::raw`](crate::Client::raw). It adds
+/// the client's metadata to every request, including the auth token and whether a leader is required.
 #[derive(Clone)]
 pub struct Raw {
     pub(crate) connection: Connection,
@@ -222,7 +222,7 @@ impl tower::Service<http::Request<Body>> for Raw {
         let mut parts = std::mem::take(request.uri_mut()).into_parts();
         parts.scheme = Some(address.scheme());
         parts.authority = Some(address.authority.clone());
-        // Built from a path of the generated client and a checked authority: it is a URI.
+        // Cannot fail: the path comes from the generated client, and the authority has been validated.
         *request.uri_mut() = http::Uri::from_parts(parts).unwrap_or_default();
         let headers = request.headers_mut();
         headers.insert(USER_AGENT, AGENT);
@@ -236,7 +236,7 @@ impl tower::Service<http::Request<Body>> for Raw {
         let sent = self.connection.send.try_send_request(request);
         Box::pin(async move {
             sent.await.map_err(|mut error| {
-                // hyper gives the request back exactly if it never began to send it.
+                // hyper returns the request if and only if it never started sending it.
                 if error.take_message().is_some() {
                     SendError::NotSent(error.into_error())
                 } else {

@@ -13,7 +13,7 @@ use crate::rules::{self, Effect, Fate, Next};
 use crate::token::{Token, TokenError};
 use crate::{Error, Options, Refusal};
 
-/// How often one request asks for a new token before it believes the server's refusal.
+/// Maximum number of token refreshes for one request before the auth error is returned.
 const MAX_REAUTHENTICATIONS: u32 = 3;
 
 /// Sends one request through a client: `ask!(client, sending, Service.method(request))`.
@@ -30,18 +30,18 @@ macro_rules! ask {
 }
 pub(crate) use ask;
 
-/// How a request is sent.
+/// The retry and timeout policy of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sending {
     pub(crate) effect: Effect,
-    /// A member that knows no leader refuses at once, and another is asked.
+    /// Whether a member without a leader should reject the request immediately, so that the client fails over.
     pub(crate) require_leader: bool,
-    /// Time for all attempts together; `None` where waiting is the request's nature: then it is limited
-    /// only in how long no endpoint takes it.
+    /// Timeout for all attempts together. With `None`, for blocking and long-running requests, the call times out only if no
+    /// endpoint accepts it for `request_timeout`.
     pub(crate) limit: Option<Duration>,
 }
 
-/// Endpoints, options and token: what the clones of a client, its watches and its renewals share.
+/// State shared by a client's clones and its watch and renewal tasks.
 pub(crate) struct Core {
     pub(crate) endpoints: Endpoints,
     pub(crate) options: Arc<Options>,
@@ -50,7 +50,7 @@ pub(crate) struct Core {
 }
 
 impl Core {
-    /// Sends a request until it has an answer, or must not be sent again, or its time is over.
+    /// Sends a request, and retries until it succeeds, a retry is unsafe or pointless, or the timeout elapses.
     pub(crate) async fn call<T, F, Fut>(&self, sending: Sending, send: F) -> Result<T, Error>
     where
         F: Fn(Raw) -> Fut,
@@ -58,11 +58,11 @@ impl Core {
     {
         let started = Instant::now();
         let deadline = sending.limit.map(|limit| started + limit);
-        // When an endpoint was last at work on it.
+        // The last time an endpoint was processing the request.
         let mut taken = started;
         let mut patience = self.options.attempt_timeout;
         let mut reauthentications = 0;
-        // An attempt before may have taken effect. Only of what may be repeated all the same.
+        // Set if an earlier attempt of an idempotent request may have taken effect.
         let mut perhaps_done = None;
         loop {
             let reach_until = deadline.unwrap_or(taken + self.options.request_timeout);
@@ -74,7 +74,7 @@ impl Core {
             let (endpoint, via) = connected?;
             let token = via.token.clone();
             let patient_until = match sending.effect {
-                // Somebody else may know better what this one does not answer.
+                // Limit this attempt, because another endpoint may respond sooner.
                 Effect::Read if self.endpoints.count() > 1 && sending.limit.is_some() => {
                     let until = Instant::now() + patience;
                     patience *= 2;
@@ -136,14 +136,13 @@ impl Core {
         }
     }
 
-    /// What the only endpoint says about itself stays true.
+    /// Whether retrying is pointless because the only endpoint is a learner.
     fn is_hopeless(&self, status: &Status) -> bool {
         self.endpoints.count() == 1
             && status.message() == "etcdserver: rpc not supported for learner"
     }
 
-    /// An endpoint with a connection to it and the token to show it. Waits until there is one; fails only
-    /// where user and password are refused. Cancel safe.
+    /// Waits for a connected endpoint and an auth token. Fails only if the server rejects the credentials. Cancel safe.
     pub(crate) async fn connected(
         &self,
         require_leader: bool,
@@ -190,7 +189,7 @@ impl Core {
         }
     }
 
-    /// Nobody answered for so long.
+    /// Builds the error for a request that no endpoint served within `waited`.
     pub(crate) fn unavailable(&self, waited: Duration) -> Error {
         Error::Unavailable {
             waited,
@@ -199,11 +198,11 @@ impl Core {
     }
 }
 
-/// A refusal tells that nothing was done, unless an attempt before may have been.
+/// Converts a rejection into an error. The outcome is unknown if an earlier attempt may have taken effect.
 fn refused(status: &Status, perhaps_done: Option<String>) -> Error {
     let refusal = Refusal::of(status);
     match perhaps_done {
-        // Its key went with the lease.
+        // Any key from an earlier attempt was deleted with the lease.
         Some(_) if refusal.is_lease_not_found() || refusal.is_session_expired() => refusal.into(),
         Some(reason) => Error::Unknown {
             reason: format!("{reason}; repeated, it was refused: {refusal}"),
@@ -212,7 +211,7 @@ fn refused(status: &Status, perhaps_done: Option<String>) -> Error {
     }
 }
 
-/// The future's output, unless the deadline passes first.
+/// Returns the future's output, or `None` if the deadline passes first.
 async fn within<T>(deadline: Option<Instant>, future: impl Future<Output = T>) -> Option<T> {
     match deadline {
         Some(deadline) => tokio::time::timeout_at(deadline, future).await.ok(),

@@ -15,28 +15,28 @@ use crate::address::Address;
 use crate::connection::{Connection, Dialer};
 use crate::simulation::chance;
 
-/// The first pause after a failure; it doubles with each further one.
+/// Initial backoff after a failure. It doubles with each consecutive failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(25);
-/// The longest pause.
+/// Maximum backoff, before jitter.
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 
 type Opening = Shared<BoxFuture<'static, Result<Connection, String>>>;
 
-/// An endpoint: its one connection, and how it has been doing.
+/// An endpoint with its connection and health.
 pub(crate) struct Endpoint {
     pub(crate) address: Arc<Address>,
     dialer: Arc<Dialer>,
     state: Mutex<State>,
-    /// Changes whenever it left something unanswered for too long.
+    /// Signaled whenever a request to this endpoint times out.
     silent: watch::Sender<()>,
 }
 
 #[derive(Default)]
 struct State {
     opening: Option<Opening>,
-    /// Failures since it last answered.
+    /// Consecutive failures since the last response.
     failures: u32,
-    /// It is left alone until then.
+    /// End of the current backoff.
     pause_until: Option<Instant>,
     last_failure: Option<String>,
 }
@@ -51,10 +51,10 @@ impl Endpoint {
         })
     }
 
-    /// Its connection, opened if there is none. All who ask meanwhile wait for the same one.
+    /// Returns the connection, opening it if necessary. Concurrent callers share one connection attempt.
     ///
     /// # Errors
-    /// Why it cannot be opened.
+    /// A description of why the connection attempt failed.
     pub(crate) async fn connection(&self) -> Result<Connection, String> {
         let opening = {
             let mut state = self.state.lock();
@@ -81,7 +81,7 @@ impl Endpoint {
     fn open(&self) -> Opening {
         let address = self.address.clone();
         let dialer = self.dialer.clone();
-        // A task, so that it goes on when those who wait for it give up.
+        // Spawned so that the attempt continues if its callers are canceled.
         let opening = tokio::spawn(async move { dialer.open(address).await });
         opening
             .map(|opened| opened.unwrap_or_else(|error| Err(error.to_string())))
@@ -89,12 +89,12 @@ impl Endpoint {
             .shared()
     }
 
-    /// It did not answer, or could not serve: the others are asked first for a while.
+    /// Records a failure and starts a backoff, during which the endpoint is skipped.
     pub(crate) fn failed(&self, why: String) {
         let mut state = self.state.lock();
         let now = Instant::now();
         state.last_failure = Some(why);
-        // Many requests fail with one connection; that is one failure.
+        // A broken connection fails many requests at once. Count them as one failure.
         if state.pause_until.is_some_and(|until| until > now) {
             return;
         }
@@ -106,9 +106,8 @@ impl Endpoint {
         state.pause_until = Some(now + jittered(pause));
     }
 
-    /// It left something unanswered for too long: the same, and streams that would not notice leave it.
-    /// Perhaps only the connection is dead: whoever asks it again does so on a new one, while those who
-    /// still wait for answers on this one may get them.
+    /// Records a timeout as a failure, and tells idle streams, which would not notice, to fail over. Only the connection may be
+    /// dead, so later requests use a new one. In-flight requests can still complete on the old connection.
     pub(crate) fn fell_silent(&self, why: String) {
         self.failed(why);
         let mut state = self.state.lock();
@@ -118,12 +117,12 @@ impl Endpoint {
         self.silent.send_replace(());
     }
 
-    /// Tells whenever it falls silent from now on.
+    /// Subscribes to this endpoint's future timeouts.
     pub(crate) fn silences(&self) -> watch::Receiver<()> {
         self.silent.subscribe()
     }
 
-    /// It answered.
+    /// Records a response, which resets the backoff.
     pub(crate) fn answered(&self) {
         let mut state = self.state.lock();
         state.failures = 0;
@@ -136,7 +135,7 @@ impl Endpoint {
     }
 }
 
-/// Between half and one and a half of `pause`, so that clients that failed together do not return together.
+/// Returns 50% to 150% of `pause`, so that clients that failed together do not retry together.
 fn jittered(pause: Duration) -> Duration {
     let part = u32::try_from(chance() % 1024).unwrap_or(0);
     pause * (512 + part) / 1024
@@ -146,18 +145,18 @@ fn random_index(count: usize) -> usize {
     usize::try_from(chance()).unwrap_or(0) % count.max(1)
 }
 
-/// Which endpoint to ask.
+/// The result of endpoint selection.
 pub(crate) enum Choice {
-    /// This one.
+    /// This endpoint is available.
     Now(Arc<Endpoint>),
-    /// None before then.
+    /// All endpoints are in backoff until this time.
     At(Instant),
 }
 
 /// All endpoints of a client. Never empty.
 pub(crate) struct Endpoints {
     list: RwLock<Vec<Arc<Endpoint>>>,
-    /// Index of the one that is asked as long as it answers.
+    /// Index of the endpoint that receives requests until it fails.
     preferred: AtomicUsize,
 }
 
@@ -174,7 +173,7 @@ impl Endpoints {
         })
     }
 
-    /// Replaces them. Those that stay keep their connection.
+    /// Replaces the endpoints. Retained endpoints keep their connections.
     pub(crate) fn replace<E: AsRef<str>>(
         &self,
         texts: impl IntoIterator<Item = E>,
@@ -192,7 +191,7 @@ impl Endpoints {
         Ok(())
     }
 
-    /// As they were written.
+    /// Returns the endpoints as they were specified.
     pub(crate) fn texts(&self) -> Vec<String> {
         let list = self.list.read();
         list.iter()
@@ -204,7 +203,7 @@ impl Endpoints {
         self.list.read().len()
     }
 
-    /// The one that is asked as long as it answers.
+    /// Returns the endpoint that receives requests until it fails.
     pub(crate) fn preferred(&self) -> Arc<Endpoint> {
         self.preferred_of(&self.list.read())
     }
@@ -217,7 +216,7 @@ impl Endpoints {
         list[self.preferred.load(Ordering::Relaxed) % list.len()].clone()
     }
 
-    /// This endpoint answers: stay with it.
+    /// Makes `endpoint` the preferred one.
     pub(crate) fn prefer(&self, endpoint: &Arc<Endpoint>) {
         let list = self.list.read();
         if let Some(index) = list.iter().position(|other| Arc::ptr_eq(other, endpoint)) {
@@ -225,7 +224,7 @@ impl Endpoints {
         }
     }
 
-    /// The endpoint that was written like this failed.
+    /// Records a failure of the endpoint whose address is `text`.
     pub(crate) fn failed(&self, text: &str, why: String) {
         let list = self.list.read();
         if let Some(endpoint) = list.iter().find(|endpoint| endpoint.address.text == text) {
@@ -233,7 +232,7 @@ impl Endpoints {
         }
     }
 
-    /// The preferred one, or the next that is not left alone.
+    /// Picks the first endpoint that is not in backoff, starting at the preferred one.
     pub(crate) fn choose(&self) -> Choice {
         let now = Instant::now();
         let list = self.list.read();
@@ -253,7 +252,7 @@ impl Endpoints {
         Choice::At(earliest.unwrap_or(now))
     }
 
-    /// Waits for an endpoint to ask. Cancel safe.
+    /// Waits until an endpoint is out of backoff, and returns it. Cancel safe.
     pub(crate) async fn chosen(&self) -> Arc<Endpoint> {
         loop {
             match self.choose() {
@@ -263,7 +262,7 @@ impl Endpoints {
         }
     }
 
-    /// What went wrong last at each that is not well, for a person.
+    /// Describes the last failure of each failing endpoint, for error messages.
     pub(crate) fn failures(&self) -> String {
         let list = self.list.read();
         let mut failures = Vec::new();

@@ -12,13 +12,13 @@ use tokio::sync::oneshot;
 
 use crate::tls;
 
-/// Resolves when the server has spoken, or with the reason why it never will.
+/// Resolves when the server's first bytes arrive, or with the reason why the connection failed.
 pub(crate) type Greeting = oneshot::Receiver<Result<(), String>>;
 
-/// A stream whose first read is told of.
+/// A stream wrapper that reports the result of its first read.
 pub(crate) struct Greeted<S> {
     stream: S,
-    /// Until the server has spoken.
+    /// `None` after the first read.
     told: Option<oneshot::Sender<Result<(), String>>>,
 }
 
@@ -29,7 +29,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Greeted<S> {
         (Self { stream, told }, greeting)
     }
 
-    /// A server that refuses the connection closes it, and writing may fail before its reason was read.
+    /// Reads once after an early write error. A server that rejects a connection closes it, so a write can fail before the
+    /// client has read the reason.
     fn written<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -43,10 +44,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Greeted<S> {
     }
 }
 
-/// What the first byte tells of who answers.
+/// Checks that the server's first byte can start an HTTP/2 frame.
 fn judge(first: Option<u8>) -> Result<(), &'static str> {
     match first {
-        // A frame of settings, which is never so long that this byte of its length is used.
+        // The high byte of the SETTINGS frame's length, which is always 0 because the frame is short.
         Some(0) => Ok(()),
         Some(_) => {
             Err("whoever answers there does not speak HTTP/2, as servers of the etcd API do")

@@ -8,15 +8,15 @@ use tokio::sync::Notify;
 
 use crate::{Notification, WatchError};
 
-/// What an event weighs beside its keys and values.
+/// Bytes charged for each event in addition to its keys and values.
 const EVENT_OVERHEAD: usize = 128;
 
-/// The notifications of one watcher between the hub and who reads them.
+/// Buffers one watcher's notifications between the hub and the reader.
 #[derive(Debug)]
 pub(crate) struct Mailbox {
     state: Mutex<State>,
     changed: Notify,
-    /// Bytes from which on it is full.
+    /// Size in bytes above which the mailbox is full.
     limit: usize,
 }
 
@@ -24,7 +24,7 @@ pub(crate) struct Mailbox {
 struct State {
     told: VecDeque<(Notification, usize)>,
     bytes: usize,
-    /// The hub stopped the watch until half of the bytes are taken.
+    /// Whether the hub has paused the watch until the mailbox drains to half its limit.
     is_paused: bool,
     end: Option<WatchError>,
 }
@@ -38,8 +38,8 @@ impl Mailbox {
         }
     }
 
-    /// Adds a notification. Returns whether the watch has to pause: it is full, and [`take`](Self::take)
-    /// will tell when it is not any more.
+    /// Adds a notification. Returns whether the mailbox is full, in which case the watch must pause until [`take`](Self::take)
+    /// reports that it has drained.
     pub(crate) fn put(&self, notification: Notification) -> bool {
         let mut state = self.state.lock();
         let is_progress = notification.events.is_empty();
@@ -61,14 +61,14 @@ impl Mailbox {
         is_paused
     }
 
-    /// It is over behind what was told before.
+    /// Ends the watch. The reader gets `error` after the buffered notifications.
     pub(crate) fn end(&self, error: WatchError) {
         self.state.lock().end = Some(error);
         self.changed.notify_one();
     }
 
-    /// The next notification, and whether the hub has to be told that there is room again. Cancel safe.
-    /// One at a time may wait.
+    /// Returns the next notification, and whether the caller must tell the hub to resume the watch. Supports only one waiting
+    /// reader at a time. Cancel safe.
     pub(crate) async fn take(&self) -> (Result<Notification, WatchError>, bool) {
         loop {
             if let Some(taken) = self.take_now() {

@@ -10,16 +10,16 @@ use tonic::Code;
 
 use crate::{Error, Refusal, prefix_end};
 
-/// The end of a range that has none.
+/// The `range_end` of an unbounded range.
 const NO_END: &[u8] = b"\0";
 
-/// The prefix; empty is none.
+/// A key prefix. Empty means no namespace.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Namespace {
     prefix: Bytes,
 }
 
-/// What the server says to an empty key, which a prefix would make one that is not empty.
+/// The server's error for an empty key. The client returns it itself, because the prefix would make the key non-empty.
 fn no_key() -> Error {
     Error::Refused(Refusal {
         code: Code::InvalidArgument,
@@ -34,14 +34,14 @@ impl Namespace {
         }
     }
 
-    /// One within this one.
+    /// Returns a namespace nested in this one.
     pub(crate) fn within(&self, prefix: &[u8]) -> Self {
         Self {
             prefix: self.with(prefix),
         }
     }
 
-    /// The prefix and what is behind it.
+    /// Returns `key` with the prefix prepended.
     pub(crate) fn with(&self, key: &[u8]) -> Bytes {
         let mut full = BytesMut::with_capacity(self.prefix.len() + key.len());
         full.extend_from_slice(&self.prefix);
@@ -91,14 +91,14 @@ impl Namespace {
                 Some(Request::RequestPut(request)) => self.put(request)?,
                 Some(Request::RequestDeleteRange(request)) => self.delete(request)?,
                 Some(Request::RequestTxn(request)) => self.txn(request)?,
-                // The server refuses it.
+                // The server rejects an empty operation.
                 None => {}
             }
         }
         Ok(())
     }
 
-    /// An empty key is the first one here.
+    /// Unlike other requests, a watch may have an empty key, which means the start of the namespace.
     pub(crate) fn watch(&self, request: &mut pb::WatchCreateRequest) {
         if !self.prefix.is_empty() {
             request.key = self.with(&request.key);
@@ -146,7 +146,7 @@ impl Namespace {
         }
     }
 
-    /// Keys of a lease that are not in the namespace are not told.
+    /// Strips the prefix from a lease's keys, and drops the keys outside the namespace.
     pub(crate) fn strip_keys(&self, keys: &mut Vec<Bytes>) {
         keys.retain(|key| key.starts_with(&self.prefix));
         for key in keys {
@@ -182,7 +182,7 @@ mod tests {
             range_in(b"\xff", Get::range("a", "\0")),
             of(b"\xffa", b"\0")
         );
-        // A prefix that ends where the namespace does.
+        // This prefix range ends at the end of the namespace.
         assert_eq!(range_in(b"p/", Get::prefix(b"\xff")), of(b"p/\xff", b"p0"));
         assert_eq!(range_in(b"", Get::range("", "")), of(b"", b""));
 

@@ -21,7 +21,7 @@ use crate::{BootInstant, Error, Refusal, Renewal};
 
 type Answer = Result<Option<Renewal>, Error>;
 
-/// A renewal somebody waits for.
+/// A renewal request and its reply channel.
 pub(crate) struct Ask {
     pub(crate) id: i64,
     pub(crate) answer: oneshot::Sender<Answer>,
@@ -43,7 +43,7 @@ impl Waiting {
     }
 }
 
-/// Serves renewals until the last sender is gone.
+/// Runs the renewal task until the last sender is dropped.
 pub(crate) async fn serve(core: Arc<Core>, mut asks: mpsc::UnboundedReceiver<Ask>) {
     let mut waiting: VecDeque<Waiting> = VecDeque::new();
     loop {
@@ -114,7 +114,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut asks: mpsc::UnboundedReceiver<Ask
                 endpoint.fell_silent(format!("{}: no renewal within {limit:?}", endpoint.address));
             }
             End::Failed(status) => match rules::fate(&status) {
-                // Answers come in the order of the requests: the refusal is for the first without one.
+                // Responses arrive in request order, so the rejection belongs to the oldest pending renewal.
                 Fate::Refused => {
                     if let Some(refused) = waiting.pop_front() {
                         let _ = refused.ask.answer.send(Err(Refusal::of(&status).into()));
@@ -147,7 +147,7 @@ enum End {
 
 type Connected = Result<(Arc<crate::endpoints::Endpoint>, crate::connection::Raw), Error>;
 
-/// Waits for an endpoint, and goes on taking renewals meanwhile. `None` once nobody can ask any more.
+/// Waits for a connection while queueing new renewals. Returns `None` once all senders are dropped.
 async fn connect(
     core: &Core,
     asks: &mut mpsc::UnboundedReceiver<Ask>,
@@ -160,7 +160,7 @@ async fn connect(
             connected = &mut connected => return Some(connected),
             ask = asks.recv() => {
                 waiting.push_back(Waiting::new(ask?));
-                // Those who gave up do not pile up while nobody can be reached.
+                // Prune canceled renewals so that they do not accumulate during an outage.
                 if waiting.len().is_power_of_two() {
                     waiting.retain(|waiting| !waiting.ask.answer.is_closed());
                 }
@@ -169,7 +169,7 @@ async fn connect(
     }
 }
 
-/// Gives an answer to the first who waits for that lease.
+/// Completes the oldest pending renewal of the lease in `answer`.
 fn settle(waiting: &mut VecDeque<Waiting>, answer: &pb::LeaseKeepAliveResponse) {
     let first = waiting
         .iter()
@@ -190,14 +190,14 @@ fn settle(waiting: &mut VecDeque<Waiting>, answer: &pb::LeaseKeepAliveResponse) 
 type Opening =
     Pin<Box<dyn Future<Output = Result<Streaming<pb::LeaseKeepAliveResponse>, Status>> + Send>>;
 
-/// The answers of a stream that may still be opening: some servers open it with the first answer.
+/// A response stream that may still be opening. Some servers send their headers only with the first response.
 enum Answers {
     Opening(Opening),
     Open(Box<Streaming<pb::LeaseKeepAliveResponse>>),
 }
 
 impl Answers {
-    /// The next answer. Cancel safe.
+    /// Returns the next response. Cancel safe.
     async fn next(&mut self) -> Result<pb::LeaseKeepAliveResponse, Status> {
         loop {
             match self {

@@ -8,18 +8,18 @@ use tonic::{Code, Status};
 
 use crate::connection::SendError;
 
-/// What a request does to the cluster, as far as repeating it is concerned.
+/// A request's effect on the cluster, which determines whether a retry is safe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Nothing that a second time makes worse: it reads, or renews.
+    /// Harmless to repeat, like a read or a lease renewal.
     Read,
-    /// Twice is the same as once, for the name and lease it is made with.
+    /// Idempotent for a given name and lease.
     Idempotent,
-    /// Twice is not the same as once.
+    /// Not idempotent.
     Change,
 }
 
-/// Every request of the API that is one question with one answer, or a stream of answers.
+/// The unary and server-streaming RPCs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Rpc<'a> {
     Range,
@@ -28,7 +28,7 @@ pub(crate) enum Rpc<'a> {
     DeleteRange,
     Txn(&'a pb::TxnRequest),
     Compact,
-    /// With the id that is asked for; 0 lets the server choose.
+    /// Carries the requested lease ID, or 0 to let the server choose.
     LeaseGrant(i64),
     LeaseRevoke,
     LeaseTimeToLive,
@@ -49,7 +49,7 @@ pub(crate) enum Rpc<'a> {
     Authenticate,
     /// AuthStatus, UserGet, UserList, RoleGet, RoleList.
     AuthRead,
-    /// All others of the auth service.
+    /// All other RPCs of the Auth service.
     AuthChange,
     Lock,
     Unlock,
@@ -62,7 +62,6 @@ pub(crate) enum Rpc<'a> {
     GuardChange,
 }
 
-/// What each request does.
 pub(crate) fn effect(rpc: Rpc<'_>) -> Effect {
     use pb::alarm_request::AlarmAction;
     use pb::downgrade_request::DowngradeAction;
@@ -78,7 +77,7 @@ pub(crate) fn effect(rpc: Rpc<'_>) -> Effect {
         | Rpc::HashKv
         | Rpc::Snapshot
         | Rpc::Downgrade(DowngradeAction::Validate)
-        // A token nobody learns of ends by itself, and so does a lease.
+        // An orphaned token or lease expires on its own.
         | Rpc::Authenticate
         | Rpc::LeaseGrant(0)
         | Rpc::AuthRead
@@ -92,9 +91,9 @@ pub(crate) fn effect(rpc: Rpc<'_>) -> Effect {
                 Effect::Change
             }
         }
-        // The key is named by the lease: a repetition finds the key of the attempt before, in its place.
+        // The key is named after the lease, so a retry finds the earlier attempt's key and keeps its queue position.
         Rpc::Lock | Rpc::Campaign => Effect::Idempotent,
-        // Unlock deletes whatever key it names, which may have a new owner by then.
+        // Unlock deletes its key unconditionally, and the key may have a new owner by the time of a retry.
         Rpc::Unlock
         | Rpc::Proclaim
         | Rpc::Resign
@@ -116,29 +115,29 @@ pub(crate) fn effect(rpc: Rpc<'_>) -> Effect {
     }
 }
 
-/// Nothing but plain reads in both branches. A transaction within it is proposed by the server even if it
-/// only reads, and counts as a change.
+/// Whether both branches contain only range requests. A nested transaction counts as a write, because the server proposes it to
+/// Raft even if it is read-only.
 pub(crate) fn only_reads(txn: &pb::TxnRequest) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure);
     ops.all(|op| matches!(op.request, Some(Request::RequestRange(_))))
 }
 
-/// What a failure tells about the request.
+/// The classification of a failure: whether the request took effect, and whether a retry can help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fate {
-    /// The server looked at it and said no. Nothing was done.
+    /// The server rejected the request. It had no effect.
     Refused,
-    /// Nothing was done because of who asked; a new token may help.
+    /// Authentication failed, so the request had no effect. A new token may help.
     Unauthenticated,
-    /// Nothing was done, and it may well be elsewhere or later.
+    /// The request had no effect, and may succeed at another endpoint or later.
     NotDone,
-    /// Nobody knows, and it may be answered elsewhere or later.
+    /// The outcome is unknown, and the failure is transient.
     Unknown,
-    /// Nobody knows, and the server would say the same again.
+    /// The outcome is unknown, and a retry would fail the same way.
     Failed,
 }
 
-/// Reads a failure.
+/// Classifies a failure.
 pub(crate) fn fate(status: &Status) -> Fate {
     if status.source().is_some() {
         return transport_fate(status);
@@ -147,8 +146,8 @@ pub(crate) fn fate(status: &Status) -> Fate {
         "etcdserver: invalid auth token"
         | "etcdserver: revision of auth store is old"
         | "etcdserver: user name is empty" => return Fate::Unauthenticated,
-        // Said before anything is proposed: the member's backlog, its leader, its role; a balancer
-        // without servers.
+        // These occur before anything is proposed: the member is overloaded, has no leader or has the wrong role, or a load
+        // balancer has no backends.
         "etcdserver: too many requests"
         | "etcdserver: no leader"
         | "etcdserver: rpc not supported for learner"
@@ -157,7 +156,7 @@ pub(crate) fn fate(status: &Status) -> Fate {
         | "there is no address available"
         | "there is no connection available" => return Fate::NotDone,
         "etcdserver: unhealthy cluster" => return Fate::Refused,
-        // The lock and election services send these as Unknown.
+        // The lock and election services send these with the code Unknown.
         "etcdserver: server stopped" | "etcdserver: leader changed" => return Fate::Unknown,
         text if text.starts_with("etcdserver: request timed out") => return Fate::Unknown,
         "etcdserver: requested lease not found"
@@ -194,7 +193,7 @@ pub(crate) fn fate(status: &Status) -> Fate {
     }
 }
 
-/// A failure below gRPC: what the connection knows.
+/// Classifies a transport error by whether the server can have processed the request.
 fn transport_fate(status: &Status) -> Fate {
     let mut source = status.source();
     while let Some(error) = source {
@@ -203,7 +202,7 @@ fn transport_fate(status: &Status) -> Fate {
         }
         if let Some(error) = error.downcast_ref::<h2::Error>() {
             let refused = error.is_remote() && error.reason() == Some(h2::Reason::REFUSED_STREAM);
-            // The streams that fail by the server's GOAWAY are those above the last it processed.
+            // GOAWAY fails only the streams above the last one that the server processed.
             if refused || (error.is_go_away() && error.is_remote()) {
                 return Fate::NotDone;
             }
@@ -213,20 +212,20 @@ fn transport_fate(status: &Status) -> Fate {
     Fate::Unknown
 }
 
-/// What to do about a failure.
+/// The action to take after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
-    /// Ask again, elsewhere or later.
+    /// Retry at another endpoint or after a backoff.
     Repeat,
-    /// Ask again with a new token.
+    /// Retry with a new token.
     Reauthenticate,
-    /// Tell the server's refusal.
+    /// Return the server's rejection.
     Refuse,
-    /// Tell that the outcome is unknown.
+    /// Report an unknown outcome.
     GiveUp,
 }
 
-/// The rule: what is certainly not done is repeated; what may have been done only if that does no harm.
+/// Retries a request that definitely had no effect. A request with an unknown outcome is retried only if it is idempotent.
 pub(crate) fn next(effect: Effect, fate: Fate) -> Next {
     match (effect, fate) {
         (_, Fate::Refused) => Next::Refuse,
@@ -245,12 +244,12 @@ mod tests {
     use super::*;
     use crate::{Compare, Delete, Get, Put, Txn};
 
-    /// Every text and code a server is known to send, and what it means for a change and for a read.
+    /// Checks the classification of every status code and message that servers are known to send.
     #[test]
     fn every_answer_of_a_server_has_its_meaning() {
         use Code::*;
         let table = [
-            // Nothing was done, and it may be elsewhere.
+            // No effect, and safe to retry.
             (Unknown, "etcdserver: too many requests", Fate::NotDone),
             (
                 ResourceExhausted,
@@ -276,7 +275,7 @@ mod tests {
             ),
             (Unknown, "raft proposal dropped", Fate::NotDone),
             (Unknown, "not a primary lessor", Fate::NotDone),
-            // Nobody knows.
+            // Unknown outcome.
             (Unavailable, "etcdserver: request timed out", Fate::Unknown),
             (
                 Unavailable,
@@ -301,7 +300,7 @@ mod tests {
             (Unavailable, "something a proxy says", Fate::Unknown),
             (Internal, "something unheard of", Fate::Failed),
             (Unknown, "something unheard of", Fate::Failed),
-            // The server said no.
+            // Rejected by the server.
             (
                 InvalidArgument,
                 "etcdserver: key is not provided",
@@ -406,7 +405,7 @@ mod tests {
             Effect::Change
         );
         assert_eq!(effect_of(reads().then(Delete::key("k"))), Effect::Change);
-        // The server proposes it, whatever is within.
+        // The server proposes a nested transaction even if it is read-only.
         assert_eq!(effect_of(Txn::new().then(reads())), Effect::Change);
     }
 }

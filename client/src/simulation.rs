@@ -19,8 +19,8 @@ thread_local! {
     static SIMULATION: RefCell<Option<Simulation>> = const { RefCell::new(None) };
 }
 
-/// From now on all clients in this thread take their time from tokio and their chance from this seed; without one, both from
-/// the machine again. Call it in the runtime of the clients.
+/// Makes all clients on this thread use tokio's clock and a random number generator seeded with `seed`. `None` restores the
+/// system clock and randomness. Must be called within the clients' runtime.
 pub fn simulate(seed: Option<u64>) {
     let simulation = seed.map(|seed| Simulation {
         began: Instant::now(),
@@ -29,12 +29,12 @@ pub fn simulate(seed: Option<u64>) {
     SIMULATION.replace(simulation);
 }
 
-/// How long the simulation has gone on; `None` if there is none.
+/// Returns the elapsed simulated time, or `None` outside a simulation.
 pub fn time() -> Option<Duration> {
     SIMULATION.with_borrow(|it| it.as_ref().map(|it| it.began.elapsed()))
 }
 
-/// A number that nobody can foresee, but in a simulation.
+/// Returns a random number. In a simulation, it is derived from the seed.
 #[allow(
     clippy::disallowed_methods,
     reason = "a simulation has a seed in its place"

@@ -12,24 +12,24 @@ use crate::connection::Raw;
 use crate::rules::{self, Fate};
 use crate::{Credentials, Error, Refusal};
 
-/// Why there is no token.
+/// A failure to obtain an auth token.
 #[derive(Debug)]
 pub(crate) enum TokenError {
-    /// User or password are wrong.
+    /// The server rejected the credentials.
     Refused(Refusal),
-    /// This endpoint does not tell.
+    /// The endpoint failed or timed out. Another endpoint may succeed.
     NoAnswer(String),
 }
 
 enum State {
-    /// Nobody asked yet, or the last one is not accepted any more.
+    /// No token has been fetched yet, or the server rejected the last one.
     Missing,
-    /// The server does not ask who one is.
+    /// Authentication is disabled on the server.
     NotNeeded,
     Known(HeaderValue),
 }
 
-/// The token of a client: one for all endpoints, given to it, or fetched when it is first needed.
+/// A client's auth token, shared by all endpoints. It is either supplied by the user or fetched on first use.
 pub(crate) struct Token {
     given: Option<HeaderValue>,
     credentials: Option<Credentials>,
@@ -45,10 +45,10 @@ impl Token {
         }
     }
 
-    /// One that somebody else obtained.
+    /// Uses a token that was obtained elsewhere.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if it cannot be sent.
+    /// [`Error::Invalid`] if `token` is not a valid header value.
     pub(crate) fn given(token: &str) -> Result<Self, Error> {
         let token = HeaderValue::from_str(token).map_err(|_| {
             Error::Invalid("the token has characters that no server puts into one".to_owned())
@@ -59,7 +59,7 @@ impl Token {
         })
     }
 
-    /// For a client that asks as the same user.
+    /// Returns a separate token cache for another client with the same identity.
     pub(crate) fn another(&self) -> Self {
         Self {
             given: self.given.clone(),
@@ -67,13 +67,13 @@ impl Token {
         }
     }
 
-    /// There are credentials to get one with.
+    /// Whether the client has credentials with which to fetch a token.
     pub(crate) fn is_wanted(&self) -> bool {
         self.credentials.is_some()
     }
 
-    /// The token, asked for through `via` if there is none. `None` where neither it nor credentials were given, or
-    /// the server has authentication switched off.
+    /// Returns the token, fetching it through `via` if necessary. Returns `None` if the client has neither a token nor
+    /// credentials, or if authentication is disabled.
     pub(crate) async fn get(
         &self,
         via: Raw,
@@ -118,7 +118,7 @@ impl Token {
         }
     }
 
-    /// The server does not accept this one; the next request gets another, unless one did already.
+    /// Invalidates a rejected token so that the next request fetches a new one. Does nothing if it was already replaced.
     pub(crate) async fn rejected(&self, token: Option<&HeaderValue>) {
         let mut state = self.state.lock().await;
         let is_current = match &*state {

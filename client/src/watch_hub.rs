@@ -23,41 +23,41 @@ use crate::namespace::Namespace;
 use crate::rules::{self, Fate};
 use crate::{Error, Notification, Refusal, WatchError};
 
-/// How often one watch asks for a new token before it believes the server's refusal.
+/// Maximum number of token refreshes for one watch before the auth error is returned.
 const MAX_REAUTHENTICATIONS: u32 = 3;
 
-/// What clients and watchers tell the hub.
+/// A message from a client or watcher to the hub.
 #[derive(Debug)]
 pub(crate) enum Command {
-    /// A new watch.
+    /// Starts a new watch.
     Begin(Box<Begin>),
-    /// It was paused, and there is room again.
+    /// Resumes a paused watch whose mailbox has drained.
     Drained(u64),
-    /// Nobody reads it any more.
+    /// Cancels a watch whose watcher was dropped.
     End(u64),
 }
 
-/// A new watch.
+/// The parameters of a new watch.
 #[derive(Debug)]
 pub(crate) struct Begin {
     pub(crate) id: u64,
     pub(crate) request: pb::WatchCreateRequest,
     pub(crate) namespace: Namespace,
     pub(crate) mailbox: Arc<Mailbox>,
-    /// Told the store's revision once the server confirmed it.
+    /// Receives the store's revision when the server confirms the watch.
     pub(crate) created: oneshot::Sender<i64>,
 }
 
-/// Where a watch is.
+/// The state of a watch on the current stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
-    /// Nowhere: it has to be asked for.
+    /// The create request has not been sent.
     Unasked,
-    /// Asked for on this stream, and not answered yet.
+    /// The create request was sent and awaits confirmation.
     Asked,
-    /// On this stream, under this id of the server's.
+    /// Active under this server-assigned watch ID.
     Live(i64),
-    /// Nowhere until its reader has caught up.
+    /// Canceled on the server until the reader catches up.
     Paused,
 }
 
@@ -67,10 +67,10 @@ struct Watch {
     mailbox: Arc<Mailbox>,
     created: Option<oneshot::Sender<i64>>,
     state: State,
-    /// Everything below was told. 0 until it is known where it begins.
+    /// The next revision to deliver, or 0 until the start revision is known.
     next: i64,
     tells_progress: bool,
-    /// Events of a revision that came in part.
+    /// Events of a fragmented response that is still incomplete.
     partial: Vec<mvccpb::Event>,
     reauthentications: u32,
 }
@@ -79,7 +79,7 @@ impl Watch {
     fn new(begin: Begin) -> (u64, Self) {
         let mut request = begin.request;
         let tells_progress = request.progress_notify;
-        // Progress moves the point to resume at, out of the way of compactions.
+        // Progress notifications advance the resume revision, which keeps it ahead of compaction.
         request.progress_notify = true;
         request.fragment = true;
         request.watch_id = 0;
@@ -97,7 +97,7 @@ impl Watch {
         (begin.id, watch)
     }
 
-    /// Takes events in. Returns whether its reader is too slow for more.
+    /// Reassembles fragments and delivers the new events. Returns whether the mailbox is full.
     fn events(&mut self, events: Vec<mvccpb::Event>, is_fragment: bool) -> bool {
         self.partial.extend(events);
         if is_fragment {
@@ -117,7 +117,7 @@ impl Watch {
         })
     }
 
-    /// Everything up to `revision` was told. Returns whether its reader is too slow for more.
+    /// Records that all events up to `revision` have been delivered. Returns whether the mailbox is full.
     fn progress(&mut self, revision: i64) -> bool {
         if revision < self.next {
             return false;
@@ -137,14 +137,14 @@ fn revision(event: &mvccpb::Event) -> i64 {
 
 type Requests = mpsc::UnboundedSender<pb::WatchRequest>;
 
-/// The watches, and what of them is on the stream there is.
+/// All watches of a client, and their state on the current stream.
 #[derive(Default)]
 struct Hub {
     watches: BTreeMap<u64, Watch>,
     requests: Option<Requests>,
-    /// Asked for on this stream and not answered yet, in order: the server answers in that order.
+    /// Watches that await confirmation, in request order. The server responds in the same order.
     asked: VecDeque<u64>,
-    /// By the server's id.
+    /// Maps the server's watch IDs to local IDs.
     live: BTreeMap<i64, u64>,
 }
 
@@ -172,7 +172,7 @@ impl Hub {
         }
     }
 
-    /// Begins a watch on the stream, if there is one.
+    /// Sends the create request for a watch, if a stream is open.
     fn ask(&mut self, id: u64) {
         let (Some(requests), Some(watch)) = (&self.requests, self.watches.get_mut(&id)) else {
             return;
@@ -190,7 +190,7 @@ impl Hub {
         self.asked.push_back(id);
     }
 
-    /// The server may forget a watch.
+    /// Cancels a watch on the server.
     fn cancel(&mut self, server_id: i64) {
         self.live.remove(&server_id);
         if let Some(requests) = &self.requests {
@@ -203,7 +203,7 @@ impl Hub {
         }
     }
 
-    /// A new stream: everything that is not paused goes there.
+    /// Switches to a new stream and creates every unpaused watch on it.
     fn attach(&mut self, requests: Requests) {
         self.requests = Some(requests);
         let ids: Vec<u64> = self.watches.keys().copied().collect();
@@ -212,7 +212,7 @@ impl Hub {
         }
     }
 
-    /// The stream is gone.
+    /// Resets the per-stream state after the stream has ended.
     fn detach(&mut self) {
         self.requests = None;
         self.asked.clear();
@@ -225,21 +225,21 @@ impl Hub {
         }
     }
 
-    /// A watch is over.
+    /// Ends a watch with `error`.
     fn fail(&mut self, id: u64, error: WatchError) {
         if let Some(watch) = self.watches.remove(&id) {
             watch.mailbox.end(error);
         }
     }
 
-    /// All watches are over.
+    /// Ends all watches with `error`.
     fn fail_all(&mut self, error: &WatchError) {
         for watch in std::mem::take(&mut self.watches).into_values() {
             watch.mailbox.end(error.clone());
         }
     }
 
-    /// Takes in what the server says. The error is the end of the stream: its token is not accepted.
+    /// Handles a response. Fails if the server rejected the auth token, in which case the stream must be reopened.
     fn hear(
         &mut self,
         response: pb::WatchResponse,
@@ -286,7 +286,7 @@ impl Hub {
         may_reauthenticate: bool,
     ) -> Result<(), Status> {
         let Some(watch) = self.watches.get_mut(&id) else {
-            // Its reader left meanwhile.
+            // The watcher was dropped in the meantime.
             if !response.canceled {
                 self.cancel(response.watch_id);
             }
@@ -317,7 +317,7 @@ impl Hub {
         Ok(())
     }
 
-    /// Tells a watch something, and pauses it if that was too much for its reader.
+    /// Runs `tell` on a watch, and pauses the watch if that filled its mailbox.
     fn pause_if(&mut self, server_id: i64, id: u64, tell: impl FnOnce(&mut Watch) -> bool) {
         let Some(watch) = self.watches.get_mut(&id) else {
             return;
@@ -330,7 +330,7 @@ impl Hub {
 }
 
 impl Drop for Hub {
-    /// The runtime is shutting down; whoever still reads is told.
+    /// Fails the remaining watchers when the runtime shuts down.
     fn drop(&mut self) {
         self.fail_all(&WatchError::Failed(Error::Unavailable {
             waited: Duration::ZERO,
@@ -352,14 +352,14 @@ fn canceled(response: pb::WatchResponse) -> WatchError {
 }
 
 enum End {
-    /// What was asked for here was not answered.
+    /// A create request on this stream timed out.
     Silent,
-    /// Something else was not.
+    /// Another request to the same endpoint timed out.
     Left,
     Failed(Status),
 }
 
-/// Serves watches until client and watchers are gone.
+/// Runs the hub until the client and all watchers are dropped.
 pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver<Command>) {
     let mut hub = Hub::default();
     loop {
@@ -400,7 +400,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
         };
         let mut responses = Responses::Opening(Box::pin(opening));
         let mut heard = Instant::now();
-        // An idle stream does not tell whether the member still lives; others who ask it do.
+        // An idle stream cannot detect a dead member, so rely on the timeouts of other requests.
         let mut silences = endpoint.silences();
         let end = loop {
             let silence = heard + core.options.attempt_timeout;
@@ -440,7 +440,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
                 Fate::Refused => hub.fail_all(&WatchError::Failed(Refusal::of(&status).into())),
                 Fate::Unauthenticated if core.token.is_wanted() => {
                     core.token.rejected(token.as_ref()).await;
-                    // A pause between tokens, should none of them be accepted.
+                    // Back off between attempts, in case the server rejects every token.
                     endpoint.failed(format!("{}: {}", endpoint.address, status.message()));
                 }
                 Fate::Unauthenticated => {
@@ -456,14 +456,14 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
 
 type Opening = Pin<Box<dyn Future<Output = Result<Streaming<pb::WatchResponse>, Status>> + Send>>;
 
-/// What comes on a stream that may still be opening: some servers open it with the first response.
+/// A response stream that may still be opening. Some servers send their headers only with the first response.
 enum Responses {
     Opening(Opening),
     Open(Box<Streaming<pb::WatchResponse>>),
 }
 
 impl Responses {
-    /// The next response. Cancel safe.
+    /// Returns the next response. Cancel safe.
     async fn next(&mut self) -> Result<pb::WatchResponse, Status> {
         loop {
             match self {
