@@ -1,7 +1,7 @@
-//! How messages become bytes and back.
+//! A protobuf codec for tonic that allocates less than the default.
 //!
-//! The codec of `tonic-prost` begins every call with two buffers of 8 KiB, and an answer of a thousand pairs outgrows its
-//! buffer time and again, copied each time. Here buffers begin small, and an answer gets the room that it takes.
+//! The `tonic-prost` codec allocates two 8 KiB buffers per call, and a response with a thousand key-value pairs reallocates and
+//! copies its buffer repeatedly. This codec starts with small buffers and reserves each message's encoded size up front.
 
 use std::marker::PhantomData;
 
@@ -10,16 +10,16 @@ use tonic::Status;
 use tonic::codec::{BufferSettings, EncodeBuf};
 use tonic_prost::ProstDecoder;
 
-/// Bytes of a buffer at first. Nearly all requests and answers are shorter.
+/// Initial buffer size. Nearly all requests and responses are smaller.
 const BUFFER_BYTES: usize = 1 << 10;
-/// Messages of a stream that are ready together leave together, up to about so many bytes.
+/// Approximate size limit for coalescing the ready messages of a stream into one write.
 const TOGETHER_BYTES: usize = 32 << 10;
 
 fn buffers() -> BufferSettings {
     BufferSettings::new(BUFFER_BYTES, TOGETHER_BYTES)
 }
 
-/// Encodes `T`, and decodes `U`.
+/// Encodes `T` and decodes `U`.
 #[derive(Debug)]
 pub struct Codec<T, U>(PhantomData<(T, U)>);
 

@@ -3,10 +3,9 @@
 //! # Modules
 //! Generated from `proto/*.proto` by the program in `generator/`.
 //!
-//! [`etcdserverpb`], [`mvccpb`], [`authpb`], [`v3lockpb`] and [`v3electionpb`] are the etcd v3 API:
-//! names and numbers in them are a contract with every etcd client. [`v1`] is what etcd has no calls
-//! for. [`log`] is what stands in the replicated log, [`peer`] how members talk to each other. `bytes`
-//! fields are [`bytes::Bytes`] slices of the frame they came in.
+//! [`etcdserverpb`], [`mvccpb`], [`authpb`], [`v3lockpb`] and [`v3electionpb`] are the etcd v3 API. Their names and field
+//! numbers must stay compatible with every etcd client. [`v1`] is Baton's own API, [`log`] defines the entries of the Raft log,
+//! and [`peer`] is the protocol between members. `bytes` fields are zero-copy [`bytes::Bytes`] slices of the received frame.
 //!
 //! [`bytes::Bytes`]: https://docs.rs/bytes
 
@@ -19,7 +18,7 @@ pub mod etcdserverpb {
     #[cfg(feature = "json")]
     include!("generated/etcdserverpb.serde.rs");
 }
-/// Keys and events.
+/// Key-value pairs and watch events.
 #[allow(missing_docs, clippy::all)]
 pub mod mvccpb {
     include!("generated/mvccpb.rs");
@@ -71,14 +70,14 @@ mod baton {
 }
 pub use baton::log::v1 as log;
 pub use baton::peer::v1 as peer;
-/// What etcd has no calls for.
+/// Baton's own API, for features that etcd does not have.
 pub use baton::v1;
 
-/// The descriptors of everything that clients may call: an encoded `google.protobuf.FileDescriptorSet`.
+/// Descriptors of all client-facing services, as an encoded `google.protobuf.FileDescriptorSet`.
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
-/// Where the RPCs are served over plain HTTP, each with its path as an RPC.
+/// Routes of the HTTP gateway, as pairs of HTTP path and gRPC method path.
 pub const HTTP_PATHS: &[(&str, &str)] = include!("generated/http.rs");
 
-/// The paths of all RPCs that clients may call, in order.
+/// The gRPC method paths of all client-facing RPCs, sorted.
 pub const RPCS: &[&str] = include!("generated/rpcs.rs");

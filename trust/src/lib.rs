@@ -27,11 +27,11 @@ use tokio_rustls::rustls::{
 
 use validity::{Roots, Verifier};
 
-/// What a client shows of itself: a certificate, with those between it and its authority, and its key. rustls alone refuses a
-/// certificate of X.509 version 1, which servers may take.
+/// Loads a client's certificate chain and private key for use in handshakes. Unlike rustls, this accepts X.509 v1 certificates,
+/// because some servers do.
 ///
 /// # Errors
-/// The key is of no kind that is known, or of another certificate.
+/// Fails if the key type is unsupported or the key does not match the certificate.
 pub fn shown(
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
@@ -46,7 +46,7 @@ pub fn shown(
     Ok(Arc::new(shown.into()))
 }
 
-/// Whether an error has this cause, for which rustls has no name of its own.
+/// Whether `error` wraps `expected`, a webpki error for which rustls has no variant.
 fn is(error: &Error, expected: &webpki::Error) -> bool {
     let Error::InvalidCertificate(CertificateError::Other(OtherError(cause))) = error else {
         return false;
@@ -54,16 +54,17 @@ fn is(error: &Error, expected: &webpki::Error) -> bool {
     cause.downcast_ref() == Some(expected)
 }
 
-/// Trusts whoever answers, as long as it has the key to what it shows.
+/// A verifier that accepts any server certificate. It checks only that the server holds the certificate's private key, so it
+/// does not authenticate the server.
 #[derive(Debug)]
 pub struct Anyone(pub Arc<CryptoProvider>);
 
-/// Judges a chain that is trusted: the other side's own certificate, and those between it and its authority.
+/// An additional check on a verified chain. It receives the peer's certificate and the intermediates.
 type Condition = dyn Fn(&CertificateDer<'_>, &[CertificateDer<'_>]) -> Result<(), CertificateError>
     + Send
     + Sync;
 
-/// What else is wanted of those who are trusted.
+/// The optional check set by [`Authorities::only`].
 #[derive(Clone)]
 struct Conditions(Option<Arc<Condition>>);
 
@@ -88,20 +89,20 @@ impl Conditions {
     }
 }
 
-/// The certificates that are trusted.
+/// A set of trusted CA certificates.
 #[derive(Clone, Debug)]
 pub struct Authorities {
     store: Roots,
-    /// Those that may also be presented themselves.
+    /// The explicitly configured certificates, which a peer may also present as its own.
     certificates: Vec<CertificateDer<'static>>,
     conditions: Conditions,
 }
 
 impl Authorities {
-    /// Those named one by one.
+    /// Trusts the given certificates. A peer may also present one of them as its own.
     ///
     /// # Errors
-    /// One can't be read.
+    /// Fails if a certificate cannot be parsed.
     pub fn of(certificates: Vec<CertificateDer<'static>>) -> Result<Self, Error> {
         let mut store = Roots::empty();
         for certificate in &certificates {
@@ -114,7 +115,7 @@ impl Authorities {
         })
     }
 
-    /// What the operating system trusts, as far as it can be read.
+    /// Trusts certificates loaded from the operating system's trust store, skipping any that cannot be parsed.
     pub fn of_the_system(certificates: Vec<CertificateDer<'static>>) -> Self {
         let mut store = Roots::empty();
         for certificate in certificates {
@@ -127,8 +128,10 @@ impl Authorities {
         }
     }
 
-    /// Of those that they vouch for only the ones that `condition` accepts. It is asked during the handshake, so that the other
-    /// side is told of a refusal, and not about sessions that are resumed.
+    /// Accepts only peers whose verified chain also satisfies `condition`, which receives the peer's certificate and the
+    /// intermediates.
+    ///
+    /// The check runs during the handshake, so a rejected peer receives a TLS alert. It does not run for resumed sessions.
     #[must_use]
     pub fn only(
         self,
@@ -143,7 +146,7 @@ impl Authorities {
         }
     }
 
-    /// Those named one by one.
+    /// Returns the certificates passed to [`of`](Self::of). Empty for the system trust store.
     pub fn named(&self) -> &[CertificateDer<'static>] {
         &self.certificates
     }
@@ -154,13 +157,13 @@ impl Authorities {
         self.store.next_change(now)
     }
 
-    /// Whether there are none.
+    /// Returns `true` if no certificate is trusted.
     pub fn is_empty(&self) -> bool {
         self.store.is_empty()
     }
 }
 
-/// Trusts some certificates, and those they vouch for.
+/// A verifier that accepts the certificates in an [`Authorities`] set, and any certificate that chains to one of them.
 #[derive(Debug)]
 pub struct Trusted<V: ?Sized> {
     certificates: Vec<CertificateDer<'static>>,
@@ -169,10 +172,10 @@ pub struct Trusted<V: ?Sized> {
 }
 
 impl Trusted<WebPkiServerVerifier> {
-    /// For servers that are connected to.
+    /// Creates a verifier for server certificates.
     ///
     /// # Errors
-    /// There is none.
+    /// Fails if `roots` is empty.
     pub fn servers(
         roots: Authorities,
         provider: Arc<CryptoProvider>,
@@ -194,10 +197,10 @@ impl Trusted<WebPkiServerVerifier> {
 }
 
 impl Trusted<dyn ClientCertVerifier> {
-    /// For clients that connect.
+    /// Creates a verifier for client certificates.
     ///
     /// # Errors
-    /// There is none.
+    /// Fails if `roots` is empty.
     pub fn clients(
         roots: Authorities,
         provider: Arc<CryptoProvider>,
@@ -219,8 +222,8 @@ impl Trusted<dyn ClientCertVerifier> {
 }
 
 impl<V: ?Sized> Trusted<V> {
-    /// Whether `error` only says that an authority presented its own certificate, and that is one of those trusted. The
-    /// library looks at the dates first.
+    /// Whether verification failed only because the peer presented a trusted CA certificate as its own. webpki checks the
+    /// validity period first, so this error implies that the dates are valid.
     fn is_itself(&self, presented: &CertificateDer<'_>, error: &Error) -> bool {
         is(error, &webpki::Error::CaUsedAsEndEntity) && self.certificates.contains(presented)
     }
