@@ -18,25 +18,26 @@ use crate::extensions::Extensions;
 use crate::format::DIGEST;
 use crate::read::{Database, Error, Rows};
 
-/// Bytes that are read before somebody is told of them.
+/// Number of bytes to read between progress callbacks.
 const TOLD_AT: u64 = 256 << 10;
-/// Bytes of a revision. A deletion has one more.
+/// Length of an encoded revision. A tombstone has one more byte.
 const REVISION: usize = 17;
 
-/// A change of a key.
+/// A put or deletion of one key in the MVCC history.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// Its key in the bucket: the revision, and a mark if it is a deletion.
+    /// The row's key in the bucket: the encoded revision, followed by a tombstone marker for a deletion.
     pub row: Bytes,
-    /// Its revision, which it may share with others.
+    /// The main revision, shared by all changes of one transaction.
     pub revision: i64,
-    /// Its place among them.
+    /// The sub-revision: the position of this change within its transaction.
     pub place: u32,
-    /// The key was deleted.
+    /// Whether the key was deleted.
     pub is_deletion: bool,
-    /// The key as it was then; of a deletion, only the key counts. Without a key it only stands for its revision.
+    /// The key-value pair as of this revision. For a deletion, only the key is meaningful. A pair with an empty key is a
+    /// placeholder that only records the revision.
     pub pair: KeyValue,
-    /// `pair` as it is stored.
+    /// The protobuf encoding of `pair`, as stored.
     pub value: Bytes,
 }
 
@@ -71,32 +72,32 @@ impl Change {
     }
 }
 
-/// What a database has beside the changes of keys.
+/// The state in a database other than the key history.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Contents {
-    /// The lowest revision that can be read; 0 without any compaction.
+    /// The oldest readable revision, or 0 if the store was never compacted.
     pub compact_revision: i64,
-    /// Times to live in seconds, by the ids of leases.
+    /// TTLs in seconds by lease ID.
     pub leases: BTreeMap<i64, i64>,
-    /// Users have to say who they are.
+    /// Whether authentication is enabled.
     pub is_auth_enabled: bool,
-    /// Counts changes of users and roles; 0 where there never was one.
+    /// The auth revision, which counts changes to users and roles. 0 if there were none.
     pub auth_revision: u64,
-    /// All users, by name.
+    /// All users, sorted by name.
     pub users: Vec<User>,
-    /// All roles, by name.
+    /// All roles, sorted by name.
     pub roles: Vec<Role>,
-    /// The locks of guards, by their prefixes. Only Baton has them.
+    /// Write guards: lock names by key prefix. Only Baton's snapshots have them.
     pub guards: BTreeMap<Bytes, Bytes>,
-    /// The version of etcd's storage, where it is known.
+    /// etcd's storage version, or empty if the database does not record one.
     pub storage_version: String,
 }
 
 impl Contents {
-    /// Reads them.
+    /// Reads the contents of `database`.
     ///
     /// # Errors
-    /// The database is damaged, or not etcd's.
+    /// Fails if the database is corrupt or is not an etcd database.
     pub fn read(database: &Database) -> Result<Self, Error> {
         let mut contents = Self::default();
         contents.read_meta(database.rows(bucket::META)?)?;
@@ -104,7 +105,7 @@ impl Contents {
         let mut leases = database.rows(bucket::LEASE)?;
         while let Some(row) = leases.next() {
             let (key, value) = row?;
-            // etcd's own message has a third field, the remaining time, which starts anew after a restore.
+            // etcd's message has a third field, the remaining TTL. It is ignored, because TTLs restart after a restore.
             let lease = StoredLease::decode(value).ok();
             match lease.filter(|lease| lease.id.to_be_bytes() == key[..] && lease.id != 0) {
                 Some(lease) => contents.leases.insert(lease.id, lease.ttl),
@@ -167,10 +168,10 @@ impl Contents {
         Ok(())
     }
 
-    /// The changes of keys that a database still has, in their order.
+    /// Returns an iterator over the uncompacted key history, in revision order.
     ///
     /// # Errors
-    /// The database is damaged. After an error among the changes there are no more.
+    /// Fails if the database is corrupt. The iterator ends after its first error.
     pub fn changes(
         database: &Database,
     ) -> Result<impl Iterator<Item = Result<Change, Error>>, Error> {
@@ -200,27 +201,30 @@ impl Contents {
     }
 }
 
-/// What `snapshot status` says of a database.
+/// The database statistics that `snapshot status` prints.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// Over all buckets: the same for the same content, whoever wrote it.
+    /// CRC-32C of all buckets. It depends only on their contents, not on the program that wrote the file.
     pub hash: u32,
-    /// Of the last change of a key.
+    /// The revision of the last key change.
     pub revision: i64,
-    /// Keys that exist at this revision.
+    /// Number of keys that exist at `revision`.
     pub keys: usize,
-    /// Bytes of the database.
+    /// Size of the database in bytes.
     pub bytes: u64,
-    /// The version of etcd's storage, where it is known.
+    /// etcd's storage version, or empty if the database does not record one.
     pub storage_version: String,
 }
 
 impl Summary {
-    /// Reads the whole database, and checks its SHA-256 meanwhile, if `must_match`. Returns that, too. `read` is told of the
-    /// bytes read since; together they are about twice those of the database.
+    /// Like [`Summary::of`], and concurrently computes and returns the database's SHA-256. If `must_match` is set, verifies it
+    /// against the checksum in the file.
+    ///
+    /// The progress callback `read` receives the number of bytes read since its last call. The total is about twice the size of
+    /// the database.
     ///
     /// # Errors
-    /// See [`Summary::of`], and [`Database::check_digest`], whose errors come first.
+    /// See [`Summary::of`] and [`Database::check_digest`]. A checksum mismatch takes precedence.
     pub fn checked(
         database: &Database,
         must_match: bool,
@@ -243,15 +247,18 @@ impl Summary {
         Ok((summary?, digest))
     }
 
-    /// Reads the whole database. `read` is told of the bytes read since; together they are about those of the database.
+    /// Reads and summarizes the whole database.
+    ///
+    /// The progress callback `read` receives the number of bytes read since its last call. The total is about the size of the
+    /// database.
     ///
     /// # Errors
-    /// The database is damaged, or not etcd's.
+    /// Fails if the database is corrupt or is not an etcd database.
     pub fn of(database: &Database, mut read: impl FnMut(u64)) -> Result<Self, Error> {
         let mut hash = 0;
         let mut revision = 0;
         let mut untold = 0;
-        // Their hashes do to count them.
+        // Hashes of the keys are enough to count them.
         #[allow(clippy::disallowed_types, reason = "their order does not matter")]
         let mut keys = std::collections::HashSet::new();
         for (name, rows) in database.buckets()? {

@@ -1,41 +1,41 @@
 //! The on-disk format of bbolt. Integers are little-endian.
 
-/// Bytes of the header of a page: id, flags, count of elements, further pages that belong to it.
+/// Size of a page header: page ID, flags, element count and overflow page count.
 pub const HEADER: usize = 16;
-/// Bytes of an element in a branch or a leaf.
+/// Size of a branch or leaf element.
 pub const ELEMENT: usize = 16;
-/// Bytes of a page that is written here. Others are read.
+/// Page size of written files. The reader also accepts other sizes.
 pub const PAGE: usize = 4096;
-/// Bytes of the SHA-256 behind the database.
+/// Size of the SHA-256 checksum that follows the database.
 pub const DIGEST: usize = 32;
 
-/// Flags of pages.
+/// Page flags.
 pub const BRANCH: u16 = 0x01;
 pub const LEAF: u16 = 0x02;
 const META: u16 = 0x04;
-/// Flag of a leaf's element whose value is a bucket.
+/// Flag of a leaf element whose value is a bucket.
 pub const IS_BUCKET: u32 = 0x01;
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
-/// No page has a list of free pages.
+/// Freelist page ID that means the freelist is not stored.
 const NO_FREELIST: u64 = u64::MAX;
 
-/// What the first two pages say.
+/// The contents of a meta page. The first two pages of a database are meta pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Meta {
-    /// Bytes of a page.
+    /// Page size in bytes.
     pub page_size: u32,
-    /// The page at which the tree of buckets begins.
+    /// Root page of the bucket tree.
     pub root: u64,
-    /// The first page that does not exist.
+    /// The high-water mark: one past the last page ID.
     pub end: u64,
-    /// Of two that are valid, the higher one counts.
+    /// Transaction ID. If both meta pages are valid, the one with the higher ID wins.
     pub transaction: u64,
 }
 
 impl Meta {
-    /// The page `id`, which has it.
+    /// Encodes the meta page with page ID `id`.
     pub fn encode(&self, id: u64) -> [u8; PAGE] {
         let mut page = [0; PAGE];
         page[..HEADER].copy_from_slice(&header(id, META, 0, 0));
@@ -58,7 +58,7 @@ impl Meta {
         page
     }
 
-    /// Reads it from the first 80 bytes of its page. `None` if it is not valid.
+    /// Decodes the first 80 bytes of a meta page. Returns `None` if they are invalid.
     pub fn decode(page: &[u8; 80]) -> Option<Self> {
         let is_valid = u32_at(page, 16) == MAGIC
             && u32_at(page, 20) == VERSION
@@ -74,7 +74,7 @@ impl Meta {
     }
 }
 
-/// The header of a page.
+/// Encodes a page header.
 pub fn header(id: u64, flags: u16, count: u16, overflow: u32) -> [u8; HEADER] {
     let mut header = [0; HEADER];
     header[..8].copy_from_slice(&id.to_le_bytes());
@@ -85,19 +85,19 @@ pub fn header(id: u64, flags: u16, count: u16, overflow: u32) -> [u8; HEADER] {
 }
 
 /// # Panics
-/// If `bytes` ends before.
+/// If `bytes` is too short.
 pub fn u16_at(bytes: &[u8], at: usize) -> u16 {
     u16::from_le_bytes([bytes[at], bytes[at + 1]])
 }
 
 /// # Panics
-/// If `bytes` ends before.
+/// If `bytes` is too short.
 pub fn u32_at(bytes: &[u8], at: usize) -> u32 {
     u32::from(u16_at(bytes, at)) | u32::from(u16_at(bytes, at + 2)) << 16
 }
 
 /// # Panics
-/// If `bytes` ends before.
+/// If `bytes` is too short.
 pub fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from(u32_at(bytes, at)) | u64::from(u32_at(bytes, at + 4)) << 32
 }

@@ -6,10 +6,10 @@ use crate::format::Meta;
 use crate::{Contents, Database};
 
 const PAGE: usize = 512;
-/// A page begins with its number, which the input does not have.
+/// Input bytes per page. The 8-byte page ID is generated rather than taken from the input.
 const CONTENT: usize = PAGE - 8;
 
-/// Whatever the pages are, reading them ends, and finds no more than there is. Writes them to `path`.
+/// Writes `input` to `path` as database pages. Asserts that reading them terminates and yields no more bytes than the file has.
 pub fn pages(input: &[u8], path: &Path) {
     let pages = input.chunks(CONTENT);
     let meta = Meta {
@@ -37,7 +37,7 @@ pub fn pages(input: &[u8], path: &Path) {
         let bytes: usize = rows.map(|(key, value)| key.len() + value.len()).sum();
         assert!(bytes <= file.len());
     }
-    // It says what is wrong, or reads all.
+    // May fail, but must not panic or hang.
     let _ = Contents::read(&database);
 }
 
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
     use crate::format::{HEADER, IS_BUCKET, LEAF, header};
 
-    /// A leaf as the input has it, with `overflow` pages behind it.
+    /// Encodes a leaf as fuzz input (without its page ID), declaring `overflow` overflow pages.
     fn leaf(rows: &[(&[u8], &[u8])], flags: u32, overflow: u32) -> Vec<u8> {
         let mut page = header(0, LEAF, rows.len() as u16, overflow).to_vec();
         let mut start = 16 * rows.len() as u32;

@@ -1,16 +1,17 @@
 #![doc = include_str!("../README.md")]
 //!
-//! # The file
-//! A bbolt database with etcd's buckets in it, and the SHA-256 over it. A backup that etcd's own tools check and restore, and
-//! the way of an etcd's data into Baton. Knows neither server nor network.
+//! # File format
+//! A snapshot is a bbolt database with etcd's buckets, followed by its SHA-256 checksum. etcd's own tools can verify and
+//! restore Baton's backups, and Baton imports etcd's data through the same format. This crate has no server or network code.
 //!
-//! * [`Layout`] writes one in a stream, from rows in their order.
-//! * [`Database`] reads one page by page, trusting nothing in it: buckets and their rows.
-//! * [`Contents`] says what etcd keeps in them: changes of keys, leases, users, roles.
+//! * [`Layout`] writes a snapshot as a stream, from sorted rows.
+//! * [`Database`] reads buckets and rows page by page, treating the file as untrusted.
+//! * [`Contents`] decodes etcd's data: key history, leases, users and roles.
 //! * [`Extensions`] holds the state that Baton adds to the format.
-//! * [`Restored`] is one that waits in a data directory for the server that takes it in.
+//! * [`Restored`] stages a snapshot in a data directory, for the server to import on first start.
 //!
-//! There are ports of bbolt to Rust. They map the file into memory and panic on a damaged one, and none writes a stream.
+//! The existing Rust ports of bbolt are not used: they memory-map the file and panic on corruption, and none can write a
+//! stream.
 
 mod contents;
 mod extensions;
@@ -31,30 +32,30 @@ pub use write::{Layout, Writer};
 
 /// The names of etcd's buckets.
 pub mod bucket {
-    /// Alarms that are raised.
+    /// Active alarms.
     pub const ALARM: &str = "alarm";
-    /// Whether users have to say who they are.
+    /// Whether authentication is enabled, and the auth revision.
     pub const AUTH: &str = "auth";
     /// Roles by name.
     pub const ROLES: &str = "authRoles";
     /// Users by name.
     pub const USERS: &str = "authUsers";
-    /// The locks of guards by their prefixes. etcd has none, and ignores it.
+    /// Write guards: lock names by key prefix. etcd ignores this bucket.
     pub const GUARDS: &str = "batonGuards";
     /// Responses to requests that carried a request ID, oldest first. etcd ignores this bucket.
     pub const RESPONSES: &str = "batonResponses";
     /// Cluster-wide settings by name. etcd ignores this bucket.
     pub const SETTINGS: &str = "batonSettings";
-    /// The version of the cluster.
+    /// The cluster version.
     pub const CLUSTER: &str = "cluster";
-    /// Changes of keys by revision.
+    /// The MVCC history: key changes by revision.
     pub const KEY: &str = "key";
-    /// Leases by id.
+    /// Leases by ID.
     pub const LEASE: &str = "lease";
-    /// Members by id.
+    /// Members by ID.
     pub const MEMBERS: &str = "members";
-    /// Ids that never come back.
+    /// IDs of removed members, which are never reused.
     pub const MEMBERS_REMOVED: &str = "members_removed";
-    /// Where the log and compaction stand.
+    /// Store metadata, such as the applied Raft index and the compaction revision.
     pub const META: &str = "meta";
 }

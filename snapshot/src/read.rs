@@ -12,72 +12,72 @@ use crate::format::{
     BRANCH, DIGEST, ELEMENT, HEADER, IS_BUCKET, LEAF, Meta, u16_at, u32_at, u64_at,
 };
 
-/// Pages between root and leaves. A database of a hundred terabytes has fewer.
+/// Maximum tree depth. Even a 100 TB database is shallower.
 const DEPTH_MAX: usize = 32;
-/// Bytes that a page and those that belong to it may have: no row of etcd is nearly as large.
+/// Maximum size of a page including its overflow pages. No etcd row comes close.
 const PAGE_BYTES_MAX: u64 = 1 << 30;
-/// Bytes that are hashed at a time.
+/// Chunk size for hashing, in bytes.
 const PIECE: usize = 1 << 20;
-/// Bytes of pages that are read at a time where one follows the other.
+/// Read-ahead for sequential page reads, in bytes.
 const AHEAD: u64 = 256 << 10;
 
-/// Why a file cannot be used.
+/// An error from reading a snapshot file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// The system refused.
+    /// An IO operation failed.
     #[error("cannot read the file: {0}")]
     Io(#[from] io::Error),
-    /// It is something else.
+    /// The file is not a bbolt database.
     #[error(
         "not a snapshot or an etcd member/snap/db file: neither of the two meta pages is valid"
     )]
     Foreign,
-    /// Its end is missing.
+    /// The file is truncated.
     #[error("the file is truncated to {found} of {expected} bytes: copy or save it again")]
     Short {
-        /// Bytes of the file.
+        /// Actual size of the file in bytes.
         found: u64,
-        /// Bytes of the database.
+        /// Size of the database in bytes, according to its meta page.
         expected: u64,
     },
-    /// It has been changed since it was saved.
+    /// The checksum does not match, so the file has changed since it was saved.
     #[error("the file is damaged: expected sha256 {}, got {}", hex(.expected), hex(.found))]
     Digest {
-        /// The SHA-256 in the file.
+        /// The SHA-256 stored in the file.
         expected: [u8; DIGEST],
-        /// That of the database in it.
+        /// The SHA-256 computed from the database.
         found: [u8; DIGEST],
     },
-    /// A page is not what the database says.
+    /// A page is corrupt.
     #[error("the file is damaged: page {page} {what}")]
     Page {
-        /// Its number.
+        /// The page ID.
         page: u64,
-        /// What is wrong.
+        /// Description of the problem.
         what: &'static str,
     },
-    /// A row is not one of etcd.
+    /// A row is not valid etcd data.
     #[error("row {} of bucket {bucket} {what}", key.escape_ascii())]
     Row {
-        /// Where it stands.
+        /// The bucket that contains the row.
         bucket: String,
-        /// Its key.
+        /// The row's key.
         key: Bytes,
-        /// What is wrong.
+        /// Description of the problem.
         what: &'static str,
     },
 }
 
-/// Bytes as digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// The SHA-256 of a snapshot that comes piece by piece: over everything but its last 32 bytes, which have to be the same.
+/// An incremental SHA-256 hasher for a snapshot that arrives in chunks. It skips the last 32 bytes, which hold the expected
+/// checksum.
 pub struct Arriving {
     hash: Context,
-    /// May be those last bytes.
+    /// The last bytes received, held back because they may be the checksum.
     held: Vec<u8>,
 }
 
@@ -91,7 +91,7 @@ impl Default for Arriving {
 }
 
 impl Arriving {
-    /// Takes the next piece.
+    /// Hashes the next chunk.
     pub fn add(&mut self, piece: &[u8]) {
         self.held.extend_from_slice(piece);
         let certain = self.held.len().saturating_sub(DIGEST);
@@ -99,7 +99,7 @@ impl Arriving {
         self.held.drain(..certain);
     }
 
-    /// For [`Database::check_digest`].
+    /// Returns the computed SHA-256, to pass to [`Database::check_digest`].
     pub fn digest(self) -> [u8; DIGEST] {
         bytes_of(self.hash)
     }
@@ -111,7 +111,7 @@ fn bytes_of(hash: Context) -> [u8; DIGEST] {
     digest
 }
 
-/// A file with a database.
+/// A read-only bbolt database file.
 #[derive(Debug)]
 pub struct Database {
     file: File,
@@ -124,12 +124,12 @@ impl Database {
     /// Opens a snapshot, or a copied `member/snap/db`.
     ///
     /// # Errors
-    /// It is neither, or its end is missing.
+    /// Fails if the file is unreadable, truncated or not a bbolt database.
     pub fn open(path: &Path) -> Result<Self, Error> {
         let file = File::open(path)?;
         let file_bytes = file.metadata()?.len();
         let meta = newest_meta(&file, file_bytes)?.ok_or(Error::Foreign)?;
-        // Pages are multiples of 512 bytes.
+        // Page sizes are multiples of 512, so a remainder of 32 bytes is the checksum.
         let digest = if file_bytes % 512 == DIGEST as u64 {
             let mut digest = [0; DIGEST];
             file.read_exact_at(&mut digest, file_bytes - DIGEST as u64)?;
@@ -153,24 +153,24 @@ impl Database {
         Ok(database)
     }
 
-    /// Bytes of the database, without the SHA-256 and pages that were never used.
+    /// Returns the size of the database in bytes, excluding the checksum and preallocated pages.
     pub fn bytes(&self) -> u64 {
         self.meta.end * u64::from(self.meta.page_size)
     }
 
-    /// The SHA-256 that a snapshot ends with. A copied `member/snap/db` has none.
+    /// Returns the SHA-256 checksum stored at the end of a snapshot. A copied `member/snap/db` has none.
     pub fn digest(&self) -> Option<[u8; DIGEST]> {
         self.digest
     }
 
-    /// Bytes before the SHA-256.
+    /// Size of the file without the trailing checksum.
     fn hashed_bytes(&self) -> u64 {
         let trailer = self.digest.map_or(0, |_| DIGEST as u64);
         self.file_bytes - trailer
     }
 
-    /// Copies everything before the SHA-256 to `out`, and returns the SHA-256 that it has. `read` is told of the bytes read
-    /// since.
+    /// Copies the file without its trailing checksum to `out`, and returns the SHA-256 of the copied bytes. The progress
+    /// callback `read` receives the number of bytes read since its last call.
     ///
     /// # Errors
     /// The file cannot be read, or `out` cannot be written.
@@ -194,7 +194,7 @@ impl Database {
         Ok(bytes_of(hash))
     }
 
-    /// Copies the file as it is.
+    /// Copies the whole file, including the checksum.
     pub(crate) fn copy_file(&self, mut out: &File) -> io::Result<()> {
         let mut file = &self.file;
         file.rewind()?;
@@ -205,7 +205,7 @@ impl Database {
     /// Compares the SHA-256 in the file, if it has one, with `found`.
     ///
     /// # Errors
-    /// They differ.
+    /// [`Error::Digest`] if they differ.
     pub fn check_digest(&self, found: [u8; DIGEST]) -> Result<(), Error> {
         match self.digest {
             Some(expected) if expected != found => Err(Error::Digest { expected, found }),
@@ -213,10 +213,10 @@ impl Database {
         }
     }
 
-    /// The names of the buckets, and their rows, in order.
+    /// Returns the name and rows of each bucket, sorted by name.
     ///
     /// # Errors
-    /// The tree of buckets is damaged.
+    /// Fails if the bucket tree is corrupt.
     pub fn buckets(&self) -> Result<Vec<(String, Rows<'_>)>, Error> {
         let mut buckets = Vec::new();
         let mut left = self.bytes();
@@ -230,7 +230,7 @@ impl Database {
                 return Err(top.damaged(&name, "is too short for a bucket"));
             };
             let page = match root {
-                // A small bucket is a page within the row.
+                // An inline bucket stores its page in the row's value.
                 0 => Page::new(0, value.slice(16..))?,
                 root => pages.read(root)?,
             };
@@ -241,23 +241,23 @@ impl Database {
         Ok(buckets)
     }
 
-    /// The rows of a bucket, in the order of their keys. None if there is no such bucket.
+    /// Returns the rows of a bucket in key order. The iterator is empty if the bucket does not exist.
     ///
     /// # Errors
-    /// The tree of buckets is damaged.
+    /// Fails if the bucket tree is corrupt.
     pub fn rows(&self, bucket: &str) -> Result<Rows<'_>, Error> {
         let found = self.buckets()?.into_iter().find(|(name, _)| name == bucket);
         Ok(found.map_or_else(|| Rows::none(self), |(_, rows)| rows))
     }
 }
 
-/// Reads the pages of a database, several at a time where they follow each other.
+/// A page reader that reads ahead on sequential access.
 #[derive(Debug)]
 struct Pages<'a> {
     database: &'a Database,
-    /// The page that was read last, and those behind it.
+    /// Pages that have been read ahead and not yet consumed.
     ahead: Bytes,
-    /// The number of the first of them.
+    /// ID of the first page in `ahead`.
     next: u64,
 }
 
@@ -302,7 +302,7 @@ impl<'a> Pages<'a> {
         Page::new(id, self.ahead.split_to(pages as usize * size))
     }
 
-    /// Reads so many pages from the next one on.
+    /// Fills `ahead` with `count` pages, starting at `next`.
     fn fetch(&mut self, count: u64) -> Result<(), Error> {
         let size = u64::from(self.database.meta.page_size);
         let mut bytes = vec![0; (count * size) as usize];
@@ -314,7 +314,7 @@ impl<'a> Pages<'a> {
     }
 }
 
-/// What the valid one of the first two pages says, or the newer one.
+/// Returns the newest valid meta page.
 fn newest_meta(file: &File, file_bytes: u64) -> Result<Option<Meta>, Error> {
     let at = |offset: u64| -> Result<Option<Meta>, Error> {
         let mut page = [0; 80];
@@ -328,7 +328,7 @@ fn newest_meta(file: &File, file_bytes: u64) -> Result<Option<Meta>, Error> {
     let second = match first {
         Some(first) => at(first.page_size.into())?,
         None => {
-            // The second page stands behind the first, whose size only it knows.
+            // The second meta page's offset is the page size, which is unknown without the first. Try each size.
             let mut found = None;
             for power in 9..=24 {
                 let size = 1 << power;
@@ -344,14 +344,14 @@ fn newest_meta(file: &File, file_bytes: u64) -> Result<Option<Meta>, Error> {
         .max_by_key(|meta| meta.transaction))
 }
 
-/// A branch or a leaf, with the pages that belong to it.
+/// A branch or leaf page, including its overflow pages.
 #[derive(Debug)]
 struct Page {
     id: u64,
     bytes: Bytes,
     is_leaf: bool,
     count: usize,
-    /// The element that comes next.
+    /// Index of the next element to visit.
     next: usize,
 }
 
@@ -379,8 +379,8 @@ impl Page {
         })
     }
 
-    /// What is left of the bytes of a tree without this page. Those of a page that others have as well are spent twice: a
-    /// small file could ask for any amount of memory or time.
+    /// Charges this page against the byte budget `left`, and returns the remainder. A page is charged once per reference.
+    /// Without the budget, a small file with shared pages could consume unbounded memory or time.
     fn spend(&self, left: u64) -> Result<u64, Error> {
         let spent = left.checked_sub(self.bytes.len() as u64);
         spent.ok_or(Error::Page {
@@ -389,7 +389,7 @@ impl Page {
         })
     }
 
-    /// Bytes at `position` from an element on.
+    /// Returns `bytes` bytes at offset `position` from `element`, with a bounds check.
     fn slice(&self, element: usize, position: u32, bytes: u64) -> Result<Bytes, Error> {
         let start = element as u64 + u64::from(position);
         let end = start + bytes;
@@ -403,19 +403,20 @@ impl Page {
     }
 }
 
-/// The rows of a bucket, in the order of their keys. Ends after the first error.
+/// An iterator over the rows of a bucket, in key order. It ends after the first error.
 ///
-/// Keys have to rise, and no page may be empty, so a damaged tree ends: no page is read twice without an error.
+/// Iteration terminates even on a corrupt tree: keys must be strictly increasing and pages non-empty, so visiting a page twice
+/// is an error.
 #[derive(Debug)]
 pub struct Rows<'a> {
     pages: Pages<'a>,
     bucket: String,
-    /// The pages from the root down to the leaf that is read.
+    /// The pages from the root down to the current leaf.
     path: Vec<Page>,
     last: Bytes,
-    /// Bytes of pages that may still be read.
+    /// Remaining byte budget for pages.
     pages_left: u64,
-    /// Bytes that the rows still to come may have.
+    /// Remaining byte budget for rows.
     rows_left: u64,
 }
 
@@ -442,7 +443,7 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// An error about a row.
+    /// Builds the error for an invalid row of this bucket.
     pub(crate) fn damaged(&self, key: &Bytes, what: &'static str) -> Error {
         Error::Row {
             bucket: self.bucket.clone(),
@@ -451,7 +452,7 @@ impl<'a> Rows<'a> {
         }
     }
 
-    /// Key, value and flags of the next element in a leaf.
+    /// Returns the key, value and flags of the next leaf element.
     fn next_element(&mut self) -> Result<Option<(Bytes, Bytes, u32)>, Error> {
         loop {
             let depth = self.path.len();

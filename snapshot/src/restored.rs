@@ -21,7 +21,7 @@ const META: &str = "member/meta.json";
 const DATABASE: &str = "member/restored.db";
 const LOG: &str = "member/log";
 
-/// What the server needs to know to form the new cluster.
+/// The configuration with which a restored member bootstraps the new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
     /// `--name` of the member.
@@ -30,9 +30,9 @@ pub struct Restored {
     pub initial_cluster: String,
     /// `--initial-cluster-token`.
     pub initial_cluster_token: String,
-    /// By how much the revision rises, so that clients never see it go back. All history goes then.
+    /// Amount added to the revision, so that clients never see it decrease. A bump also compacts all history.
     pub bump_revision: i64,
-    /// The SHA-256 of the snapshot, by which members of one cluster know that they were restored from the same.
+    /// The snapshot's SHA-256. Members use it to verify that they were all restored from the same snapshot.
     #[serde(default)]
     pub digest: String,
 }
@@ -48,32 +48,32 @@ struct Meta {
     safeguarded: Option<(Restored, Safeguards)>,
 }
 
-/// Why a snapshot is not put into a data directory, or cannot be taken in.
+/// An error from staging a snapshot in a data directory, or from loading a staged one.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotRestored {
-    /// There is something.
+    /// The target directory is not empty.
     #[error("{0} is not empty: restore into a new directory")]
     NotEmpty(PathBuf),
-    /// Nobody can say whether the file is whole.
+    /// The file has no checksum, so its integrity cannot be verified.
     #[error(
         "snapshot missing hash but --skip-hash-check=false: `snapshot save` appends a checksum, but a copy of member/snap/db has none. Pass --skip-hash-check if the file was not modified while it was copied"
     )]
     NoDigest,
-    /// The snapshot cannot be used.
+    /// The snapshot is invalid or unreadable.
     #[error(transparent)]
     Snapshot(#[from] Error),
-    /// Putting it there was cut short.
+    /// An earlier restore into this directory was interrupted.
     #[error(
         "{0} contains an unfinished restore: remove the directory, and run `batonctl snapshot restore FILE --data-dir NEW` again"
     )]
     Unfinished(PathBuf),
-    /// The system refused.
+    /// A file system operation failed.
     #[error("cannot use {path}: {source}")]
     Io {
         /// The file or directory.
         path: PathBuf,
-        /// What it said.
+        /// The underlying error.
         source: io::Error,
     },
 }
@@ -86,12 +86,14 @@ fn about(path: &Path) -> impl Fn(io::Error) -> NotRestored {
 }
 
 impl Restored {
-    /// The format of `member/meta.json` while a snapshot waits.
+    /// The format version of `member/meta.json` while a snapshot awaits import.
     pub const FORMAT: u32 = 2;
 
-    /// Checks a snapshot and puts it into `data_dir`, which must be empty or not exist, as must `log_dir`, where the log is to
-    /// be if not beside it. On an error all is as it was. `read` is told of the bytes read since, twice those of the snapshot
-    /// in all.
+    /// Verifies a snapshot and stages it in `data_dir`. If `log_dir` is given, the WAL is placed there instead of in
+    /// `data_dir`. Both directories must be empty or not exist. On error, the directories that this call created are removed.
+    ///
+    /// The progress callback `read` receives the number of bytes read since its last call. The total is about twice the size of
+    /// the snapshot.
     ///
     /// # Errors
     /// See [`NotRestored`].
@@ -156,7 +158,7 @@ impl Restored {
             let path = data_dir.join(DATABASE);
             let file = create(&path).map_err(about(&path))?;
             snapshot.copy_file(&file).map_err(about(&path))?;
-            // The disk takes as long to write it as the processor to read it.
+            // Syncing the copy takes about as long as verifying it, so do both concurrently.
             let (synced, checked) = thread::scope(|scope| {
                 let sync = scope.spawn(|| file.sync_all());
                 let copy = Database::open(&path);
@@ -179,17 +181,17 @@ impl Restored {
         let result = put();
         if result.is_err() {
             for dir in made.iter().rev() {
-                // What cannot be removed is no data directory: its `meta.json` says so.
+                // Best effort: `meta.json` marks any leftovers as an unfinished restore.
                 let _ = fs::remove_dir_all(dir);
             }
         }
         result
     }
 
-    /// What waits in a data directory, if anything does.
+    /// Returns the configuration of the restore staged in `data_dir`, if there is one.
     ///
     /// # Errors
-    /// It is not complete, or cannot be read.
+    /// The restore is unfinished, or its metadata cannot be read.
     pub fn find(data_dir: &Path) -> Result<Option<Self>, NotRestored> {
         Ok(Self::find_with_safeguards(data_dir)?.map(|(restored, _)| restored))
     }
@@ -219,23 +221,23 @@ impl Restored {
                 let unfinished = || NotRestored::Unfinished(data_dir.to_owned());
                 safeguarded.or(plain).map(Some).ok_or_else(unfinished)
             }
-            // It is a server's, and that judges it.
+            // Any other format belongs to the server, which validates it.
             _ => Ok(None),
         }
     }
 
-    /// Opens the snapshot that waits in a data directory.
+    /// Opens the snapshot staged in `data_dir`.
     ///
     /// # Errors
-    /// It is gone or damaged.
+    /// Fails if the snapshot is missing or corrupt.
     pub fn open(data_dir: &Path) -> Result<Database, Error> {
         Database::open(&data_dir.join(DATABASE))
     }
 
-    /// Removes the snapshot of a data directory that is a server's by now, if it is still there.
+    /// Removes the staged snapshot after the server has imported it. Does nothing if it is already gone.
     ///
     /// # Errors
-    /// What the system says.
+    /// Fails if the file exists and cannot be removed.
     pub fn forget(data_dir: &Path) -> io::Result<()> {
         match fs::remove_file(data_dir.join(DATABASE)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -244,7 +246,8 @@ impl Restored {
     }
 }
 
-/// Whether it had to be made. Fails where there is something in it, other than the lock file of a server whose data was removed.
+/// Ensures that `path` is an empty directory, and returns whether it had to be created. Tolerates the lock file of a server
+/// whose data was removed.
 fn make_empty_dir(path: &Path) -> Result<bool, NotRestored> {
     let is_lock = |file: io::Result<DirEntry>| file.is_ok_and(|file| file.file_name() == "LOCK");
     match fs::read_dir(path).map(|mut files| files.all(is_lock)) {
@@ -271,7 +274,7 @@ fn sync(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// After a crash there is the old or the new one.
+/// Replaces `meta.json` atomically, so a crash leaves either the old or the new version.
 fn write_meta(
     data_dir: &Path,
     complete: Option<(Restored, Safeguards)>,

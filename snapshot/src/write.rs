@@ -12,28 +12,28 @@ use ring::digest::{Context, SHA256};
 use crate::bucket;
 use crate::format::{BRANCH, DIGEST, ELEMENT, HEADER, IS_BUCKET, LEAF, Meta, PAGE, header};
 
-/// A leaf goes on in another page while more than one part in so many of it would stay empty.
+/// A full leaf grows by an overflow page if closing it would leave more than `1 / EMPTY_PART` of it empty.
 const EMPTY_PART: usize = 16;
-/// Bytes of the longest key of a change: the revision of a deletion.
+/// Maximum key length in the key bucket: a revision with a tombstone marker.
 const REVISION_MAX: usize = 18;
 
-/// Pages that changes take at most: so many rows, with so many bytes of keys and values.
+/// Returns an upper bound on the pages of a key bucket with `rows` rows whose keys and values total `bytes`.
 fn pages_at_most(rows: u64, bytes: u64) -> u64 {
     let (page, element, header) = (PAGE as u64, ELEMENT as u64, HEADER as u64);
     let full = page - page / EMPTY_PART as u64 - header;
-    // The last one may be empty, and so may the bucket.
+    // Add one for a partly filled last leaf, and one for an empty bucket.
     let leaves = (bytes + element * rows) / full + 2;
     let children = (page - header) / (element + REVISION_MAX as u64) - 1;
     let (mut pages, mut level) = (leaves, leaves);
     while level > 1 {
-        // The last one may have few.
+        // The last branch of each level may be partly filled.
         level = level / children + 1;
         pages += level;
     }
     pages
 }
 
-/// Where the pages of a database go.
+/// The page layout of a database, which must be computed before the database is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Layout {
     root: u64,
@@ -41,25 +41,26 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Of the database with the buckets and rows that `fill` writes.
+    /// Computes the layout for the buckets and rows that `fill` writes.
     ///
     /// # Errors
-    /// Those of `fill`.
+    /// Returns any error from `fill`.
     pub fn of(fill: impl FnOnce(&mut Writer<'_>) -> io::Result<()>) -> io::Result<Self> {
         let mut writer = Writer::new(None);
         fill(&mut writer)?;
         writer.finish()
     }
 
-    /// Bytes of the database, without the SHA-256.
+    /// Returns the size of the database in bytes, excluding the checksum.
     pub fn bytes(&self) -> u64 {
         self.end * PAGE as u64
     }
 
-    /// Writes the database to `out`. Returns its SHA-256, which stands behind it in a file.
+    /// Writes the database to `out` and returns its SHA-256. Append the checksum to complete a snapshot file.
     ///
     /// # Errors
-    /// Those of `fill` and `out`, and if `fill` writes something else than for [`of`](Self::of).
+    /// Returns any error from `fill` or `out`. Also fails if `fill` produces a different layout than it did for
+    /// [`of`](Self::of).
     pub fn write(
         self,
         out: impl Write,
@@ -75,10 +76,10 @@ impl Layout {
         Ok(digest)
     }
 
-    /// The same for one who computes the SHA-256 elsewhere.
+    /// Like [`write`](Self::write), for callers that compute the SHA-256 themselves.
     ///
     /// # Errors
-    /// The same.
+    /// See [`write`](Self::write).
     pub fn write_unhashed(
         self,
         mut out: impl Write,
@@ -123,17 +124,17 @@ fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, what)
 }
 
-/// Takes buckets in the order of their names, and the rows of each in the order of their keys.
+/// Writes buckets and their rows. Buckets must be added in name order, and rows in key order.
 pub struct Writer<'a> {
-    /// `None` where pages are only counted.
+    /// `None` during the layout pass, which only counts pages.
     out: Option<&'a mut dyn Write>,
-    /// Number of the page that is written next.
+    /// ID of the next page to write.
     next: u64,
-    /// The buckets that are complete.
+    /// The root page, with one element for each completed bucket.
     buckets: Page,
     name: Option<&'static str>,
     is_open: bool,
-    /// Of the open bucket, the pages that are not full yet: a leaf, and above it branches.
+    /// The current bucket's open page at each tree level, starting with the leaf.
     levels: Vec<Page>,
     last: Vec<u8>,
 }
@@ -155,10 +156,10 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Begins the next bucket.
+    /// Starts the next bucket.
     ///
     /// # Errors
-    /// If one with this or a higher name was begun before, or the output fails.
+    /// Fails if `name` does not sort after the previous bucket's name, or if writing fails.
     pub fn bucket(&mut self, name: &'static str) -> io::Result<()> {
         if self.name.is_some_and(|last| last >= name) {
             return Err(invalid("a bucket comes after a higher one"));
@@ -169,11 +170,12 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Adds the bucket of all changes of keys: so many rows, with so many bytes of keys and values. `fill` writes them. While the
-    /// database is laid out, they are not asked for.
+    /// Adds the bucket that holds the key history. `fill` writes its `rows` rows, whose keys and values total `bytes`. `fill`
+    /// is not called during the layout pass.
     ///
     /// # Errors
-    /// As for [`bucket`](Self::bucket); those of `fill`, and if it writes more than that.
+    /// See [`bucket`](Self::bucket). Also returns any error from `fill`, and fails if the rows overflow the space reserved for
+    /// them.
     pub fn keys(
         &mut self,
         rows: u64,
@@ -195,10 +197,10 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Adds a row to the bucket begun last.
+    /// Adds a row to the current bucket.
     ///
     /// # Errors
-    /// If the key is empty or not above the one before, or the output fails.
+    /// Fails if no bucket is open, if `key` is empty or does not sort after the previous key, or if writing fails.
     pub fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         if key <= &self.last[..] || !self.is_open {
             return Err(invalid("a row is not in order"));
@@ -239,7 +241,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Writes the open pages. Returns the topmost one.
+    /// Writes the open pages and returns the ID of the root.
     fn complete_tree(&mut self) -> io::Result<u64> {
         if self.levels[0].elements.is_empty() {
             let root = self.next;
@@ -259,7 +261,7 @@ impl<'a> Writer<'a> {
         unreachable!("each level has fewer pages than the one below")
     }
 
-    /// Writes the open page of a level, which is empty then, and has its parent name it.
+    /// Writes and clears the open page of `level`, and adds it to its parent.
     fn write_level(&mut self, level: usize) -> io::Result<()> {
         let page = &mut self.levels[level];
         let id = self.next;
@@ -269,7 +271,8 @@ impl<'a> Writer<'a> {
         self.add_child(level + 1, &first, id)
     }
 
-    /// Every branch has at least two children, or bbolt panics when it merges pages: the last one moves on with the next.
+    /// Adds a child to the open branch of `level`. bbolt panics when it merges a branch with fewer than two children, so a full
+    /// branch moves its last child to the next branch.
     fn add_child(&mut self, level: usize, key: &[u8], id: u64) -> io::Result<()> {
         if level == self.levels.len() {
             self.levels.push(Page::new(BRANCH));
@@ -285,14 +288,14 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A page that is being filled. A branch is kept like a leaf whose values are the numbers of the children.
+/// A page under construction. A branch is stored like a leaf whose values are child page IDs.
 struct Page {
     kind: u16,
     elements: Vec<Element>,
-    /// Bytes of all keys and values.
+    /// Total size of the keys and values.
     content: usize,
     data: Vec<u8>,
-    /// It is never written, so only its first row is kept.
+    /// Set during the layout pass. The page is never written, so only its first row is kept.
     is_counted: bool,
 }
 
@@ -353,17 +356,17 @@ impl Page {
         self.data.clear();
     }
 
-    /// Bytes that it takes when it is written.
+    /// Returns the encoded size, without padding.
     fn bytes(&self) -> usize {
         let children = match self.kind {
-            // They stand in the elements.
+            // Child page IDs are stored inside the elements.
             BRANCH => 8 * self.elements.len(),
             _ => 0,
         };
         HEADER + ELEMENT * self.elements.len() + self.content - children
     }
 
-    /// Writes it as page `id`. Returns how many pages it takes.
+    /// Writes the page with ID `id`. Returns the number of pages used, including overflow pages.
     fn write(&self, id: u64, out: &mut Option<&mut dyn Write>) -> io::Result<u64> {
         let pages = self.bytes().div_ceil(PAGE);
         let Some(out) = out else {
@@ -376,7 +379,7 @@ impl Page {
         let mut data = count * ELEMENT;
         for (index, element) in self.elements.iter().enumerate() {
             let (key, value) = (element.key as u32, element.value as u32);
-            // Counted from the element.
+            // The offset is relative to the element.
             let position = (data - index * ELEMENT) as u32;
             if self.kind == BRANCH {
                 head.extend_from_slice(&position.to_le_bytes());
@@ -406,7 +409,7 @@ mod tests {
     use super::*;
     use crate::format::{u16_at, u32_at, u64_at};
 
-    /// The first key of the page `id` and all below it, which are checked.
+    /// Checks the subtree at page `id` and returns its first key.
     fn check(file: &[u8], id: u64) -> Vec<u8> {
         let page = &file[id as usize * PAGE..];
         let count = usize::from(u16_at(page, 10));
@@ -426,7 +429,7 @@ mod tests {
         key(0, 0, 4)
     }
 
-    /// bbolt relies on both, and panics at a later write where it is not so.
+    /// bbolt relies on both invariants, and panics on a later write if either is violated.
     #[test]
     fn a_branch_has_two_children_and_names_them_by_their_first_keys() {
         for (rows, key_bytes) in [
