@@ -59,7 +59,7 @@ impl Coordinator {
         Ok((caller, request))
     }
 
-    /// Runs `work` unless the call is a retry, in which case the remembered [note](noting) is the response.
+    /// Runs `work` unless the call is a retry, in which case the remembered [note](with_note) is the response.
     pub(crate) async fn once<A: Message + Default>(
         &self,
         caller: &Caller,

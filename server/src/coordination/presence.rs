@@ -105,7 +105,7 @@ impl Present {
             };
             let resumed_at = core.state().read().mod_revision(&taken_over(&self.key));
             if resumed_at.is_some_and(|at| at > self.claim.create_revision) {
-                // The lease is the same, but the key is now that of the call that resumed it.
+                // The lease is unchanged, but the key now belongs to the call that resumed the registration.
                 return self.stay.keep();
             }
             // The deletion on drop compares the mod revision, so keep it current.

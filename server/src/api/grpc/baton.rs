@@ -24,7 +24,7 @@ use crate::rpc::metadata;
 /// Number of responses that a stream buffers for a slow client.
 const RESPONSE_BUFFER: usize = 4;
 
-/// The service.
+/// Implementation of the `baton.v1.Baton` service.
 pub(super) struct Baton {
     coordinator: Coordinator,
 }

@@ -230,7 +230,7 @@ impl Hold {
         tokio::join!(finish, self.expire_retention());
     }
 
-    /// Returns when the caller may no longer write the keys of the hold, and so may no longer have them renewed.
+    /// Resolves when the caller loses write permission on the hold's keys, and with it the right to renew them.
     async fn until_denied(&self) -> Result<&'static str, RpcError> {
         let denied = self.coordinator.until_denied(|state| {
             let keys = self.held_keys.get().cloned();
@@ -240,7 +240,7 @@ impl Hold {
         });
         let error = denied.await;
         let keys = self.held_keys.get().ok_or(error)?;
-        // The holder did not release, and may hear of this late: the time that it was promised stands.
+        // The holder did not release and may learn of the loss late, so keep the keys for the time that it was promised.
         self.retain(keys);
         Ok(DENIED)
     }

@@ -10,11 +10,11 @@ use crate::config::AutoCompaction;
 use crate::core::Core;
 use crate::core::proposal::INTERNAL_CALLER;
 
-/// Pause between two compactions by number of revisions.
+/// Interval between compactions in revision mode.
 const REVISION_INTERVAL: Duration = Duration::from_secs(300);
-/// Longest pause between two compactions by time.
+/// Maximum interval between compactions in periodic mode.
 const PERIODIC_INTERVAL_MAX: Duration = Duration::from_secs(3600);
-/// Looks at the current revision per pause between two compactions by time.
+/// Number of revision samples per interval in periodic mode.
 const PERIODIC_SAMPLES: u32 = 10;
 
 /// Proposes compactions while this member leads, for as long as it is polled.
@@ -42,12 +42,12 @@ pub async fn run(mode: AutoCompaction, core: Core) {
     }
 }
 
-/// Decides when, and up to which revision.
+/// Decides when to compact, and up to which revision.
 #[derive(Debug)]
 enum Schedule {
     Periodic {
         retention: Duration,
-        /// Revisions seen, and when; the oldest in front.
+        /// Samples of the current revision with their times, oldest first.
         seen: VecDeque<(Instant, i64)>,
         last: Option<Instant>,
     },
@@ -67,7 +67,7 @@ impl Schedule {
         }
     }
 
-    /// How often to ask [`due`](Self::due).
+    /// Returns the interval at which to call [`due`](Self::due).
     fn tick(&self) -> Duration {
         match self {
             Self::Periodic { retention, .. } => {
@@ -86,7 +86,7 @@ impl Schedule {
                 last,
             } => {
                 seen.push_back((now, current));
-                // The youngest of those that are old enough stands for all before it.
+                // Of the samples older than the retention, only the newest is needed.
                 while seen.get(1).is_some_and(|(at, _)| now - *at >= *retention) {
                     seen.pop_front();
                 }

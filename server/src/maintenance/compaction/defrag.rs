@@ -9,18 +9,19 @@ use std::time::Duration;
 use crate::core::Core;
 use crate::storage::compactor::Compactor;
 
-/// Less than this is not worth the work.
+/// Minimum unused space that justifies a defragmentation.
 const UNUSED_BYTES_MIN: u64 = 64 << 20;
-/// With more on disk, this is left to an operator, who has the member defragmented. What is written meanwhile stays in memory,
-/// and a gigabyte takes some ten seconds.
+/// Larger stores are left to manual defragmentation: a merge takes about 10 s per gigabyte, and concurrent writes stay in memory
+/// until it ends.
 const MERGED_BYTES_MAX: u64 = 4 << 30;
-/// Members take turns: each needs a processor and much of its disk's time, and the others then answer as fast as ever.
+/// Stagger between members. A merge takes a CPU core and much disk bandwidth, so the other members should keep serving at full
+/// speed.
 const TURN: Duration = Duration::from_secs(30);
 
-/// Checks after every compaction whether this is worthwhile, for as long as it is polled.
+/// Defragments after each compaction if that is worthwhile. Runs until dropped.
 pub async fn run(core: &Core, compactor: &Compactor) {
     let mut removed = compactor.subscribe();
-    // Old files stay while a backup reads them, and trying again would only add new ones.
+    // Old files remain while a backup reads them, so another attempt would only add new files.
     let mut left_last_time = 0;
     while removed.changed().await.is_ok() {
         tokio::time::sleep(TURN * members_before(core)).await;
@@ -30,7 +31,7 @@ pub async fn run(core: &Core, compactor: &Compactor) {
         if before > MERGED_BYTES_MAX || !is_mostly_unused(before, in_use.max(left_last_time)) {
             continue;
         }
-        // While a backup reads what was removed, that is written anew as well, before the old files go.
+        // While a backup still reads removed rows, the merge rewrites them too before the old files are deleted.
         if core.free_disk_bytes().is_ok_and(|free| free < before) {
             tracing::warn!(
                 needed = before,
@@ -39,7 +40,7 @@ pub async fn run(core: &Core, compactor: &Compactor) {
             continue;
         }
         if let Err(error) = core.reclaim().await {
-            // What was written in vain stays until the next start, so another try might fill the disk.
+            // The output of a failed merge remains until the next start, so a retry could fill the disk.
             tracing::warn!(%error, "cannot give disk space back; trying again after the next start");
             return;
         }
@@ -53,14 +54,14 @@ pub async fn run(core: &Core, compactor: &Compactor) {
     }
 }
 
-/// How many members take their turn before this one.
+/// Returns this member's position in the stagger: the number of members with a lower ID.
 pub fn members_before(core: &Core) -> u32 {
     let state = core.state().read();
     let before = state.members().range(..core.member_id());
     u32::try_from(before.count()).unwrap_or(u32::MAX)
 }
 
-/// Whether so much on disk is a waste.
+/// Whether `occupied` bytes on disk exceed twice the `of_use` live bytes by enough to be worth reclaiming.
 pub fn is_mostly_unused(occupied: u64, of_use: u64) -> bool {
     occupied > UNUSED_BYTES_MIN + 2 * of_use
 }

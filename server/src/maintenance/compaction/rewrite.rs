@@ -13,27 +13,26 @@ use crate::core::admission::Admission;
 use crate::storage::LiveRows;
 use crate::storage::compactor::Compactor;
 
-/// With more left, rows are removed one by one: a copy takes some ten seconds for each gigabyte.
+/// Maximum size of the surviving rows, because a copy takes about 10 s per gigabyte. Above it, rows are deleted individually.
 const LEFT_BYTES_MAX: u64 = 1 << 30;
-/// The same, for the keys of these rows are listed in memory.
+/// Maximum number of surviving rows, because their keys are listed in memory.
 const LEFT_ROWS_MAX: usize = 2_000_000;
-/// Members take turns, because syncs of the log wait for the disk meanwhile: the others then answer as fast as ever. Each waits so
-/// long for every member before it,
+/// Stagger per preceding member. A rewrite slows down WAL syncs, so the other members should keep serving at full speed.
 const TURN: Duration = Duration::from_secs(2);
-/// and as long again for each time that so much is left.
+/// The stagger grows by one [`TURN`] for each this many surviving bytes.
 const TURN_BYTES: u64 = 64 << 20;
-/// Keys whose rows are listed under one hold of the state's lock.
+/// Number of keys visited per acquisition of the state's lock.
 const KEYS_AT_A_TIME: usize = 1000;
 
-/// Has the state store keep only what a compaction at `revision` leaves, where that is little and before anything is removed from
-/// the state. Returns the generation of the state in which nothing needs to be removed from the store any more.
+/// Rewrites the state store with only the rows that survive a compaction at `revision`, if they are few. Must run before the
+/// compaction removes anything from the state. Returns the generation of the state whose store needs no row deletions any more.
 pub async fn rewrite_store(
     core: &Core,
     compactor: &Compactor,
     admission: &Admission,
     revision: i64,
 ) -> Option<u64> {
-    // The quota counts what the state has, and that has to wait here.
+    // The quota counts the size of the state, which cannot shrink until the rewrite is done.
     if admission.is_nearly_full() {
         return None;
     }
@@ -65,21 +64,21 @@ pub async fn rewrite_store(
     }
 }
 
-/// Removes rows from the state store that are gone from the state, unless that is still the one that was `rewritten`. Call it
-/// under the state's write lock.
+/// Deletes compacted rows from the state store, unless the current generation is the one that was `rewritten`. The caller must
+/// hold the state's write lock.
 pub fn remove(core: &Core, rows: Vec<RowChange>, rewritten: Option<u64>) {
     if rewritten != Some(core.history().ring().generation()) {
         core.remove_rows(rows);
     }
 }
 
-/// About how many bytes a compaction at `revision` leaves, by the mean row.
+/// Estimates the bytes that survive a compaction at `revision`, from the mean row size.
 fn guess_left(core: &Core, revision: i64) -> u64 {
     let state = core.state().read();
     left_besides(&state, revision) + mean_row(&state) * state.key_count() as u64
 }
 
-/// The same without the rows below `revision`.
+/// Like [`guess_left`], but excludes the surviving rows below `revision`.
 fn left_besides(state: &State, revision: i64) -> u64 {
     let later = u64::try_from(state.revision() - revision).unwrap_or(0);
     state.size_bytes() - state.changes_size().bytes + mean_row(state) * later
@@ -90,7 +89,8 @@ fn mean_row(state: &State) -> u64 {
     size.bytes / size.rows.max(1)
 }
 
-/// The rows that a compaction at `revision` leaves. `None` if they are too many, or the rest not worth the work.
+/// Lists the rows that survive a compaction at `revision`. Returns `None` if there are too many, or too little space would be
+/// freed.
 async fn find_left(core: &Core, revision: i64) -> Option<LiveRows> {
     let (occupied, free) = (core.disk_bytes(), core.free_disk_bytes().ok()?);
     let mut left = left_besides(&core.state().read(), revision);

@@ -21,9 +21,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between periodic full comparisons, unless `--corrupt-check-time` sets one.
 const FULL_INTERVAL: Duration = Duration::from_secs(600);
-/// The default interval grows with the store, so that periodic comparisons take at most one part in this many of the time.
+/// The default interval is at least this multiple of a comparison's duration, so it grows with the store.
 const PERIODIC_SHARE: u32 = 100;
-/// The same limit for all full comparisons, however often members restart.
+/// Minimum pause after any full comparison, as a multiple of its duration, however often members restart.
 const TRIGGERED_SHARE: u32 = 10;
 /// How much longer than the leader a member may take to compute its digest.
 const DIGEST_TIMEOUT: Duration = Duration::from_secs(60);
