@@ -327,7 +327,7 @@ impl Client {
     /// Executes a transaction atomically, at a single revision.
     ///
     /// # Errors
-    /// See [`Error`]. A read-only transaction is retried like a read.
+    /// See [`Error`]. A read-only transaction is retried like a read, unless it contains a nested transaction.
     pub async fn txn(&self, txn: Txn) -> Result<pb::TxnResponse, Error> {
         let mut request = txn.request;
         self.namespace.txn(&mut request)?;

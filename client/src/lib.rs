@@ -43,7 +43,7 @@
 //! The client retries a request within [`Options::request_timeout`], but only when a retry is safe:
 //!
 //! * *Reads and lease renewals* are retried after any failure except a rejection by the server. A read-only transaction counts
-//!   as a read.
+//!   as a read, unless it contains a nested transaction.
 //! * *Writes* are retried only if they definitely did not take effect: no connection could be established; the connection
 //!   closed before the request was sent; the server reported that it did not process the request (GOAWAY, REFUSED_STREAM); or
 //!   the server returned an error that it only returns before proposing to Raft (`too many requests`, `no leader`,
