@@ -9,7 +9,7 @@ use super::Raft;
 use super::types::FnResponder;
 use crate::storage::wal::Payload;
 
-/// Bytes of entries read at a time.
+/// Maximum size of the entries in one read.
 const READ_BYTES: usize = 256 << 10;
 
 impl Raft {

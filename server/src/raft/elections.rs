@@ -19,20 +19,20 @@ use super::types::{
 use super::{Raft, View};
 use crate::peer::Peers;
 
-/// What others say to a campaign.
+/// The result of a pre-vote.
 enum PreVoteResult {
-    /// A majority would vote for this member.
+    /// A quorum would vote for this member.
     Campaign,
-    /// There is a vote of the same term or a later one, which this member has to take note of first.
+    /// A peer has a vote in the proposed term or a later one. This member must adopt that vote first.
     CatchUp(Vote),
-    /// A majority follows a leader, has voted or knows more.
+    /// A quorum responded, but too many of them follow a leader, have voted or have a longer log.
     Wait,
-    /// No majority answers.
+    /// No quorum responded.
     Alone,
 }
 
 impl Raft {
-    /// Keeps the time of consensus until it stops.
+    /// Runs the heartbeat and election timers until Raft shuts down.
     pub async fn run_timers(self, peers: Peers) {
         let mut chance = SmallRng::seed_from_u64(self.seed ^ 0xc10c);
         let mut changed = self.inner.server_metrics();
@@ -75,7 +75,7 @@ impl Raft {
         }
     }
 
-    /// Sends heartbeats if it may, and returns when to do so again.
+    /// Sends heartbeats if the timers allow it, and returns when the next ones are due.
     async fn send_heartbeat(&self, view: &View, peers: &Peers) -> Instant {
         if self.timers.may_send_heartbeat(view) || self.is_answered(view, peers).await {
             let _ = self.inner.trigger().heartbeat().await;
@@ -83,8 +83,8 @@ impl Raft {
         Instant::now() + self.heartbeat_interval
     }
 
-    /// Whether a majority answers this leader. It is asked for a vote in the term that there is, which nobody takes for a sign
-    /// of a leader.
+    /// Whether this leader can reach a quorum. Probes with a pre-vote for the current term, which does not count as a heartbeat
+    /// and so resets no election timer.
     async fn is_answered(&self, view: &View, peers: &Peers) -> bool {
         let membership = self.membership();
         let mut answers = self.ask_for_votes(peers, &membership, view.term);
@@ -128,7 +128,7 @@ impl Raft {
                     term = later;
                 }
                 PreVoteResult::Wait => return self.timers.passes(&self.view()),
-                // The next try is due at once, for whoever comes back has no leader to wait for.
+                // Retry without another election timeout: when the peers return, there is no leader to wait for.
                 PreVoteResult::Alone => return tokio::time::sleep(self.heartbeat_interval).await,
             }
         }
@@ -141,7 +141,7 @@ impl Raft {
         );
         let begun = Instant::now();
         let _ = self.inner.trigger().elect(false).await;
-        // Consensus does nothing else, and says nothing, until its own vote is durable.
+        // openraft processes nothing else and publishes no metrics until its own vote is durable.
         let metrics = self.inner.wait(None);
         let voted = metrics
             .metrics(|m| m.current_term.0 >= term, "its own vote")
@@ -151,8 +151,7 @@ impl Raft {
         }
     }
 
-    /// Asks the others whether they would vote for this member in `term`. Nothing changes by it, so a member that cannot win
-    /// disturbs nobody.
+    /// Runs a pre-vote for `term`. It changes no term or vote, so a member that cannot win does not disrupt the cluster.
     async fn advice(&self, peers: &Peers, term: u64) -> PreVoteResult {
         let membership = self.membership();
         let mut answers = self.ask_for_votes(peers, &membership, term);
@@ -191,7 +190,7 @@ impl Raft {
         }
     }
 
-    /// Asks all other voters, each of which may say nothing.
+    /// Sends a pre-vote request to all other voters. A voter whose request fails yields `None`.
     fn ask_for_votes(
         &self,
         peers: &Peers,
@@ -217,7 +216,7 @@ impl Raft {
         Arc::clone(membership)
     }
 
-    /// Takes note of a vote that somebody else has, as if it had been asked for it.
+    /// Adopts a peer's vote, as if its candidate had requested it from this member.
     async fn take_note(&self, vote: Vote) -> bool {
         let mut request = VoteRequest::new(
             Vote::new(vote.leader_id.term, vote.leader_id.voted_for),
@@ -228,13 +227,13 @@ impl Raft {
         response.is_ok_and(|response| response.vote_granted)
     }
 
-    /// The last entry in the log, the durability of which may be pending.
+    /// Returns the ID of the last log entry, which may not be durable yet.
     pub(super) fn last_log_id(&self) -> Option<LogId> {
         self.inner.data_metrics().borrow_watched().last_log
     }
 }
 
-/// Whether they are a majority, also of each half where the members are being changed.
+/// Whether `members` form a quorum. In a joint configuration they must be a majority of each voter set.
 pub(super) fn is_majority(membership: &StoredMembership, members: &BTreeSet<u64>) -> bool {
     let mut groups = membership.get_joint_config().iter();
     groups.all(|voters| 2 * voters.intersection(members).count() > voters.len())

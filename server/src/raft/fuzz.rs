@@ -8,7 +8,7 @@ use super::types::{
     vote_request_to_proto, vote_response, vote_response_to_proto,
 };
 
-/// What consensus understands of a frame, it understands again of what it would send in its place.
+/// Checks that every Raft message that decodes from a frame survives a round trip through the conversions.
 pub fn frame(input: &[u8]) {
     let Some(kind) = Frame::decode(input).ok().and_then(|frame| frame.kind) else {
         return;

@@ -15,10 +15,10 @@ use super::types::{
 use crate::base::chaos::{Mutant, Point, ack_before_sync, planted, reach};
 use crate::storage::wal::{self as wal, Log};
 
-/// Entries read at a time, and handed to one replication message: enough to fill a link, small enough to interleave.
+/// Maximum size of one read and of one replication message: large enough to fill a link, small enough to interleave.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// Reader and writer are the same handle: [`Log`] orders what it is told.
+/// openraft's log reader and writer. One handle serves as both, because [`Log`] orders its operations.
 #[derive(Clone)]
 pub struct LogStore {
     log: Log,
@@ -37,12 +37,12 @@ impl LogStore {
             .collect()
     }
 
-    /// Waits until everything that the log was given is durable.
+    /// Waits until all previous WAL operations are durable.
     pub async fn flushed(&self) -> io::Result<()> {
         Self::durable(|done| self.log.append(Vec::new(), done)).await
     }
 
-    /// Waits until an operation of the log's own thread is durable.
+    /// Starts an operation on the WAL thread and waits until it is durable.
     async fn durable(start: impl FnOnce(Box<dyn FnOnce(io::Result<()>) + Send>)) -> io::Result<()> {
         let (tx, rx) = oneshot::channel();
         start(Box::new(move |result| {
@@ -76,8 +76,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start, end, usize::MAX)
     }
 
-    /// The entries to apply, read a piece at a time: after a snapshot was installed they are all that was committed
-    /// meanwhile.
+    /// Streams the entries to apply in pieces. After a snapshot is installed, the range covers everything committed since.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
@@ -129,7 +128,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (vote, saved) = (vote_to_wal(vote), self.log.state().vote);
         let voted = |vote: wal::Vote| (vote.term, vote.member_id);
         if vote.committed && saved.map(voted) == Some(voted(vote)) {
-            // That its candidate was elected changes nothing for a vote: after a crash it is learned again.
+            // Only the committed flag changed. It needs no sync, because the member learns it again after a crash.
             self.log.save_vote(vote, Box::new(|_| {}));
             return Ok(());
         }
@@ -173,7 +172,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Self::durable(|done| self.log.truncate_after(last, done)).await
     }
 
-    /// Consensus would stand still while this waits for the disk. After a crash, entries that were purged may be back.
+    /// Does not wait for the disk, which would stall Raft. Purged entries may reappear after a crash.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let (tx, mut refused) = oneshot::channel();
         let done = move |result| {

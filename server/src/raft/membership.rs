@@ -16,19 +16,19 @@ use super::types::{Membership, PeerNode, TypeConfig, log_id};
 use super::{Raft, seeded};
 use crate::base::chaos::{Mutant, delay_membership_change, planted};
 
-/// Why there is no entry that changes the members.
+/// Why a membership change did not complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotChanged {
-    /// This member does not lead the term.
+    /// This member is not the leader of the term.
     NotLeader,
-    /// Another change came first.
+    /// A concurrent change came first.
     Overtaken,
-    /// Another member leads meanwhile, and may still commit it.
+    /// The outcome is unknown: leadership changed, and the new leader may still commit the entry.
     Unknown,
 }
 
 impl Raft {
-    /// Makes `change` to the members as they were after the entry `base`. Returns the index of its entry once that is applied.
+    /// Applies `change` to the membership of the entry `base`. Returns the index of the new entry once it is applied.
     ///
     /// # Errors
     /// See [`NotChanged`].
@@ -44,7 +44,7 @@ impl Raft {
             return Err(NotChanged::Overtaken);
         }
         if current.membership().get_node(&self.member_id).is_none() {
-            // It was removed, and leads for a moment yet.
+            // This member has been removed and is about to step down.
             return Err(NotChanged::NotLeader);
         }
         delay_membership_change().await;
@@ -93,7 +93,7 @@ impl Raft {
         }
     }
 
-    /// How much of the leader's log a member is known to have, between 0 and 1. `None` on others than the leader.
+    /// Returns the fraction of the leader's log that a member is known to have, from 0 to 1, or `None` on a non-leader.
     pub fn progress(&self, id: u64) -> Option<f64> {
         let metrics = self.inner.metrics();
         let m = openraft::async_runtime::watch::WatchReceiver::borrow_watched(&metrics);
@@ -104,7 +104,7 @@ impl Raft {
     }
 }
 
-/// What is to be written.
+/// The membership update to propose.
 enum Next {
     Members(Membership),
     Addresses(BTreeMap<u64, PeerNode>),

@@ -55,76 +55,76 @@ use types::{
     vote_response_to_proto, vote_to_proto,
 };
 
-/// Times and sizes of consensus.
+/// Raft timing and log retention settings.
 #[derive(Clone, Debug)]
 pub struct RaftOptions {
-    /// Between heartbeats of a leader.
+    /// Interval between the leader's heartbeats.
     pub heartbeat_interval: Duration,
-    /// A follower that hears nothing for about this long campaigns.
+    /// Approximate time without a heartbeat after which a follower campaigns.
     pub election_timeout: Duration,
-    /// Entries between snapshots.
+    /// Number of entries between snapshots.
     pub snapshot_count: u64,
-    /// Entries kept below a snapshot for members that are a little behind.
+    /// Number of entries retained before a snapshot, so that slightly lagging members can catch up from the log.
     pub catchup_entries: u64,
-    /// Seed of everything left to chance.
+    /// Seed for all randomness.
     pub seed: u64,
 }
 
-/// What consensus knows of itself.
+/// A point-in-time view of the local Raft state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct View {
     /// The current term.
     pub term: u64,
-    /// This member leads `term`.
+    /// Whether this member is the leader of `term`.
     pub leads: bool,
-    /// The leader of `term`, 0 where unknown.
+    /// The leader of `term`, or 0 if unknown.
     pub leader: u64,
-    /// This member campaigns for `term`.
+    /// Whether this member is a candidate in `term`.
     pub campaigns: bool,
-    /// This member has no vote.
+    /// Whether this member is a learner.
     pub is_learner: bool,
-    /// Index of the last committed entry known here.
+    /// The commit index known to this member.
     pub committed: u64,
-    /// Time since a majority last answered this leader; `None` on others.
+    /// Time since a quorum last acknowledged this leader, or `None` on a non-leader.
     pub quorum_silence: Option<Duration>,
-    /// Consensus has stopped on an error and will not go on.
+    /// Whether Raft has stopped on a fatal error.
     pub failed: bool,
 }
 
-/// Why another member was not made the leader.
+/// Why a leadership transfer failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TransferFailure {
-    /// It cannot lead: this member goes on.
+    /// The target cannot take over. This member remains the leader.
     #[error("{0}")]
     Refused(String),
-    /// It was asked to campaign, and may do so yet.
+    /// The target was asked to campaign but did not respond. It may still campaign.
     #[error("{0}")]
     Unanswered(String),
 }
 
-/// Who leads.
+/// The current leader, as this member sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leadership {
     /// The current term.
     pub term: u64,
-    /// Its leader, 0 where none is known or it has not been heard of for an election timeout.
+    /// The leader of `term`, or 0 if it is unknown or has been silent for an election timeout.
     pub leader: u64,
-    /// Since when it has been so.
+    /// When this leadership state began.
     pub since: tokio::time::Instant,
 }
 
-/// What became of a proposal on the leader.
+/// The outcome of a proposal on the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proposed {
-    /// It was committed and applied.
+    /// The entry was committed and applied.
     Applied,
-    /// It is not in the log.
+    /// The proposal was never appended to the log.
     Refused,
-    /// It was cut from this log again. Another leader may still commit it; the apply loop sees it then.
+    /// The entry was truncated from this log. If another leader still commits it, the apply loop sees it.
     Discarded,
 }
 
-/// A running consensus member.
+/// Handle to the local Raft node.
 #[derive(Clone)]
 pub struct Raft {
     inner: openraft::Raft<TypeConfig, StateMachine>,
@@ -143,12 +143,12 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
     let answer = millis(options.election_timeout) * u64::from(ANSWER_TIMEOUTS);
     Config {
         cluster_name: "baton".into(),
-        // The clocks say when it is time for what. Here these are the limits of an answer to a heartbeat, and to a vote.
+        // `Timers` schedules heartbeats and elections, so these settings only bound the responses to heartbeats and votes.
         enable_tick: false,
         heartbeat_interval: answer,
         election_timeout_min: 2 * answer,
         election_timeout_max: 2 * answer + 1,
-        // None goes to a member that has just acknowledged entries.
+        // Skip the heartbeat to a member that has just acknowledged entries.
         heartbeat_min_interval: Some(heartbeat / 2),
         max_payload_entries: 1024,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_count.max(1)),
@@ -170,10 +170,10 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
 }
 
 impl Raft {
-    /// Starts consensus over `log`, feeding committed entries to `apply_loop`. `fatal` is told why it must not go on.
+    /// Starts Raft on `log` and feeds committed entries to `apply_loop`. Calls `fatal` with the reason if the member must stop.
     ///
     /// # Errors
-    /// If the log and the state contradict each other.
+    /// The log and the applied state are inconsistent.
     pub async fn start(
         member_id: u64,
         options: RaftOptions,
@@ -183,7 +183,7 @@ impl Raft {
         fatal: Arc<dyn Fn(String) + Send + Sync>,
     ) -> io::Result<Self> {
         let config = Arc::new(config(&options)?);
-        // The log is purged up to a snapshot; what a killed process left may not be durable yet.
+        // The log is purged up to the snapshot, so the store must be durable. A killed process may have left it unsynced.
         apply_loop.store.sync()?;
         let heartbeat_interval = options.heartbeat_interval;
         let timers = Timers::new(heartbeat_interval, options.election_timeout);
@@ -223,21 +223,20 @@ impl Raft {
         })
     }
 
-    /// This member must not go on.
+    /// Reports a fatal error, which stops this member.
     pub fn fail(&self, why: String) {
         (self.fatal)(why);
     }
 
-    /// Where everything left to chance comes from.
+    /// Returns the seed for all randomness.
     pub fn seed(&self) -> u64 {
         self.seed
     }
 
-    /// Makes `members` the first membership of a new cluster. Every member of it may do so: the
-    /// resulting entry is the same.
+    /// Bootstraps a new cluster with `members`. Every initial member may call this, because they all write the same entry.
     ///
     /// # Errors
-    /// If consensus has stopped.
+    /// Raft has shut down.
     pub async fn initialize(&self, members: BTreeMap<u64, Vec<String>>) -> io::Result<()> {
         let nodes: BTreeMap<u64, PeerNode> = members
             .into_iter()
@@ -264,11 +263,10 @@ impl Raft {
         }
     }
 
-    /// Puts a command into the log if this member leads `term`. `done` is told, once, what became of
-    /// it.
+    /// Appends a command if this member is the leader of `term`, and calls `done` once with the outcome.
     ///
     /// # Errors
-    /// If consensus has stopped; the command is not in the log.
+    /// Raft has shut down. The command was not appended.
     pub async fn propose(
         &self,
         command: Bytes,
@@ -308,8 +306,8 @@ impl Raft {
             .map_err(io::Error::other)
     }
 
-    /// The last entry of this leader's log, with everything that was proposed before the call. `None` where it does not lead
-    /// `term`.
+    /// Returns the index of the last log entry, including all proposals made before the call. Returns `None` if this member is
+    /// not the leader of `term`.
     pub async fn last_proposed(&self, term: u64) -> Option<u64> {
         let last = self.inner.with_raft_state(move |state| {
             let vote = state.vote_ref();
@@ -333,11 +331,11 @@ impl Raft {
         }
     }
 
-    /// Lets `to` campaign, once it has everything that this leader has. Until the guard is dropped this leader takes no
-    /// proposals. If another leads then is seen in [`view`](Self::view); if not, this one goes on.
+    /// Asks `to` to campaign once it has caught up with this leader's log. This leader rejects proposals until the guard is
+    /// dropped. [`view`](Self::view) shows whether another member took over; if none did, this member remains the leader.
     ///
     /// # Errors
-    /// If `to` does not catch up within an election timeout, does not answer or refuses.
+    /// `to` does not catch up within an election timeout, does not respond, or refuses.
     pub async fn hand_over(
         &self,
         peers: &Peers,
@@ -350,7 +348,7 @@ impl Raft {
         }
         let behind = |_| refused("it is behind, and does not catch up");
         let term = self.view().term;
-        // Proposals go on until it has nearly everything.
+        // Keep accepting proposals until the target has nearly caught up.
         let last = self.last_proposed(term).await;
         let nearly = tokio::time::timeout(timeout, self.matched(to, last));
         nearly.await.map_err(behind)?;
@@ -358,7 +356,7 @@ impl Raft {
         let caught_up = async {
             let mut last = None;
             loop {
-                // Proposals that were let in before may come late to the log.
+                // Proposals that were admitted before the guard may still reach the log.
                 let before = std::mem::replace(&mut last, self.last_proposed(term).await);
                 if last == before || last.is_none() {
                     return;
@@ -389,7 +387,7 @@ impl Raft {
         }
     }
 
-    /// What consensus knows of itself now.
+    /// Returns the current Raft state.
     pub fn view(&self) -> View {
         let metrics = self.inner.metrics();
         let m = metrics.borrow_watched();
@@ -417,8 +415,7 @@ impl Raft {
         }
     }
 
-    /// The other voters that answered within `recently`, and how far the log of each is known to
-    /// match. Empty on others than the leader.
+    /// Returns the match index of each other voter that responded within `recently`. Empty on a non-leader.
     pub fn voters_matched(&self, recently: Duration) -> BTreeMap<u64, u64> {
         let metrics = self.inner.metrics();
         let m = metrics.borrow_watched();
@@ -437,15 +434,14 @@ impl Raft {
             .collect()
     }
 
-    /// The members that vote.
+    /// Returns the IDs of the voting members.
     pub fn voters(&self) -> Vec<u64> {
         let metrics = self.inner.metrics();
         let m = metrics.borrow_watched();
         m.membership_config.voter_ids().collect()
     }
 
-    /// Calls `changed` whenever the leader, the term or the membership may have changed, until
-    /// consensus stops.
+    /// Calls `changed` whenever the leader, the term or the membership may have changed, until Raft shuts down.
     pub async fn on_change(&self, mut changed: impl FnMut()) {
         let mut metrics = self.inner.server_metrics();
         while metrics.changed().await.is_ok() {
@@ -458,17 +454,17 @@ impl Raft {
         let _ = self.inner.wait_for_recovery(None).await;
     }
 
-    /// Stops consensus; in-flight appends are finished first.
+    /// Shuts Raft down after in-flight appends have finished.
     pub async fn shutdown(&self) {
         let _ = self.inner.shutdown().await;
     }
 
-    /// Time since a leader was heard.
+    /// Returns the time since the last message from a leader.
     pub fn silence(&self) -> Duration {
         self.timers.silence()
     }
 
-    /// Answers a question of another member that concerns consensus; `None` for others.
+    /// Handles a peer's Raft RPC. Returns `None` for any other call.
     pub async fn answer(&self, call: &Call) -> Option<Reply> {
         let answer = match call.question.as_ref()? {
             call::Question::Vote(request) => {
@@ -493,12 +489,12 @@ impl Raft {
         })
     }
 
-    /// Votes, unless there is a leader that did not ask for the election itself.
+    /// Handles a vote request. Rejects it while a leader is alive, unless that leader initiated the election as a transfer.
     async fn vote(&self, mut request: VoteRequest) -> Option<VoteResponse> {
         if !request.leadership_transfer && self.timers.has_leader(&self.view()) {
             return Some(self.vote_is(false));
         }
-        // What openraft knows of the time does not count.
+        // Bypass openraft's own leader lease check, because `Timers` has already decided.
         request.leadership_transfer = true;
         let begun = tokio::time::Instant::now();
         let response = self.inner.vote(request).await.ok()?;
@@ -508,7 +504,7 @@ impl Raft {
         Some(response)
     }
 
-    /// Says whether it would vote so.
+    /// Handles a pre-vote request.
     fn would_vote(&self, request: &VoteRequest) -> VoteResponse {
         let (from, term) = (
             request.vote.leader_id.voted_for,
@@ -526,10 +522,10 @@ impl Raft {
         VoteResponse::new(vote, self.last_log_id(), granted)
     }
 
-    /// Answers a heartbeat. What it says to come before it is the last entry that this member acknowledged to the leader.
+    /// Handles a heartbeat. Its `prev_log_id` is the last entry that this member acknowledged to the leader.
     ///
-    /// openraft answers when everything that it was given is durable. A heartbeat only asks whether this member follows, and
-    /// whoever it votes for later is elected later, so the disk does not matter.
+    /// openraft responds only once all earlier writes are durable. A heartbeat need not wait for the disk: it only confirms that
+    /// this member follows the leader, and any candidate that the member votes for later is elected later.
     async fn append_one(&self, request: AppendRequest) -> Option<AppendResponse> {
         let request = append(request)?;
         let prev = request.prev_log_id;
@@ -538,7 +534,7 @@ impl Raft {
         let vote = request.vote;
         self.timers.heard(vote.leader_id.term.0);
         let mut answer = std::pin::pin!(self.inner.append_entries(request));
-        // Consensus takes one after the other. A refusal may have to wait for the disk, too.
+        // openraft handles messages in order, so this check runs after the append. A rejection may wait for the disk too.
         let follows = self
             .inner
             .with_raft_state(move |state| *state.vote_ref() == vote);
@@ -572,7 +568,7 @@ impl Raft {
         };
         let request =
             TransferLeaderRequest::new(vote(from), request.to, request.last_log_id.map(log_id));
-        // The leader does not wait for longer.
+        // The leader waits no longer than an election timeout.
         let taken = self.inner.handle_transfer_leader(request);
         match tokio::time::timeout(self.timers.election_timeout(), taken).await {
             Ok(Ok(Ok(()))) => TransferResponse::default(),
@@ -582,14 +578,14 @@ impl Raft {
         }
     }
 
-    /// Takes the appends of a leader from one stream until it ends or one is not accepted.
+    /// Serves a leader's append stream until it ends or a request is rejected.
     pub async fn append_stream(
         &self,
         rx: impl Stream<Item = Frame> + Send + 'static,
         tx: mpsc::Sender<Frame>,
     ) {
         let timers = Arc::clone(&self.timers);
-        // Of the requests that consensus has yet to answer, which it does in their order.
+        // The `unanswered` flags of the pending requests. openraft responds in request order.
         let unanswered = Arc::new(Mutex::new(VecDeque::new()));
         let asked = Arc::clone(&unanswered);
         let requests = tokio_stream::StreamExt::map_while(rx, move |frame| match frame.kind {
@@ -624,8 +620,7 @@ impl Raft {
         }
     }
 
-    /// Takes a snapshot of the leader from one stream and installs it. False if that failed, as the
-    /// leader is told.
+    /// Receives a snapshot from the leader, installs it and reports the result to the leader. Returns whether it was installed.
     pub async fn receive_snapshot(
         &self,
         mut rx: BoxStream<'static, Frame>,
@@ -651,8 +646,8 @@ impl Raft {
         installed
     }
 
-    /// Installs a snapshot, and waits until this member has what it stands for whatever happens: the entries that it was given
-    /// already may not be durable yet.
+    /// Installs a snapshot and waits until everything that it covers is durable here. That includes entries that this member had
+    /// already received but not synced.
     async fn install(
         &self,
         received: Received,
@@ -662,7 +657,7 @@ impl Raft {
         let Received { leader, meta, rows } = received;
         let last = meta.last_log_id;
         let installed = if last.is_some_and(|last| has_entry(&log, &last)) {
-            // openraft would take the log to end where the snapshot does, though it has more.
+            // Skip the installation: openraft would assume that the log ends at the snapshot, although it has later entries.
             let vote = self.inner.metrics().borrow_watched().vote;
             openraft::raft::SnapshotResponse::new(vote)
         } else {
@@ -691,11 +686,11 @@ fn has_entry(log: &Log, id: &types::LogId) -> bool {
     entries.is_ok_and(|found| found.first().map(|entry| entry.id) == Some(types::log_id_to_wal(id)))
 }
 
-/// Sends what this member has applied to one that lost its own state. It is a snapshot made for the
-/// purpose: the last that consensus took may be older than what the other's log still reaches back to.
+/// Sends this member's applied state to a peer that lost its own. Takes a fresh snapshot, because Raft's last one may predate the
+/// start of the peer's log.
 ///
 /// # Errors
-/// If the store fails, or the stream breaks.
+/// The state store fails, or the stream breaks.
 pub async fn send_state(flusher: &Flusher, tx: &mpsc::Sender<Frame>) -> io::Result<()> {
     let now = state_machine::snapshot_of(flusher.snapshot().await?)?;
     snapshot::send(tx, vote(&log::Vote::default()), &now).await
@@ -703,16 +698,16 @@ pub async fn send_state(flusher: &Flusher, tx: &mpsc::Sender<Frame>) -> io::Resu
 
 /// A snapshot as rows, fetched from another member.
 pub struct FetchedSnapshot {
-    /// Its last entry.
+    /// ID of the last entry that the snapshot includes.
     pub last: log::LogId,
-    /// Its content.
+    /// The rows of the state store.
     pub rows: Vec<(baton_state_machine::Table, Bytes, Bytes)>,
 }
 
-/// Receives what [`send_state`] sends, before consensus runs here.
+/// Receives the snapshot from [`send_state`], before Raft starts on this member.
 ///
 /// # Errors
-/// If the stream breaks or what came is damaged.
+/// The stream breaks, or the snapshot is corrupt or empty.
 pub async fn fetch_snapshot(stream: &mut PeerStream) -> io::Result<FetchedSnapshot> {
     let received = snapshot::receive(&mut stream.rx).await?;
     let last = received
@@ -726,8 +721,8 @@ pub async fn fetch_snapshot(stream: &mut PeerStream) -> io::Result<FetchedSnapsh
     })
 }
 
-/// Runs `future` with openraft's chance drawn from `seed`. Whatever calls into consensus from a task of
-/// its own runs in here.
+/// Runs `future` with openraft's random number generator seeded from `seed`. A separate task that calls into openraft must run
+/// inside this scope.
 pub fn seeded<F: Future>(seed: u64, future: F) -> impl Future<Output = F::Output> {
     type Rng = openraft_rt::deterministic_rng::DeterministicRng<openraft_rt_tokio::TokioRuntime>;
     Rng::scope(seed, future)

@@ -35,24 +35,24 @@ use crate::storage::wal::WeakLog;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
-/// Append messages sent before the first of them is answered.
+/// Maximum number of unacknowledged append messages per stream.
 const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
-/// How long a member may take to acknowledge the next append. The log is not purged of what is under way, so nobody waits for
-/// a disk that hangs. Slow ones, and slow links, stay below.
+/// Timeout for a member's next append acknowledgement. In-flight entries cannot be purged from the log, so the leader must not
+/// wait forever for a hung disk. Slow disks and links stay below this limit.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// How long replication waits before it tries an unreachable member again.
+/// Delay before replication retries an unreachable member.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Makes one [`Connection`] for each member and purpose.
+/// Creates one [`Connection`] per member and purpose.
 pub struct Network {
     pub member_id: u64,
     pub peers: Peers,
-    /// Entries by which a member may fall further behind while it is sent the log. Beyond that the log is purged without
-    /// regard to it, and it gets a snapshot.
+    /// Number of entries by which a member may fall further behind during replication. Beyond that, the log is purged regardless
+    /// and the member gets a snapshot.
     pub lost_ground_max: u64,
-    /// Read-locked while a snapshot is under way to a member.
+    /// Read-locked while a snapshot is being sent to a member.
     pub sending: Arc<RwLock<()>>,
     pub log: WeakLog,
 }
@@ -92,15 +92,14 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// How append messages travel.
+/// The transport for append messages.
 enum Appends {
-    /// Replication: one stream, kept over sessions as long as every message was answered.
+    /// Replication: one stream, reused across sessions as long as no response is outstanding.
     Streamed {
-        /// Never locked: openraft wants its connections shareable between threads, streams are not.
+        /// Never locked. The mutex exists only because openraft requires `Sync` connections, and a stream is not `Sync`.
         stream: Mutex<Option<PeerStream>>,
         in_flight: usize,
-        /// Not before this is an unreachable member tried again. openraft's own backoff does not hold
-        /// where proposals keep coming.
+        /// Earliest time to retry an unreachable member. openraft's own backoff has no effect while proposals keep arriving.
         retry_at: Option<Instant>,
         /// See [`Network::lost_ground_max`].
         lost_ground_max: u64,
@@ -111,11 +110,11 @@ enum Appends {
         /// See [`Session::leaves_out`].
         leaves_out: bool,
     },
-    /// Heartbeats: single questions that never queue behind entries.
+    /// Heartbeats: unary calls, which never queue behind entries.
     Called,
 }
 
-/// The way to one member.
+/// openraft's client for one member.
 pub struct Connection {
     member_id: u64,
     target: u64,
@@ -180,27 +179,26 @@ impl Connection {
     }
 }
 
-/// One session of streamed appends: requests go out as they come, answers are yielded in order.
+/// One session of pipelined appends. Requests are sent as they arrive, and responses are yielded in order.
 struct Session<'s, S> {
     stream: &'s mut Option<PeerStream>,
     in_flight: &'s mut usize,
     acknowledged: &'s mut Option<LogId>,
-    /// An entry of this leader's log that the member has on its disk, with all before it. A new leader is made to search for
-    /// the last one that they share, in steps that each take as long as the way there and back. What it asks up to here
-    /// needs no further answer.
+    /// An entry of this leader's log up to which the member's log is durable. openraft makes a new leader search for the last
+    /// matching entry, at one round trip per probe. Probes up to this entry are answered locally.
     holds: &'s mut Option<LogId>,
-    /// The member leaves out answers that say nothing new: it only hears what is committed by now.
+    /// Whether the member can omit the response to a request that only updates the commit index.
     leaves_out: &'s mut bool,
     log: &'s WeakLog,
     input: Option<S>,
-    /// The member acknowledged entries that were sent in this session.
+    /// Whether the member has acknowledged new entries in this session.
     has_gained: bool,
-    /// Since when the next answer is awaited, where one is.
+    /// When the wait for the next response began, if one is outstanding.
     awaited_since: Instant,
     lost_ground_max: u64,
-    /// Index of the last committed entry, as far as it was sent.
+    /// The last commit index sent to the member.
     committed: Option<u64>,
-    /// How many committed entries the member lacked at first.
+    /// Number of committed entries that the member lacked at its first acknowledgement.
     lacked: Option<u64>,
 }
 
@@ -241,7 +239,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                     };
                     let kind = Some(frame::Kind::Append(request));
                     match self.stream.as_ref()?.tx.send(Frame { kind }).await {
-                        // openraft takes a session without any answer for one that failed.
+                        // openraft treats a session without any response as failed.
                         Ok(()) if unanswered && is_alone && !self.has_gained => {
                             return Some(Ok(Ok(*self.acknowledged)));
                         }
@@ -264,7 +262,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                 }
                 _ => None,
             };
-            // Nothing is, if what was not to be answered could not be sent.
+            // Already 0 if sending a request that expects no response failed.
             *self.in_flight = self.in_flight.saturating_sub(1);
             if let Some(Ok(Some(last))) = &result {
                 let lacks = self.committed.map(|id| id.saturating_sub(last.index));
@@ -273,7 +271,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                     return Some(Err(broken("the member does not keep up with the log")));
                 }
             }
-            // After anything but an acknowledgement the other side closes the stream.
+            // The member closes the stream after any response other than an acknowledgement.
             match result {
                 Some(Ok(last)) => {
                     self.has_gained |= last > *self.acknowledged;
@@ -281,7 +279,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                 }
                 _ => *self.stream = None,
             }
-            // openraft takes that for impossible. The member stops when it gets a heartbeat.
+            // openraft assumes that a log never reverts. The member stops itself on the next heartbeat.
             if let Some(Err(StreamAppendError::Conflict(at))) = result
                 && Some(at) <= *self.acknowledged
             {
@@ -293,8 +291,8 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
 }
 
 impl<S> Session<'_, S> {
-    /// The last entry of `request` if the member is known to have it. Not once an entry of this term is committed: answers
-    /// are taken for signs of life.
+    /// Returns the last entry of `request` if the member is known to have it. Returns `None` once an entry of this term is
+    /// committed, because a response also counts as proof that the member is alive.
     fn known(&self, request: &AppendRequest) -> Option<LogId> {
         let is_established =
             request.leader_commit.map(|id| id.leader_id.term) == Some(request.vote.leader_id.term);
@@ -348,7 +346,7 @@ impl NetStreamAppend<TypeConfig> for Connection {
                 return Err(unexpected());
             };
             let stream = stream.get_mut();
-            // A session that was cut short leaves answers behind that are nobody's.
+            // An interrupted session leaves stale responses on the stream.
             if *in_flight > 0 {
                 *stream = None;
                 *in_flight = 0;
@@ -412,7 +410,7 @@ impl NetVote<TypeConfig> for Connection {
 }
 
 impl NetTransferLeader<TypeConfig> for Connection {
-    /// Not used: [`Raft::hand_over`](super::Raft::hand_over) asks the member itself.
+    /// Unused: [`Raft::hand_over`](super::Raft::hand_over) contacts the target directly.
     async fn transfer_leader(
         &mut self,
         _req: TransferLeaderRequest<TypeConfig>,
@@ -446,7 +444,7 @@ impl NetSnapshot<TypeConfig> for Connection {
             }
             let transfer = Transfer::begin(Direction::Send, self.target);
             snapshot::send(&stream.tx, leader, &snapshot).await?;
-            // The store gives back no space while somebody may read it, and the member may take its time.
+            // Release the view before waiting for the member: the store cannot reclaim space while a view is open.
             drop(snapshot);
             while let Some(frame) = stream.rx.next().await {
                 if let Some(frame::Kind::SnapshotResult(result)) = frame.kind {

@@ -22,16 +22,16 @@ use super::types::{
 };
 use crate::peer::Peers;
 
-/// Another member, and the term it was in after its client had asked.
+/// A member that requests a read index, with the term that it observed after its client's request arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadRequester {
-    /// The member.
+    /// ID of the member.
     pub id: u64,
-    /// Its term.
+    /// The member's term.
     pub term: u64,
 }
 
-/// One leadership, the first entry of which is committed.
+/// The state of a leader that has committed the first entry of its term.
 struct EstablishedLeader {
     vote: Vote,
     committed: LogId,
@@ -39,19 +39,19 @@ struct EstablishedLeader {
 }
 
 impl Raft {
-    /// The term that this member is in. What [`view`](Self::view) says may be a moment old.
+    /// Returns the current term. Unlike [`view`](Self::view), it is never stale.
     pub async fn term(&self) -> Option<u64> {
         let term = |state: &openraft::RaftState<TypeConfig>| state.vote_ref().leader_id.term.0;
         self.inner.with_raft_state(term).await.ok()
     }
 
-    /// The last committed entry, which is of this leader's term. `None` where this member does not lead. What [`view`](Self::view) says may be a
-    /// moment old.
+    /// Returns the last committed entry, which belongs to this leader's term, or `None` on a non-leader. Unlike
+    /// [`view`](Self::view), it is never stale.
     pub async fn committed(&self) -> Option<log::LogId> {
         Some(log_id_to_proto(self.established().await?.committed))
     }
 
-    /// The entry that a linearizable read must wait for. `None` where this member does not lead, or no majority says so.
+    /// Returns the entry that a linearizable read must wait for, or `None` unless a quorum confirms this member as the leader.
     pub async fn read_index(
         &self,
         peers: &Peers,
@@ -69,7 +69,7 @@ impl Raft {
         leads.is_some_and(|leads| is_followed_by(&leads, self.member_id, Some(asker)))
     }
 
-    /// Whether this member leads `term` and is all there is, as of the entry `members` that last changed them.
+    /// Whether this member is the leader of `term` and the only member, and `members` is the latest membership entry.
     pub fn leads_alone(&self, term: u64, members: Option<log::LogId>) -> bool {
         let metrics = self.inner.metrics();
         let m = metrics.borrow_watched();
@@ -98,12 +98,12 @@ impl Raft {
     async fn established(&self) -> Option<EstablishedLeader> {
         match self.leads().await {
             Some(leads) => Some(leads),
-            // Boxed, for it is rare and large.
+            // Boxed, because this future is large and rarely needed.
             None => Box::pin(self.becomes_established()).await,
         }
     }
 
-    /// Waits for the first entry of this leader's term to be committed: before, it does not know what else is.
+    /// Waits until the first entry of this leader's term is committed. Until then, the leader does not know the commit index.
     async fn becomes_established(&self) -> Option<EstablishedLeader> {
         let wait = self.inner.wait(Some(self.timers.election_timeout()));
         let done = |m: &openraft::RaftMetrics<TypeConfig>| {
@@ -117,9 +117,9 @@ impl Raft {
         }
     }
 
-    /// Asks the others whether they follow this leader, until a majority does.
+    /// Sends heartbeats to the other voters, and returns whether a quorum acknowledges this leader.
     async fn finds_majority(&self, peers: &Peers, leads: &EstablishedLeader) -> bool {
-        // Asking is speaking, and a leader without a majority has to be quiet.
+        // Heartbeats reset election timers, so a leader without quorum must not send them.
         if self.timers.is_cut_off() {
             return false;
         }

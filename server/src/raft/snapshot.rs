@@ -21,22 +21,22 @@ use crate::base::chaos::{Mutant, Point, planted, reach};
 use crate::storage::state_hash;
 use crate::storage::{STATE_HASH_KEY, Snapshot as View, meta_value, read_position};
 
-/// Rows read from the store, and sent, at a time; fewer where they are large, as the store sees to.
+/// Maximum number of rows per chunk. The store returns fewer if the rows are large.
 const CHUNK_ROWS: usize = 1024;
 
 /// One row: table, key, value.
 pub type Row = (Table, Bytes, Bytes);
 
-/// What openraft moves around as a snapshot.
+/// The snapshot payload that openraft passes around.
 #[derive(Clone)]
 pub enum SnapshotData {
-    /// Of this member: a view of its state store.
+    /// A local snapshot: a view of this member's state store.
     View(Arc<dyn View>),
-    /// Received from another member, to be taken over at once.
+    /// A snapshot received from a peer and ready to install.
     Prepared(Arc<Mutex<Option<Prepared>>>),
 }
 
-/// A snapshot as it came from another member: whole and checked.
+/// A complete, verified snapshot from a peer.
 pub struct Received {
     pub leader: Vote,
     pub meta: SnapshotMeta,
@@ -63,7 +63,7 @@ async fn send_frame(tx: &mpsc::Sender<Frame>, kind: frame::Kind) -> io::Result<(
     tx.send(frame).await.map_err(|_| closed())
 }
 
-/// Sends `snapshot`: start, chunks of rows in key order, end with a checksum over all of them.
+/// Sends `snapshot` as a start frame, chunks of rows in key order, and an end frame with a checksum over all rows.
 ///
 /// # Errors
 /// If the stream breaks or the store cannot be read.
@@ -109,7 +109,7 @@ fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
 
-/// Receives what [`send`] sent. Nothing of it is used before all of it has been checked.
+/// Receives a snapshot from [`send`] and verifies all of it before returning any.
 ///
 /// # Errors
 /// If the stream breaks, a required field is missing, the checksum differs, or the rows do not match the metadata.
@@ -140,7 +140,7 @@ pub async fn receive(rx: &mut BoxStream<'static, Frame>) -> io::Result<Received>
         })
     });
     if let Err(error) = received {
-        // There may be many, and heartbeats must not wait until all are dropped.
+        // Drop the rows in chunks, so that a large snapshot does not delay heartbeats.
         while !rows.is_empty() {
             rows.truncate(rows.len().saturating_sub(CHUNK_ROWS));
             tokio::task::yield_now().await;

@@ -20,27 +20,27 @@ use crate::base::feature_level;
 use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::storage::{self, AllRows, read_position};
 
-/// Entries applied under one hold of the state's lock.
+/// Maximum number of entries applied per acquisition of the state's lock.
 const BATCH_ENTRIES_MAX: usize = 256;
 
-/// Bytes by which the log may grow, however small the state is, while a snapshot is under way to a member.
+/// Number of bytes by which the log may always grow while a snapshot is being sent, however small the state is.
 const GROWTH_MIN: u64 = 256 << 20;
 
-/// Gives openraft what it wants to know of the [`ApplyLoop`].
+/// Adapts the [`ApplyLoop`] to openraft.
 pub struct StateMachine {
     pub apply_loop: Arc<ApplyLoop>,
-    /// Read-locked while a snapshot is under way to a member.
+    /// Read-locked while a snapshot is being sent to a member.
     pub sending: Arc<RwLock<()>>,
-    /// Bytes of commands applied since a snapshot was due and not taken.
+    /// Bytes of commands applied since a due snapshot was postponed.
     pub postponed_since: Option<u64>,
-    /// Told why this member must stop.
+    /// Called with the reason when this member must stop.
     pub fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
 
-/// The snapshot a view of a state store is.
+/// Wraps a view of the state store as a Raft snapshot.
 ///
 /// # Errors
-/// If its position cannot be read.
+/// The view's applied position cannot be read.
 pub fn snapshot_of(view: Arc<dyn storage::Snapshot>) -> io::Result<Snapshot> {
     let (applied, membership) = read_position(|key| view.get(Table::Meta, key))?;
     Ok(Snapshot {
@@ -52,7 +52,7 @@ pub fn snapshot_of(view: Arc<dyn storage::Snapshot>) -> io::Result<Snapshot> {
     })
 }
 
-/// Flushes, and takes a view of the store.
+/// Builds a snapshot by flushing the state store and taking a view of it.
 pub struct SnapshotBuilder {
     flusher: Flusher,
 }
@@ -103,7 +103,7 @@ impl StateMachine {
                 responder.send(());
             }
             if is_full {
-                // There may be many more, and heartbeats must not wait for all of them.
+                // Yield, so that a long backlog does not delay heartbeats.
                 tokio::task::yield_now().await;
             }
         }
@@ -132,9 +132,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         applied
     }
 
-    /// None while one is under way: the log would be purged of the entries after it, and the member that receives it
-    /// would need the next one at once, over a slow link for ever. But the log must not grow without limit for a member
-    /// that takes nothing, and once the entries are more than the state, another snapshot is the shorter way.
+    /// Postpones the snapshot while another is being sent. Otherwise the entries after the one in transit would be purged, and
+    /// its receiver would need a new snapshot at once, endlessly on a slow link. The postponement ends when the log has grown by
+    /// more than the state's size: a stalled receiver must not grow the log forever, and a new snapshot is cheaper by then.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         if !force && self.sending.try_write().is_err() {
             let grown = *self.postponed_since.get_or_insert(0);
@@ -160,7 +160,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let last = meta.last_log_id.map(log_id_to_proto).unwrap_or_default();
         let prepared = match snapshot {
             SnapshotData::Prepared(prepared) => prepared.lock().take(),
-            // openraft re-installs its own snapshot only into a state that lost it; ours is kept.
+            // openraft reinstalls a local snapshot only if the state machine lost its state, and this one is persistent.
             SnapshotData::View(view) => {
                 let read = move || AllRows::of(&*view).collect::<io::Result<_>>();
                 let rows = Arc::new(self.apply_loop.flusher.run(read).await??);
@@ -171,8 +171,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         self.apply_loop.install(last, prepared).await
     }
 
-    /// A view as of now, which has at least what the last snapshot had. None is kept, because the store gives back no
-    /// space while a view may need it.
+    /// Returns a fresh view, which is at least as new as the last snapshot. No view is retained, because an open view keeps the
+    /// store from reclaiming space.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let mut snapshot = snapshot_of(self.apply_loop.store.snapshot())?;
         if planted(Mutant::TornSnapshot) {

@@ -14,13 +14,13 @@ use tokio::time::Instant;
 
 use super::View;
 
-/// How many election timeouts openraft waits for an answer. A late one is as good as any.
+/// openraft's response timeout, in election timeouts. A late response is still useful.
 pub const ANSWER_TIMEOUTS: u32 = 10;
 
-/// The most that chance adds to the time before a campaign, in election timeouts.
+/// Maximum jitter added to the wait before a campaign, in election timeouts.
 const CHANCE_MAX: u32 = 2;
 
-/// What this member heard and did last, as far as elections depend on it.
+/// The recent events that determine this member's heartbeat and election timing.
 pub struct Timers {
     heartbeat_interval: Duration,
     election_timeout: Duration,
@@ -29,33 +29,34 @@ pub struct Timers {
 
 struct Inner {
     started: Instant,
-    /// The latest term whose leader was heard, and when it was last.
+    /// The latest term whose leader was heard from, and the time of its last message.
     heard: (u64, Instant),
-    /// The last term this member was elected in, and since when it is known.
+    /// The last term in which this member was elected, and when it learned of that.
     elected: (u64, Instant),
-    /// When this member last voted, or let another campaign first: whoever may win now gets the time to.
+    /// When this member last voted or deferred to another candidate. The election timer restarts then, so that the candidate has
+    /// time to win.
     voted: Instant,
-    /// The term whose leader's process was seen to have ended, and when.
+    /// The term whose leader's process was seen to exit, and when.
     ended: Option<(u64, Instant)>,
-    /// When this member last asked in vain who would vote for it in place of a leader whose process has ended.
+    /// When the last early pre-vote failed. See [`Timers::early_campaign`].
     asked_early: Instant,
     /// How long the last vote took to become durable.
     vote_time: Duration,
-    /// This member asks the others whether they would vote for it.
+    /// Whether this member is running a pre-vote.
     asks: bool,
-    /// The term this member campaigns for. Consensus says so only when the vote is durable.
+    /// The term of this member's candidacy. openraft reports it only once the vote is durable.
     candidacy: u64,
-    /// Members that were let go first since a leader was heard: each once, for it may be one that cannot win.
+    /// Candidates deferred to since a leader was last heard from. Each gets that only once, because it may be unable to win.
     let_first: BTreeSet<u64>,
-    /// Campaigns since a leader was heard.
+    /// Number of campaigns since a leader was last heard from.
     campaigns: u32,
-    /// When the last heartbeat was sent that a majority answered, and when that was noticed.
+    /// When the last heartbeat that a quorum acknowledged was sent, and when the acknowledgement was noticed.
     acked: (Instant, Instant),
-    /// When a majority answered this leader something else than a heartbeat.
+    /// When a quorum last responded to this leader's probe, as opposed to a heartbeat.
     answered: Instant,
-    /// This leader has no majority.
+    /// Whether this leader has lost quorum.
     is_cut_off: bool,
-    /// How many are about to make another member the leader.
+    /// Number of leadership transfers in progress.
     hands_over: u32,
 }
 
@@ -85,7 +86,7 @@ impl Timers {
         }
     }
 
-    /// The leader of `term` said something.
+    /// Records a message from the leader of `term`.
     pub fn heard(&self, term: u64) {
         let mut inner = self.inner.lock();
         if term >= inner.heard.0 {
@@ -93,28 +94,28 @@ impl Timers {
             inner.asks = false;
             inner.let_first.clear();
             inner.campaigns = 0;
-            // What it had sent before may come late.
+            // Messages that the leader sent before it exited may arrive late.
             let late = 2 * self.heartbeat_interval;
             inner.ended = inner.ended.filter(|(_, since)| since.elapsed() <= late);
         }
     }
 
-    /// Time since a leader was heard.
+    /// Returns the time since the last message from a leader.
     pub fn silence(&self) -> Duration {
         self.inner.lock().heard.1.elapsed()
     }
 
-    /// Without a sign of life for this long a member campaigns.
+    /// Returns the time without a heartbeat after which a member campaigns.
     pub fn election_timeout(&self) -> Duration {
         self.election_timeout
     }
 
-    /// This member is about to ask the others whether they would vote for it.
+    /// Records the start of a pre-vote.
     pub fn asks(&self) {
         self.inner.lock().asks = true;
     }
 
-    /// It was time to campaign, and this member did not: it waits as long again.
+    /// Records that a due campaign did not take place, and restarts the timer.
     pub fn passes(&self, view: &View) {
         let mut inner = self.inner.lock();
         inner.asks = false;
@@ -124,7 +125,7 @@ impl Timers {
         }
     }
 
-    /// The process of the leader of `term` has ended, as far as can be seen.
+    /// Records that the process of the leader of `term` appears to have exited.
     pub fn leader_ended(&self, term: u64) {
         let mut inner = self.inner.lock();
         if inner.ended.is_none_or(|(known, _)| known != term) {
@@ -132,24 +133,25 @@ impl Timers {
         }
     }
 
-    /// When a living leader would have been heard: one may just refuse connections.
+    /// Returns the time by which a live leader would have sent a heartbeat. Refused connections alone do not prove that it
+    /// exited.
     fn missed_at(&self, inner: &Inner) -> Instant {
         inner.heard.1 + 2 * self.heartbeat_interval
     }
 
-    /// When to campaign in place of a leader whose process has ended, which nobody has to wait for. `None` if none has, or if
-    /// that led to nothing.
+    /// Returns when to campaign without waiting for the election timeout, because the leader's process has exited. Returns `None`
+    /// if it has not exited, or if the early attempt is over: this member has voted since, or the election timeout has passed.
     fn early_campaign(&self, inner: &Inner, view: &View) -> Option<Instant> {
         let is_first = inner.voted <= inner.heard.1;
         let is_early = inner.heard.1.elapsed() < self.election_timeout;
-        // Others may notice a little later.
+        // Retry after a failed pre-vote, because the peers may notice the exit slightly later.
         let again = inner.asked_early + self.heartbeat_interval;
         (is_first && is_early && inner.leader_has_ended(view))
             .then(|| self.missed_at(inner).max(again))
     }
 
-    /// This member is about to campaign for `term`. False if it has heard a leader, voted or let another go first since it
-    /// asked.
+    /// Records the start of a campaign for `term`. Returns false if this member has heard from a leader, voted or deferred to
+    /// another candidate since its pre-vote began.
     pub fn campaigns(&self, term: u64) -> bool {
         let mut inner = self.inner.lock();
         if !std::mem::take(&mut inner.asks) {
@@ -161,7 +163,7 @@ impl Timers {
         true
     }
 
-    /// A vote of this member has become durable, and that took so long.
+    /// Records that this member's vote became durable, and how long that took.
     pub fn voted(&self, took: Duration) {
         let mut inner = self.inner.lock();
         inner.voted = Instant::now();
@@ -169,8 +171,8 @@ impl Timers {
         inner.vote_time = took;
     }
 
-    /// Whether a leader is alive that this member follows, or is itself. Nobody is to be elected in its place then. That ends
-    /// a third of the election timeout before members campaign, for some heard the leader a little longer than others.
+    /// Whether this member is, or follows, a live leader. If so, it rejects votes and pre-votes. This ends a third of an election
+    /// timeout before members campaign, because some members hear from the leader slightly later than others.
     pub fn has_leader(&self, view: &View) -> bool {
         let mut inner = self.inner.lock();
         let silence = match view.leads {
@@ -184,8 +186,8 @@ impl Timers {
         silence < self.election_timeout * 2 / 3
     }
 
-    /// Whether this member lets `from` campaign for `term`, the log of which suffices. If so it holds back itself for a while,
-    /// so that they don't take each other's votes. Of two that ask each other only one `goes_first`.
+    /// Whether to grant a pre-vote for `term` to `from`, whose log is up to date. Granting postpones this member's own campaign
+    /// to avoid a split vote. `goes_first` breaks the tie between two concurrent pre-votes.
     pub fn grants_pre_vote(&self, view: &View, from: u64, term: u64, goes_first: bool) -> bool {
         if self.has_leader(view) || term <= view.term {
             return false;
@@ -201,7 +203,7 @@ impl Timers {
         true
     }
 
-    /// When this member campaigns unless it hears a leader or votes, and since when it did neither.
+    /// Returns when this member will campaign unless it hears from a leader or votes, and when it last did either.
     pub fn next_campaign(&self, view: &View, chance: &mut SmallRng) -> (Instant, Instant) {
         let inner = self.inner.lock();
         let quiet_since = inner.quiet_since();
@@ -210,27 +212,27 @@ impl Timers {
             return (at + wait, quiet_since);
         }
         if quiet_since == inner.started {
-            // A leader that there is refuses whoever has just started; and where all have, there is none to wait for.
+            // Campaign soon after startup: an existing leader rejects the pre-vote, and a cluster that just started has none.
             let wait = chance.random_range(Duration::ZERO..=self.election_timeout / 2);
             return (quiet_since + wait, quiet_since);
         }
-        // Others may need longer for a vote than this member knows: each campaign in vain leaves more time.
+        // Peers may take longer to vote than this member expects, so each failed campaign widens the jitter.
         let most = self.election_timeout * (1 + 2 * inner.campaigns) / 3;
         let most = most.min(self.election_timeout * CHANCE_MAX);
         let wait = self.election_timeout + chance.random_range(Duration::ZERO..=most);
-        // After the votes, the first entry of the new leader has to become durable.
+        // Allow time for the votes, and then for the new leader's first entry, to become durable.
         let after_vote = inner.voted + wait + 4 * inner.vote_time;
         let at = after_vote.max(inner.heard.1 + wait);
         (at, quiet_since)
     }
 
-    /// Since when this member neither heard a leader nor voted.
+    /// Returns when this member last heard from a leader or voted.
     pub fn quiet_since(&self) -> Instant {
         self.inner.lock().quiet_since()
     }
 
-    /// As leader: notes whether it has a majority, and tells whether it may speak. Without one it is quiet every other while:
-    /// members that hear it elect nobody, though somebody else could reach a majority.
+    /// On the leader, updates whether it has quorum and returns whether it may send heartbeats. Without quorum it is silent in
+    /// alternate periods, because its heartbeats keep followers from electing another member that could reach a quorum.
     pub fn may_send_heartbeat(&self, view: &View) -> bool {
         let mut inner = self.inner.lock();
         if inner.elected.0 != view.term {
@@ -244,17 +246,17 @@ impl Timers {
         lost.is_none_or(|lost| lost.as_nanos() / period % 2 == 1)
     }
 
-    /// A majority answers this leader again.
+    /// Records that a quorum responded to this leader's probe.
     pub fn answered(&self) {
         self.inner.lock().answered = Instant::now();
     }
 
-    /// This leader has no majority, and cannot get anything done.
+    /// Whether this leader has lost quorum and cannot commit.
     pub fn is_cut_off(&self) -> bool {
         self.inner.lock().is_cut_off
     }
 
-    /// This leader takes no proposals at the moment.
+    /// Whether this leader currently rejects proposals, because it has lost quorum or is transferring leadership.
     pub fn refuses_proposals(&self) -> bool {
         let inner = self.inner.lock();
         inner.is_cut_off || inner.hands_over > 0
@@ -268,7 +270,7 @@ impl Timers {
 }
 
 impl Inner {
-    /// Whether this member follows a leader whose process has ended.
+    /// Whether this member follows a leader whose process has exited.
     fn leader_has_ended(&self, view: &View) -> bool {
         let ended = self.ended.map(|(term, _)| term);
         !view.leads && self.heard.0 == view.term && ended == Some(view.term)
@@ -278,13 +280,14 @@ impl Inner {
         self.voted.max(self.heard.1)
     }
 
-    /// Time since a majority last answered the leader that this member is. One far away answers what was sent long ago.
+    /// Returns the time since a quorum last acknowledged this leader. Counts from the arrival of the acknowledgement, because a
+    /// distant quorum acknowledges heartbeats that were sent long before.
     fn quorum_silence(&mut self, view: &View) -> Duration {
         match view.quorum_silence {
             Some(silence) => {
                 let now = Instant::now();
                 let sent = now.checked_sub(silence).unwrap_or(now);
-                // It is reckoned anew each time.
+                // `sent` is recomputed on each call, so ignore small differences.
                 if sent > self.acked.0 + Duration::from_millis(1) {
                     self.acked = (sent, now);
                 }
@@ -296,7 +299,7 @@ impl Inner {
     }
 }
 
-/// Leadership is being handed over.
+/// RAII guard for a leadership transfer. Proposals are rejected while it exists.
 pub struct TransferGuard<'a>(&'a Timers);
 
 impl Drop for TransferGuard<'_> {

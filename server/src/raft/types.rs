@@ -30,17 +30,16 @@ impl fmt::Display for EncodedCommand {
     }
 }
 
-/// Where a member is reached by the others.
+/// A member's entry in the Raft membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerNode {
-    /// As advertised; the first that answers is used.
+    /// Advertised peer URLs. The first one that responds is used.
     pub peer_urls: Vec<String>,
     /// See `log::Node`.
     pub joins: bool,
 }
 
-/// Answers a write by calling a function once. Outcomes are told by the apply loop, so only refusals
-/// travel this way.
+/// Completes a write by calling a function once. The apply loop delivers results, so only rejections matter here.
 pub struct FnResponder<T> {
     pub complete: Box<dyn FnOnce(T) + Send>,
     /// Signalled when the entry is committed, which may be long before it is applied.
@@ -59,8 +58,8 @@ impl<T: Send + 'static> Responder<TypeConfig, T> for FnResponder<T> {
     }
 }
 
-/// In etcd, making the cluster takes the first term. So here too, the first leader is that of the second: programs that print
-/// terms expect it.
+/// A Raft term. The first leader is elected in term 2, as in etcd, where bootstrapping uses term 1. Programs that print terms
+/// expect this.
 #[derive(Debug, Clone, Copy, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct Term(pub u64);
 
@@ -80,7 +79,7 @@ impl RaftTerm for Term {
     }
 }
 
-/// One leader per term, as in the Raft paper; chance comes from the seed of the running task.
+/// openraft's type configuration: one leader per term, as in the Raft paper, and randomness from the running task's seed.
 #[derive(Debug, Clone, Copy, Default, Eq, PartialEq, Ord, PartialOrd)]
 pub struct TypeConfig;
 
@@ -197,7 +196,7 @@ pub fn membership_to_proto(m: &Membership) -> log::Membership {
     }
 }
 
-/// Empty where a voter has no address: such a membership is never written.
+/// Returns an empty membership if a voter has no node entry. Such a membership is never written.
 pub fn membership(m: &log::Membership) -> Membership {
     let configs: Vec<BTreeSet<u64>> = m
         .configs
@@ -224,7 +223,7 @@ pub fn stored_membership_to_proto(m: &StoredMembership) -> log::StoredMembership
     log::StoredMembership {
         log_id: m.log_id().map(log_id_to_proto),
         membership: Some(membership_to_proto(m.membership())),
-        // Consensus does not know.
+        // Raft does not track removed members.
         removed: Vec::new(),
     }
 }
@@ -244,7 +243,7 @@ pub fn entry_to_wal(entry: Entry) -> wal::LogEntry {
 }
 
 /// # Errors
-/// If a membership cannot be decoded: the log is damaged in a way its checksums did not see.
+/// A membership entry cannot be decoded: the WAL has corruption that its checksums missed.
 pub fn entry_from_wal(entry: wal::LogEntry) -> Result<Entry, prost::DecodeError> {
     let payload = match entry.payload {
         wal::Payload::Blank => EntryPayload::Blank,
@@ -302,7 +301,7 @@ pub fn append_to_proto(request: AppendRequest) -> peer::AppendRequest {
     }
 }
 
-/// `None` where a required field is missing.
+/// Returns `None` if a required field is missing.
 pub fn append(request: peer::AppendRequest) -> Option<AppendRequest> {
     Some(AppendRequest {
         vote: vote(request.vote.as_ref()?),
@@ -332,7 +331,7 @@ pub fn append_result_to_proto(result: &AppendResult) -> peer::AppendResponse {
     }
 }
 
-/// `None` where the result is missing.
+/// Returns `None` if the result is missing.
 pub fn append_result(response: peer::AppendResponse) -> Option<AppendResult> {
     use peer::append_response::Result as Wire;
     Some(match response.result? {
@@ -353,7 +352,7 @@ pub fn vote_request_to_proto(r: &VoteRequest) -> peer::VoteRequest {
     }
 }
 
-/// `None` where the vote is missing.
+/// Returns `None` if the vote is missing.
 pub fn vote_request(r: &peer::VoteRequest) -> Option<VoteRequest> {
     let mut request = VoteRequest::new(vote(r.vote.as_ref()?), r.last_log_id.map(log_id));
     request.leadership_transfer = r.leadership_transfer;
@@ -368,7 +367,7 @@ pub fn vote_response_to_proto(r: &VoteResponse) -> peer::VoteResponse {
     }
 }
 
-/// `None` where the vote is missing.
+/// Returns `None` if the vote is missing.
 pub fn vote_response(r: &peer::VoteResponse) -> Option<VoteResponse> {
     let vote = vote(r.vote.as_ref()?);
     Some(VoteResponse::new(
