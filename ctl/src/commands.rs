@@ -158,7 +158,7 @@ mod tests {
             let line: Vec<_> = given.iter().map(|word| go::quote(word)).collect();
             let read = words(&line.join(" ")).expect("words");
             assert!(read.iter().map(|word| word.as_bytes()).eq(given));
-            // Anything at all is words, or refused.
+            // Arbitrary input must parse or fail without panicking.
             let _ = words(&String::from_utf8_lossy(&input));
         }
     }

@@ -4,7 +4,7 @@ use tonic::{Code, Status};
 
 /// General error.
 pub const ERROR: u8 = 1;
-/// No connection, or a lease command that was refused.
+/// The connection or login failed, or the server rejected a lease command.
 pub const BAD_CONNECTION: u8 = 2;
 /// Malformed input to `txn` or `watch`.
 pub const INVALID_INPUT: u8 = 3;
@@ -22,7 +22,7 @@ pub const BAD_ARGUMENTS: u8 = 128;
 /// The result of a command.
 pub type Result<T> = std::result::Result<T, Failure>;
 
-/// Why a command failed.
+/// A command's error message and exit code.
 #[derive(Debug)]
 pub struct Failure {
     /// The exit code.

@@ -138,7 +138,7 @@ pub struct Flags {
 }
 
 impl Flags {
-    /// How answers are printed.
+    /// Returns the printer that `--write-out` and `--hex` select.
     pub fn output(&self) -> Result<Output> {
         let format = match self.write_out.as_str() {
             "simple" => Format::Simple,
@@ -151,7 +151,7 @@ impl Flags {
         Ok(Output::new(format, self.hex))
     }
 
-    /// The same, to be shown.
+    /// Returns a copy without the password and auth token, for debug output.
     pub fn without_secrets(&self) -> Self {
         let user = self.user.as_deref();
         let name = user.map(|user| user.split(':').next().unwrap_or_default().to_owned());
@@ -163,7 +163,7 @@ impl Flags {
         }
     }
 
-    /// A client of another cluster, reached in the same way under another name.
+    /// Returns a client for another cluster, with the same TLS and timeout settings but its own credentials.
     pub fn client_elsewhere(
         &self,
         endpoint: &str,
@@ -181,7 +181,7 @@ impl Flags {
         elsewhere.client()
     }
 
-    /// With the endpoints that DNS names, if it is to be asked.
+    /// Replaces the endpoints with those from DNS SRV records, if `--discovery-srv` is set.
     pub async fn with_discovered_endpoints(mut self) -> Result<Self> {
         let Some(name) = &self.discovery_srv else {
             return Ok(self);
@@ -206,7 +206,7 @@ impl Flags {
         Ok(self)
     }
 
-    /// A client of the cluster.
+    /// Builds the client that these flags configure.
     pub fn client(&self) -> Result<Client> {
         let options = Options {
             connect_timeout: self.dial_timeout,
@@ -216,7 +216,7 @@ impl Flags {
             credentials: self.credentials()?,
             ..Default::default()
         };
-        // What is wrong with the flags is said before anything else.
+        // Validate the TLS flags first, so that a mistake in them is reported as a usage error.
         self.tls()?;
         let flags = self.clone();
         let tls = move || {
@@ -250,7 +250,7 @@ impl Flags {
             .collect()
     }
 
-    /// Whether endpoints that do not say so are encrypted.
+    /// Returns whether endpoints without a scheme use TLS.
     fn is_encrypted(&self) -> bool {
         let asks = self.cacert.is_some() || self.cert.is_some() || self.insecure_skip_tls_verify;
         !self.insecure_transport.unwrap_or(!asks)
@@ -298,7 +298,7 @@ impl Flags {
         Ok(Some(Credentials { user, password }))
     }
 
-    /// What may be sent and received.
+    /// Returns the request and response size limits.
     pub fn limits(&self) -> Limits {
         let or = |limit: usize, default: usize| if limit == 0 { default } else { limit };
         Limits {
@@ -308,7 +308,7 @@ impl Flags {
     }
 }
 
-/// Sizes of messages on keys, in bytes.
+/// Maximum sizes of key-value requests and responses, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     request: usize,
@@ -316,12 +316,12 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Refuses a request that is too large before it is sent.
+    /// Rejects an oversized request before it is sent.
     pub fn check_request(&self, request: &impl Message) -> Result<()> {
         check("trying to send", request.encoded_len(), self.request)
     }
 
-    /// Refuses an answer that is too large.
+    /// Rejects an oversized response.
     pub fn check_answer(&self, answer: &impl Message) -> Result<()> {
         check("received", answer.encoded_len(), self.answer)
     }
@@ -339,18 +339,19 @@ fn has_scheme(endpoint: &str) -> bool {
     endpoint.contains("://") || endpoint.starts_with("unix")
 }
 
-/// Servers may hang up on clients that ping more often. etcdctl's default is below it, and its library raises it.
+/// Minimum keepalive interval: servers may disconnect clients that ping more often. etcdctl's default is lower, and its client
+/// library raises it too.
 const LEAST_KEEP_ALIVE: Duration = Duration::from_secs(10);
 
-/// Where a flag may come from, the first one first.
+/// Prefixes of the environment variables that set flags, in order of precedence.
 const PREFIXES: [&str; 2] = ["BATONCTL_", "ETCDCTL_"];
-/// What is read elsewhere, and what older clients needed.
+/// Valid variables that match no flag: `watch` reads the first two, and older etcdctl versions required `API`.
 const OTHER_VARIABLES: [&str; 3] = ["WATCH_KEY", "WATCH_RANGE_END", "API"];
 
-/// The flags that the environment gives, as arguments to stand before those of the command line.
+/// Returns the flags set in the environment, as arguments to insert before those of the command line.
 ///
 /// # Errors
-/// If a flag is given both ways: one of them would be shadowed without a word.
+/// Fails if a flag is set both in the environment and on the command line, because one value would be silently ignored.
 pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<String>> {
     let mut found = Vec::new();
     for flag in command.get_arguments().filter(|arg| arg.is_global_set()) {
@@ -382,7 +383,7 @@ fn environment_name(flag: &str) -> String {
     flag.to_uppercase().replace('-', "_")
 }
 
-/// Variables with our prefixes that mean nothing, so that a slip is seen.
+/// Returns the unrecognized variables that start with one of [`PREFIXES`], so that typos can be reported.
 pub fn unknown_variables(command: &Command) -> Vec<String> {
     let known: Vec<String> = command
         .get_arguments()
@@ -402,7 +403,7 @@ pub fn unknown_variables(command: &Command) -> Vec<String> {
     unknown
 }
 
-/// Whether a flag was typed, at whatever depth of subcommands.
+/// Returns whether a flag was given on the command line, at any subcommand level.
 fn is_on_command_line(matches: &ArgMatches, id: &str) -> bool {
     let here = matches.try_contains_id(id).is_ok()
         && matches.value_source(id) == Some(ValueSource::CommandLine);
@@ -411,17 +412,17 @@ fn is_on_command_line(matches: &ArgMatches, id: &str) -> bool {
         .is_some_and(|(_, deeper)| is_on_command_line(deeper, id))
 }
 
-/// Parses words typed in as a command line of etcdctl's.
+/// Parses the words of an input line with etcdctl's flag syntax.
 ///
 /// # Errors
-/// What clap says.
+/// Returns clap's error if the words are not a valid command.
 pub fn parse_as_in_go<P: Parser>(words: Vec<OsString>) -> std::result::Result<P, clap::Error> {
     let matches = as_in_go(P::command()).try_get_matches_from(words)?;
     P::from_arg_matches(&matches)
 }
 
-/// Makes flags take what `etcdctl` takes: `--flag`, `--flag=true`, `--flag=false` for those that are on or off,
-/// and the last of several wins.
+/// Applies etcdctl's flag syntax: boolean flags accept `--flag`, `--flag=true` and `--flag=false`, and the last occurrence
+/// of a repeated flag wins.
 pub fn as_in_go(command: Command) -> Command {
     let command = command.args_override_self(true).mut_args(|arg: Arg| {
         if !matches!(arg.get_action(), ArgAction::SetTrue) {
@@ -440,8 +441,8 @@ pub fn as_in_go(command: Command) -> Command {
     with_short_names(command.mut_subcommands(as_in_go))
 }
 
-/// Commands are found by as many of their letters as tell them apart. Not where a name of the user's can stand in
-/// the same place.
+/// Adds every unambiguous prefix of a subcommand as an alias. Skips commands that accept a user-chosen name in the
+/// subcommand's position.
 fn with_short_names(mut command: Command) -> Command {
     if command.is_args_conflicts_with_subcommands_set() {
         return command;
@@ -457,7 +458,7 @@ fn with_short_names(mut command: Command) -> Command {
             let short = &name[..length];
             let meant = names.iter().filter(|other| other.starts_with(short));
             if meant.count() == 1 && command.find_subcommand(short).is_none() {
-                // The command tree is made once and lives as long as the process.
+                // Leaking is harmless: the command tree lives as long as the process.
                 let short: &'static str = short.to_owned().leak();
                 command = command.mut_subcommand(name, |command| command.alias(short));
             }

@@ -25,11 +25,11 @@ use crate::error::{BAD_FEATURE, Failure, Result};
 pub enum Format {
     /// Human-readable text.
     Simple,
-    /// One line, in the shape of Go's structs: numbers are numbers, bytes are base64, zero fields are left out.
+    /// One line of JSON, shaped like Go's structs: integers are numbers, bytes are base64, and zero fields are omitted.
     Json,
-    /// A line per field.
+    /// One line per field.
     Fields,
-    /// A drawn table, for members and endpoints only.
+    /// A table with borders. Of the [`Reply`] variants, only member lists, endpoints and snapshot summaries support it.
     Table,
     /// The encoded response message.
     Protobuf,
@@ -41,7 +41,7 @@ pub struct Health {
     pub endpoint: String,
     /// Latency of the probe.
     pub took: Duration,
-    /// Why it is not healthy.
+    /// The error, if the endpoint is unhealthy.
     pub error: Option<String>,
 }
 
@@ -52,9 +52,9 @@ pub enum Reply<'a> {
     Done(Option<&'a pb::ResponseHeader>, String),
     /// Key-value pairs.
     Get(&'a pb::RangeResponse),
-    /// A pair was written.
+    /// The result of a put.
     Put(&'a pb::PutResponse),
-    /// Pairs were deleted.
+    /// The result of a delete.
     Delete(&'a pb::DeleteRangeResponse),
     /// A transaction.
     Txn(&'a pb::TxnResponse),
@@ -68,23 +68,23 @@ pub enum Reply<'a> {
     TimeToLive(&'a pb::LeaseTimeToLiveResponse, bool),
     /// All leases.
     Leases(&'a pb::LeaseLeasesResponse),
-    /// A member was added: the answer, and the name it is to start under.
+    /// The response to adding a member, and the name that the new member must start with.
     MemberAdd(&'a pb::MemberAddResponse, &'a str),
-    /// Members after a change, and the sentence for people.
+    /// The members after a membership change, and a human-readable message.
     MembersChanged(&'a pb::MemberListResponse, String),
-    /// Members.
+    /// The member list.
     MemberList(&'a pb::MemberListResponse),
     /// Health of endpoints.
     Health(&'a [Health]),
-    /// State of endpoints.
+    /// The status of each endpoint.
     Status(&'a [(String, pb::StatusResponse)]),
-    /// Hashes of endpoints.
+    /// The KV hash of each endpoint.
     HashKv(&'a [(String, pb::HashKvResponse)]),
     /// Alarms.
     Alarm(&'a pb::AlarmResponse),
-    /// A step of a downgrade: its name and the answer.
+    /// The name of a downgrade step, and its response.
     Downgrade(&'static str, &'a pb::DowngradeResponse),
-    /// A role and what it permits.
+    /// A role's name and permissions.
     Role(&'a str, &'a pb::AuthRoleGetResponse),
     /// Names of roles.
     RoleList(&'a pb::AuthRoleListResponse),
@@ -92,9 +92,9 @@ pub enum Reply<'a> {
     User(&'a str, &'a pb::AuthUserGetResponse),
     /// Names of users.
     UserList(&'a pb::AuthUserListResponse),
-    /// Whether authentication is on.
+    /// Whether authentication is enabled.
     AuthStatus(&'a pb::AuthStatusResponse),
-    /// What a snapshot has.
+    /// The summary of a snapshot file.
     Snapshot(&'a Summary),
 }
 
@@ -102,7 +102,7 @@ pub enum Reply<'a> {
 #[derive(Clone, Copy, Debug)]
 pub struct Output {
     format: Format,
-    /// Bytes and ids in hexadecimal.
+    /// Prints bytes and IDs in hexadecimal.
     hex: bool,
     /// Omits keys. Only [`Format::Simple`] supports this.
     value_only: bool,
@@ -129,7 +129,7 @@ impl Output {
         self.format
     }
 
-    /// Values without keys.
+    /// Returns a printer that omits keys.
     #[must_use]
     pub fn value_only(mut self) -> Self {
         self.value_only = true;
@@ -280,7 +280,7 @@ fn unsupported(format: &str) -> Failure {
 
 fn protobuf(out: &mut Vec<u8>, answer: &Reply<'_>) -> Result<()> {
     *out = match answer {
-        // Any message that has nothing but a header.
+        // Any message type whose only field is the header gives the same encoding.
         Reply::Done(header, _) => pb::LeaseRevokeResponse {
             header: header.copied(),
         }

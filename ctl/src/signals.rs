@@ -57,7 +57,7 @@ impl Signals {
         })
     }
 
-    /// The next signal. Cancel safe.
+    /// Waits for the next signal. Cancel safe.
     pub async fn next(&mut self) -> Signal {
         let Some(signal) = self.received.recv().await else {
             return std::future::pending().await;

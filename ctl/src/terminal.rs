@@ -8,10 +8,10 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::error::{Failure, Result};
 
-/// Exit code of one who was interrupted.
+/// Exit code after an interrupt: 128 plus SIGINT.
 const INTERRUPTED: u8 = 130;
 
-/// Asks for a secret on the terminal, without showing it.
+/// Prompts for a secret on the terminal, with echo disabled.
 pub fn ask(prompt: &str) -> Result<String> {
     let cannot = |error: &dyn std::fmt::Display| {
         Failure::error(format!(
@@ -26,7 +26,7 @@ pub fn ask(prompt: &str) -> Result<String> {
     write!(terminal, "{prompt}")?;
     let shown = tcgetattr(terminal.as_fd()).map_err(|error| cannot(&error))?;
     let mut hidden = shown.clone();
-    // Keys that would end or stop this process are read here instead: it must not leave a terminal that shows nothing.
+    // Read Ctrl-C and Ctrl-Z as input, so that the process is not killed or suspended while echo is disabled.
     let modes = LocalModes::ECHO | LocalModes::ISIG | LocalModes::ICANON;
     hidden.local_modes.remove(modes);
     tcsetattr(terminal.as_fd(), OptionalActions::Flush, &hidden).map_err(|error| cannot(&error))?;
@@ -40,7 +40,7 @@ pub fn ask(prompt: &str) -> Result<String> {
     }
 }
 
-/// Up to the end of a line, key by key.
+/// Reads a line byte by byte and handles the editing keys, because canonical mode is off.
 fn read_line(terminal: &mut File) -> std::io::Result<Vec<u8>> {
     let mut line = Vec::new();
     loop {
@@ -50,10 +50,10 @@ fn read_line(terminal: &mut File) -> std::io::Result<Vec<u8>> {
         }
         match key[0] {
             b'\n' | b'\r' => return Ok(line),
-            // Ctrl-C, Ctrl-\, and Ctrl-D where nothing was typed.
+            // Ctrl-C, Ctrl-\, and Ctrl-D on an empty line.
             0x03 | 0x1c => return Err(ErrorKind::Interrupted.into()),
             0x04 if line.is_empty() => return Err(ErrorKind::Interrupted.into()),
-            // Backspace, and Ctrl-U.
+            // Backspace and Ctrl-U.
             0x08 | 0x7f => drop(line.pop()),
             0x15 => line.clear(),
             key => line.push(key),

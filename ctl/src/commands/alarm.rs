@@ -51,7 +51,7 @@ impl Alarm {
         if let Self::List { .. } = self {
             return context.output.print(&Reply::Alarm(&raised));
         }
-        // Put together from the answers of several requests, it has no header.
+        // This response merges several others, so it has no header.
         let mut cleared = pb::AlarmResponse::default();
         for alarm in raised.alarms {
             let (member, kind) = (alarm.member_id, alarm.alarm());

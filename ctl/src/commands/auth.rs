@@ -73,7 +73,7 @@ impl Auth {
     }
 }
 
-/// Gives the user root its role first, if that is all that is missing.
+/// Enables authentication. If the root user lacks the root role, grants the role and retries.
 async fn enable(context: &Context) -> Result<()> {
     let client = &context.client;
     match client.auth_enable().await {
@@ -206,7 +206,7 @@ impl UserAdd {
     }
 }
 
-/// A password, asked for twice, or the first word of standard input.
+/// Prompts for a password twice or, if not `interactive`, reads the first word of standard input.
 fn new_password(name: &str, interactive: bool) -> Result<String> {
     if !interactive {
         let mut line = String::new();

@@ -91,7 +91,7 @@ impl Check {
     }
 }
 
-/// How much is asked of the cluster.
+/// The target write rate and concurrency of `check perf`.
 #[derive(Clone, Copy)]
 struct Load {
     writes_per_second: u32,
@@ -101,9 +101,9 @@ struct Load {
 const LENGTH: Duration = Duration::from_secs(60);
 const KEY_BYTES: usize = 256;
 const VALUE_BYTES: usize = 1024;
-/// Of a key, and of its value, where memory is measured.
+/// Size of each key (without its prefix) and each value in `check datascale`.
 const HALF_PAIR_BYTES: usize = 512;
-/// Of the rate that has to be reached, in percent.
+/// Percentage of the target write rate that throughput must exceed to pass.
 const ENOUGH: f64 = 90.0;
 const SLOWEST: Duration = Duration::from_millis(500);
 const DEVIATION: Duration = Duration::from_millis(100);
@@ -130,7 +130,7 @@ impl Perf {
     }
 }
 
-/// The load of that name among four, the smallest first.
+/// Selects one of four load sizes by name.
 fn load_of<T: Copy>(name: &str, [small, medium, large, largest]: [T; 4]) -> Result<T> {
     match name {
         "s" | "small" => Ok(small),
@@ -157,7 +157,7 @@ async fn ensure_unused(context: &Context, prefix: &str) -> Result<()> {
 }
 
 impl Cleanup {
-    /// Deletes what was written.
+    /// Deletes the test keys, then compacts and defragments if requested.
     async fn tidy(&self, context: &Context, prefix: &str) -> Result<()> {
         let deleted = context.client.delete(Delete::prefix(prefix)).await;
         let deleted = deleted.map_err(|error| {
@@ -220,14 +220,14 @@ impl Datascale {
     }
 }
 
-/// Writes so many keys. Returns the errors; a client gives up at its first.
+/// Writes `keys` keys from `clients` concurrent tasks and returns the errors. Each task stops at its first error.
 async fn fill(context: &Context, prefix: &str, keys: u32, clients: u32) -> Vec<String> {
     let mut tasks = JoinSet::new();
     for number in 0..clients {
         let (client, prefix) = (context.client.clone(), prefix.to_owned());
         tasks.spawn(async move {
             for key in (number..keys).step_by(clients as usize) {
-                // Not in their order, as real keys are not either.
+                // Scatter the keys, because real workloads do not write in key order.
                 let key = key.reverse_bits();
                 let key = format!("{prefix}{key:0HALF_PAIR_BYTES$}");
                 let put = client.put(Put::new(key, vec![0; HALF_PAIR_BYTES]));
@@ -240,7 +240,7 @@ async fn fill(context: &Context, prefix: &str, keys: u32, clients: u32) -> Vec<S
     ended.into_iter().filter_map(|it| it.err()).collect()
 }
 
-/// The memory of the server at the first endpoint, by its metrics.
+/// Reads the resident memory of the first endpoint's server from its metrics.
 async fn resident_bytes(context: &Context) -> Result<f64> {
     const METRIC: &str = "process_resident_memory_bytes ";
     let endpoints = context.client.endpoints();
@@ -265,14 +265,14 @@ async fn resident_bytes(context: &Context) -> Result<f64> {
     value.ok_or_else(|| unknown(&"its metrics do not say"))
 }
 
-/// What became of the writes.
+/// The latencies, errors and duration of a `check perf` run.
 struct Writes {
     took: Vec<Duration>,
     errors: Vec<String>,
     length: Duration,
 }
 
-/// Each client writes in its turn, at its share of the rate. A client that is late does not catch up in a burst.
+/// Runs the write load. Clients are staggered and share the rate equally. A client that falls behind does not catch up in a burst.
 async fn write(context: &Context, prefix: &str, load: Load) -> Writes {
     let started = Instant::now();
     let pace = Duration::from_secs(1) * load.clients / load.writes_per_second;

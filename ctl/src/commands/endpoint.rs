@@ -53,7 +53,7 @@ impl Endpoint {
     }
 }
 
-/// The endpoints given, or those of all members.
+/// Returns the configured endpoints or, with `cluster`, the client URLs of all members.
 pub(super) async fn endpoints(context: &Context, cluster: bool) -> Result<Vec<String>> {
     if !cluster {
         return Ok(context.client.endpoints());
@@ -95,7 +95,7 @@ async fn health(context: &Context, endpoints: Vec<String>) -> Result<()> {
     Ok(())
 }
 
-/// Healthy is who can read what is committed, and raises no alarm.
+/// Probes an endpoint. It is healthy if it serves a linearizable read and reports no active alarm.
 async fn health_of(client: Client, endpoint: String) -> Health {
     let started = Instant::now();
     let error = problem_of(&client).await.err();
@@ -109,7 +109,7 @@ async fn health_of(client: Client, endpoint: String) -> Health {
 async fn problem_of(client: &Client) -> std::result::Result<(), String> {
     match client.get("health").await {
         Ok(_) => {}
-        // Who is refused was told so by a member that works.
+        // A permission error still shows that the member is serving.
         Err(error) if error.refusal().is_some_and(Refusal::is_permission_denied) => {}
         Err(error) => return Err(first_line(error)),
     }
@@ -129,7 +129,7 @@ async fn problem_of(client: &Client) -> std::result::Result<(), String> {
     Err(problem)
 }
 
-/// What went wrong; the rest says how to name endpoints.
+/// Returns the first line of the error, without the advice about `--endpoints` that follows it.
 fn first_line(error: baton_client::Error) -> String {
     let text = Failure::from(error).text;
     text.lines().next().unwrap_or_default().to_owned()

@@ -97,7 +97,7 @@ impl Join {
             Ok(membership)
         };
         while_there(&self.command, joining, async |membership| {
-            // If no server answers, the member goes with its lease.
+            // If no server responds, the member is removed when its lease expires.
             let _ = tokio::time::timeout(FAREWELL, membership.leave()).await;
         })
         .await

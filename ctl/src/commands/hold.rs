@@ -165,14 +165,14 @@ pub struct Words {
     pub got: &'static str,
     /// `released the lock` or `resigned from`.
     pub gave_up: &'static str,
-    /// What a command runs under.
+    /// The kind of hold, for the supervisor's messages.
     pub under: HoldKind,
 }
 
 /// A description of the holders and waiters ahead.
 #[derive(Debug, Default)]
 pub struct Front {
-    /// The end of a sentence.
+    /// The suffix to append to a message.
     pub text: String,
     /// Whether a foreign key is among them.
     is_blocked: bool,
@@ -339,7 +339,7 @@ impl<'a> Holding<'a> {
                         let is_denied = is_denied(&error);
                         let mut failure = Failure::from(error);
                         if is_denied && in_line {
-                            // The session cannot be closed, either: its lease has the key.
+                            // Closing the session would be denied too, because the key is attached to its lease.
                             failure.text.push_str(&format!(
                                 ": the permission for {:?} was revoked, so the place in line stays until its TTL of {} is \
                                  over. To let others pass it now, somebody with the permission can remove it: see batonctl \
@@ -413,7 +413,7 @@ impl<'a> Holding<'a> {
             self.words.what, self.name, front.text
         );
         if *told != text {
-            // Waiting for what may never happen is an error.
+            // A foreign key may block the queue forever, so report it even with `--quiet`.
             let story = Reporter {
                 quiet: self.story.quiet && !front.is_blocked,
             };
@@ -481,7 +481,7 @@ impl<'a> Holding<'a> {
         })
     }
 
-    /// Runs a command, if there is one, else prints the key and waits for a signal; then gives up what is held.
+    /// Runs the command or, without one, prints the key and waits for a signal. Then releases the hold.
     pub async fn use_it(
         self,
         held: Held,

@@ -53,7 +53,7 @@ pub struct Put {
 }
 
 impl Put {
-    /// Whether the value has to come from standard input.
+    /// Whether the value must be read from standard input.
     pub(super) fn lacks_value(&self) -> bool {
         self.arguments.len() < 2 && !self.ignore_value
     }
@@ -213,7 +213,7 @@ impl Get {
                 return Err(Failure::new(BAD_FEATURE, text));
             }
         };
-        // Keys come in ascending order as they are.
+        // The server already returns keys in ascending order.
         let sort_order = if sort_target == SortTarget::Key && sort_order == SortOrder::Ascend {
             SortOrder::None
         } else {
@@ -278,7 +278,7 @@ impl Get {
     }
 }
 
-/// Reads a range in parts, and puts them together.
+/// Reads a range as a stream and merges the chunks into one response.
 async fn in_parts(context: &Context, get: baton_client::Get) -> Result<pb::RangeResponse> {
     let mut parts = context.client.range_stream(get).await?;
     let mut whole = pb::RangeResponse::default();
@@ -299,7 +299,7 @@ fn least_and_most(least_name: &str, least: i64, most_name: &str, most: i64) -> R
     Ok(())
 }
 
-/// The key and the range's end on the wire.
+/// Returns the `key` and `range_end` fields of a request.
 pub(super) fn range(
     key: Bytes,
     end: Option<Bytes>,
@@ -426,7 +426,7 @@ impl Compaction {
         let revision = go::parse_int(text(revision)?, 10).map_err(Failure::error)?;
         let compacted = context.client.compact(revision, self.physical);
         waiting("compacting", compacted).await?;
-        // In whatever format, as etcdctl does.
+        // Like etcdctl, ignore `--write-out`.
         output::print(format!("compacted revision {revision}\n"))
     }
 }

@@ -99,7 +99,7 @@ impl Latch {
                 which.show(context, missing)
             }
             Self::Reset { name } => {
-                // It forgets the number, too.
+                // Resetting also deletes the stored count, so any count works here.
                 let latch = CountdownLatch::new(&context.client, &name, 1)?;
                 latch.reset().await?;
                 output::print(format!("Latch {name} is reset\n"))

@@ -73,7 +73,7 @@ impl Lease {
                 };
                 let ttl = go::parse_int(text(ttl)?, 10)
                     .map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
-                // The server takes less than its minimum for its minimum.
+                // The server raises a TTL below its minimum to that minimum.
                 let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
                 let answer = client.grant(ttl, 0).await;
                 let answer =
@@ -158,11 +158,11 @@ impl KeepAlive {
     }
 }
 
-/// Between two streams.
+/// Delay before reopening a failed keep-alive stream.
 const RETRY: Duration = Duration::from_millis(500);
 const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 
-/// A stream of renewals with whole answers, which are printed.
+/// A raw keep-alive stream, which exposes the full responses for printing.
 struct Renewals {
     id: i64,
     requests: mpsc::Sender<pb::LeaseKeepAliveRequest>,
@@ -170,7 +170,7 @@ struct Renewals {
 }
 
 impl Renewals {
-    /// Sends the first renewal with it: servers may not open the stream before.
+    /// Opens the stream with the first renewal already queued, because a server may not respond until it receives one.
     async fn open(context: &Context, id: i64) -> Result<Self> {
         let raw = context.client.raw().await;
         let raw = raw.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
@@ -187,16 +187,16 @@ impl Renewals {
         })
     }
 
-    /// The next answer; `None` once there is no such lease any more.
+    /// Returns the next response, or `None` if the lease no longer exists.
     async fn next(&mut self) -> std::result::Result<Option<pb::LeaseKeepAliveResponse>, Status> {
         let answer = self.answers.message().await?;
         let answer = answer.ok_or_else(|| Status::unavailable("the stream ended"))?;
         Ok((answer.ttl > 0).then_some(answer))
     }
 
-    /// Renews once more.
+    /// Sends another renewal.
     async fn renew(&self) {
-        // A stream that has ended is noticed by its answers.
+        // If the stream has closed, `next` reports the error.
         let _ = self
             .requests
             .send(pb::LeaseKeepAliveRequest { id: self.id })

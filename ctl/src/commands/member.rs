@@ -156,7 +156,7 @@ fn urls(list: &str) -> Result<Vec<String>> {
         .map_err(Failure::error)
 }
 
-/// Refuses, in etcdctl's words, what the server would refuse later or without saying what is wrong.
+/// Validates a peer URL with etcdctl's error messages. The server would reject it later, or without giving a reason.
 pub fn check_url(url: &str) -> std::result::Result<&str, String> {
     let (scheme, address) = url.split_once("://").unwrap_or_default();
     let has_port = || {

@@ -78,7 +78,7 @@ impl MakeMirror {
                 self.dest_password.as_deref(),
             )?,
             prefix: bytes(&self.prefix),
-            // Keys keep their names where nothing else is said.
+            // By default, keys keep their source prefix.
             dest_prefix: if self.dest_prefix.is_empty() && !self.no_dest_prefix {
                 bytes(&self.prefix)
             } else {
@@ -108,15 +108,15 @@ struct Mirror {
     dest_prefix: Bytes,
     operations_max: usize,
     copied: AtomicU64,
-    /// The destination has all changes before this revision. 0 while it doesn't have all keys yet.
+    /// The destination has all changes before this revision. 0 until the initial copy is complete.
     next: AtomicI64,
 }
 
-/// Pairs read at once.
+/// Number of keys per range request.
 const PAGE: i64 = 1000;
-/// Bytes of keys and values that are written together; servers refuse requests of more than 1.5 MiB.
+/// Maximum bytes of keys and values per transaction of the initial copy. Servers reject requests above 1.5 MiB.
 const SIZE_MAX: usize = 1 << 20;
-/// Between two counts.
+/// Interval between reports of the number of mirrored operations.
 const TELL: Duration = Duration::from_secs(30);
 
 impl Mirror {
@@ -124,7 +124,7 @@ impl Mirror {
         loop {
             tokio::time::sleep(TELL).await;
             output::print(format!("{}\n", self.copied.load(Ordering::Relaxed)))?;
-            // The watch waits for the source, however long that is away.
+            // The watch retries silently and forever, so probe the source to report an outage.
             let any = Get::prefix(&self.prefix).limit(1).keys_only();
             if let Err(error) = self.from.get(any).await {
                 complain(format_args!(
@@ -164,7 +164,7 @@ impl Mirror {
         }
     }
 
-    /// Copies all there is as of one revision, and returns it.
+    /// Copies all keys under the prefix at a single revision, and returns that revision.
     async fn copy_all(&self) -> Result<i64> {
         let whole = Get::prefix(&self.prefix);
         let (mut from, end) = (whole.request.key.clone(), whole.request.range_end.clone());
@@ -200,7 +200,7 @@ impl Mirror {
         [self.dest_prefix.as_ref(), rest].concat()
     }
 
-    /// What was written twice is as if it was written once: the last state counts.
+    /// Writes the operations in one transaction. Puts and deletes are idempotent, so replaying them gives the same final state.
     async fn write(&self, operations: &mut Vec<Op>) -> Result<()> {
         if operations.is_empty() {
             return Ok(());

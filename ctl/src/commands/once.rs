@@ -80,10 +80,10 @@ enum What {
     },
 }
 
-/// What can be kept: servers take a little more in a request.
+/// Maximum size of the output that `--share` stores, a little below the server's request size limit.
 const SHARED_MAX: usize = 1 << 20;
 
-/// Who waits longer is told.
+/// Delay before reporting that the client is waiting.
 const STORY: Duration = Duration::from_secs(1);
 
 impl Once {
@@ -122,7 +122,7 @@ async fn status(context: &Context, name: &str) -> Result<()> {
 
 impl Run {
     async fn run(self, context: &Context) -> Result<()> {
-        // A name can stand behind the separator too: one that is a subcommand's.
+        // The name may follow `--`, which allows names that are also subcommands.
         let words: Vec<OsString> = self
             .arguments
             .iter()
@@ -152,7 +152,7 @@ impl Run {
                 Err(error) => Err(error.into()),
             };
             close(context, session).await;
-            // Whoever only waits needs no particular session.
+            // If the session was lost before the command started, keep waiting with a new session.
             match done {
                 Err(failure) if failure.code == LOST && !has_begun.get() => {}
                 done => break done,
@@ -165,7 +165,7 @@ impl Run {
         Ok(())
     }
 
-    /// Returns once the work is done, by this one or another.
+    /// Returns the task's stored output once this client or another has completed the task.
     async fn wait(
         &self,
         session: &Session,
@@ -178,7 +178,7 @@ impl Run {
         let story = Reporter {
             quiet: self.options.quiet,
         };
-        // The command gets its signals from these, also those that come before it has begun.
+        // A separate stream for the command, so that it also receives signals that arrive before it starts.
         let mut signals = Signals::new(true)?;
         let work = async |grant| {
             has_begun.set(true);
@@ -223,7 +223,7 @@ impl Run {
         }
     }
 
-    /// Runs the command, and gives what is kept of it.
+    /// Runs the command and returns the output to store, which is empty without `--share`.
     async fn work(
         &self,
         session: &Session,
@@ -281,7 +281,7 @@ impl Run {
     }
 }
 
-/// Where a command can print, and what it will have printed: the first part of it, if that is too much.
+/// Returns a pipe for the command's standard output, and a task that collects up to `SHARED_MAX + 1` bytes and discards the rest.
 fn collected() -> Result<(OwnedFd, JoinHandle<std::io::Result<Vec<u8>>>)> {
     let (sender, mut receiver) = pipe::pipe()?;
     let printed = tokio::spawn(async move {

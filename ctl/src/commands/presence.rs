@@ -14,11 +14,11 @@ use super::hold::code_of;
 use crate::error::{Failure, Result};
 use crate::signals::Signals;
 
-/// The time a server has to forget someone before the command is asked to end.
+/// Timeout for deregistration, which delays forwarding a termination signal to the command.
 pub const FAREWELL: Duration = Duration::from_secs(2);
 
-/// Comes, runs a command and leaves when that has ended. Asked to end, it leaves first and passes the signal on then. Without a
-/// command, it stays until it is asked to end.
+/// Registers while running a command, and deregisters when the command exits. On SIGINT or SIGTERM, deregisters before
+/// forwarding the signal. Without a command, stays registered until a termination signal arrives.
 pub async fn while_there<P>(
     command: &[OsString],
     coming: impl Future<Output = Result<P>>,
@@ -39,7 +39,7 @@ pub async fn while_there<P>(
         }
     };
     let mut command = tokio::process::Command::new(program);
-    // A group of its own, so that a signal from the terminal comes here first.
+    // Use a separate process group, so that signals from the terminal reach this process first.
     let command = command.args(arguments).process_group(0).spawn();
     let mut command =
         command.map_err(|error| Failure::error(format!("cannot start the command: {error}")))?;
@@ -55,7 +55,7 @@ pub async fn while_there<P>(
                     end(there.take(), coming.as_mut(), &leave).await;
                 }
                 if let Some(group) = group {
-                    // It may have ended meanwhile.
+                    // The command may have exited.
                     let _ = kill_process_group(group, signal);
                 }
             }
@@ -78,7 +78,7 @@ pub async fn while_there<P>(
     }
 }
 
-/// Has whoever is there leave, or is about to be there: a command may end sooner than its first request.
+/// Deregisters, after waiting briefly for a pending registration: a command may exit before its registration completes.
 async fn end<P>(
     there: Option<P>,
     coming: Pin<&mut impl FusedFuture<Output = Result<P>>>,
@@ -96,7 +96,7 @@ async fn end<P>(
     }
 }
 
-/// As a shell has it.
+/// Returns the exit code, or 128 plus the signal number, as shells do.
 fn code(status: ExitStatus) -> u8 {
     let signal = status.signal().map(|signal| 128 + signal);
     let code = status.code().or(signal).unwrap_or(1);

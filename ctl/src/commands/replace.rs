@@ -11,16 +11,16 @@ use crate::error::{Failure, Result};
 use crate::output::{Reply, complain};
 use crate::progress::waiting;
 
-/// How long a member is given to say that it runs.
+/// Timeout for the status request that checks whether a member is running.
 const ANSWER_TIME: Duration = Duration::from_secs(2);
-/// Pause between two looks at the members.
+/// Interval between polls of the members.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// How long the other members may take to be taken for steady: a member is, five seconds after it was connected.
+/// How long to retry adding the replacement. A member counts as healthy only after it has been connected for five seconds.
 const STEADY_TIME: Duration = Duration::from_secs(30);
 
-/// Removes the member called `name`, adds one with its addresses, and waits until that serves. Goes on where an earlier attempt
-/// was cut short.
+/// Removes the member called `name`, adds a replacement with the same peer URLs, and waits until the replacement serves.
+/// Resumes waiting if an interrupted attempt has already added the replacement.
 pub async fn replace(context: &Context, name: &str) -> Result<()> {
     let client = &context.client;
     let members = client.member_list(true).await?.members;
@@ -43,7 +43,7 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
     check_others_have_started(&members, lost)?;
     client.member_remove(lost.id).await?;
     let urls = lost.peer_ur_ls.join(",");
-    // Where its successor belongs, should this be cut short.
+    // Print the peer URLs now: they are needed to add the replacement manually if this command is interrupted.
     complain(format_args!("removed member {:x} at {urls}", lost.id));
     let added = add(context, lost).await;
     let added = added.map_err(|error| {
@@ -58,8 +58,8 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
     wait_for(context, name, new, &added.members, &lost.client_ur_ls).await
 }
 
-/// A successor of `lost` is refused, by etcd's rule, while too many of the others have never served. That has to be known
-/// before `lost` is removed.
+/// Fails if too many other members have never started, in which case etcd's reconfiguration check would reject the
+/// replacement. Must run before `lost` is removed.
 fn check_others_have_started(members: &[pb::Member], lost: &pb::Member) -> Result<()> {
     let others = members
         .iter()
@@ -80,7 +80,7 @@ fn check_others_have_started(members: &[pb::Member], lost: &pb::Member) -> Resul
     )))
 }
 
-/// Adds a successor of `lost` as soon as the others have been connected for long enough.
+/// Adds the replacement for `lost`, retrying until the other members have been connected long enough to count as healthy.
 async fn add(
     context: &Context,
     lost: &pb::Member,
@@ -103,7 +103,7 @@ async fn add(
     }
 }
 
-/// `client_urls` are those of its predecessor.
+/// Prints how to start the new member and waits until it serves. `client_urls` are the URLs of the replaced member.
 async fn wait_for(
     context: &Context,
     name: &str,
@@ -128,7 +128,7 @@ async fn wait_for(
     context.output.print(&Reply::MembersChanged(&members, text))
 }
 
-/// The members as the flag has them. Only the new one has to be there by its name.
+/// Formats the value of `--initial-cluster`. Only the new member's name must be exact.
 fn initial_cluster(members: &[pb::Member], name: &str, new: u64) -> String {
     let listed = members.iter().flat_map(|member| {
         let name = match member.id == new {
@@ -142,8 +142,8 @@ fn initial_cluster(members: &[pb::Member], name: &str, new: u64) -> String {
     listed.collect::<Vec<_>>().join(",")
 }
 
-/// Says so if somebody else than the new member answers in its place: started with other flags, it may be alone in a cluster of
-/// its own.
+/// Warns if a member other than `new` responds at `client_urls`. A server started with the wrong flags may have formed
+/// its own single-member cluster.
 async fn warn_of_another(
     context: &Context,
     name: &str,
@@ -163,7 +163,7 @@ async fn warn_of_another(
     }
 }
 
-/// Returns the members once `new` is one that serves, and what it calls itself.
+/// Waits until member `new` has started. Returns the member list and the name that the member published.
 async fn serves(
     context: &Context,
     name: &str,
@@ -210,7 +210,7 @@ fn find<'a>(members: &'a [pb::Member], name: &str) -> Result<&'a pb::Member> {
     }
 }
 
-/// The first of these URLs at which a member serves clients, and its id.
+/// Returns the first of `urls` at which a member responds, and that member's ID.
 async fn whoever_answers<'a>(context: &Context, urls: &'a [String]) -> Option<(&'a str, u64)> {
     for url in urls {
         let Ok(client) = context.client.at(url) else {

@@ -80,7 +80,7 @@ impl From<MakeUpFor> for Missed {
     }
 }
 
-/// Before another session: a cluster that is down is not to be asked all the time.
+/// Pause before opening a new session, so that a cluster that is down is not flooded.
 const PAUSE: Duration = Duration::from_millis(500);
 
 impl Run {
@@ -106,7 +106,7 @@ impl Run {
         let story = Reporter {
             quiet: self.options.quiet,
         };
-        // What cannot be reached from the start is more likely misspelt than down.
+        // An endpoint that was never reachable is more likely misspelt than down.
         let mut has_begun = false;
         loop {
             let ended = self
@@ -128,13 +128,13 @@ impl Run {
         let words = || {
             let words = self.command.iter().map(|word| word.as_bytes());
             let words = words.map(String::from_utf8_lossy).collect::<Vec<_>>();
-            // A name cannot end with one.
+            // A name must not end with a slash.
             words.join(" ").trim_end_matches('/').to_owned()
         };
         self.name.clone().unwrap_or_else(words)
     }
 
-    /// Runs the command whenever it is time, for as long as a session lives.
+    /// Opens a session and runs the command on schedule until an error or a termination signal.
     async fn serve(
         &self,
         context: &Context,

@@ -225,7 +225,7 @@ async fn save_every(
     let mut wait = newest.map_or(Duration::ZERO, |newest| every.saturating_sub(age(&newest)));
     loop {
         tokio::time::sleep(wait).await;
-        #[allow(clippy::disallowed_methods)] // Names are for people.
+        #[allow(clippy::disallowed_methods)] // File names show wall-clock time.
         let new = directory.join(name_at(SystemTime::now()));
         if let Err(failure) = save(context, &directory.join("snapshot.part"), &new).await {
             wait = RETRY.min(every);
@@ -280,7 +280,7 @@ fn saved(directory: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Returns the time since a file was modified, or zero if its timestamp is in the future.
-#[allow(clippy::disallowed_methods)] // Files have wall time.
+#[allow(clippy::disallowed_methods)] // File timestamps are wall-clock time.
 fn age(path: &Path) -> Duration {
     let written = fs::metadata(path).and_then(|file| file.modified());
     let age = written

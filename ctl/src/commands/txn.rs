@@ -77,14 +77,14 @@ impl Txn {
     }
 }
 
-/// Lines up to an empty one.
+/// Parses lines until an empty line.
 fn read_list<T>(input: &mut impl BufRead, parse: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {
     let mut list = Vec::new();
     loop {
         let mut line = Vec::new();
         let read = input.read_until(b'\n', &mut line);
         read.map_err(|error| Failure::new(INVALID_INPUT, error.to_string()))?;
-        // The last list has to end as well: half a transaction must not be carried out.
+        // Even the last list needs its terminator, so that truncated input never runs as a partial transaction.
         if line.last() != Some(&b'\n') {
             return Err(Failure::new(INVALID_INPUT, "EOF"));
         }
@@ -102,7 +102,7 @@ fn invalid(text: String) -> Failure {
     Failure::new(INVALID_INPUT, text)
 }
 
-/// Reads `mod("key") > "0"`.
+/// Parses a comparison such as `mod("key") > "0"`.
 fn compare(line: &str) -> Result<pb::Compare> {
     let Some((target, rest)) = line.split_once('(') else {
         return Err(invalid(format!("malformed comparison: {line}")));
@@ -160,7 +160,7 @@ fn compare(line: &str) -> Result<pb::Compare> {
     })
 }
 
-/// What could be read of a comparison behind its `(`.
+/// The parts of a comparison after its `(`, as far as they could be parsed.
 #[derive(Default)]
 struct Parts {
     key: Vec<u8>,
@@ -169,7 +169,7 @@ struct Parts {
 }
 
 impl Parts {
-    /// `None` where it stopped making sense.
+    /// Fills in the parts in order. Returns `None` at the first syntax error.
     fn read(&mut self, text: &str) -> Option<()> {
         let (key, rest) = go::unquote(text.trim_start())?;
         self.key = key;
@@ -220,7 +220,7 @@ fn operation(line: &str) -> Result<pb::RequestOp> {
         )));
     }
     let request = match operation {
-        // There is no standard input left for a value.
+        // Standard input carries the transaction, so it cannot also supply the value.
         Operation::Put(put) if put.lacks_value() => {
             return Err(Failure::new(
                 BAD_ARGUMENTS,

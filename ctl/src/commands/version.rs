@@ -6,7 +6,7 @@ use crate::built;
 use crate::error::Result;
 use crate::output;
 
-/// The etcd API this program speaks.
+/// The etcd API version that `batonctl` implements.
 const API_VERSION: &str = "3.7";
 
 /// Print the version of batonctl

@@ -85,7 +85,7 @@ enum Line {
 
 const BAD_NUMBER: &str = "bad number of arguments";
 
-/// The key, and the end of a range, of the environment.
+/// Returns the key and optional range end from the `WATCH_KEY` and `WATCH_RANGE_END` variables, with either prefix.
 fn from_environment() -> Result<Option<(OsString, Option<OsString>)>> {
     let variable = |name: &str| {
         ["BATONCTL", "ETCDCTL"].iter().find_map(|prefix| {
@@ -150,7 +150,7 @@ impl Watch {
     }
 }
 
-/// Reads watches from standard input. Each goes on beside the others; `progress` asks all of them how far they are.
+/// Reads watch commands from standard input and runs them concurrently. `progress` requests a progress notification from each.
 async fn interactive(context: &Context) -> Result<()> {
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
     let mut watches = JoinSet::new();
@@ -159,7 +159,7 @@ async fn interactive(context: &Context) -> Result<()> {
         let line = tokio::select! {
             line = lines.next_line() => line,
             Some(ended) = watches.join_next() => match ended {
-                // Only a command that fails ends the others.
+                // Only a failed command ends the other watches.
                 Ok(Err(failure)) if failure_is_of_a_command(&failure) => return Err(failure),
                 _ => continue,
             },
@@ -222,27 +222,27 @@ fn unreadable(why: &str) -> Failure {
     )
 }
 
-/// What is said of a command that fails was said already.
+/// A failed command has already been reported, so its failure has no message.
 fn failure_is_of_a_command(failure: &Failure) -> bool {
     failure.text.is_empty()
 }
 
-/// One watch, which goes on at another member where one fails.
+/// A watch that resumes on another member after a failure.
 struct Stream {
     context: Context,
     request: pb::WatchCreateRequest,
     command: Vec<OsString>,
-    /// How often another member was tried.
+    /// Number of reconnection attempts, which selects the next endpoint.
     attempts: usize,
-    /// When it broke off, if nothing was heard since.
+    /// When the stream broke, if no response has arrived since.
     broken: Option<Instant>,
-    /// It was said that nothing is heard.
+    /// Whether the current outage has been reported.
     is_told: bool,
 }
 
 /// Why a stream ended.
 enum Ended {
-    /// The server canceled the watch, and would do so again.
+    /// The server canceled the watch, and a retry would be canceled too.
     Canceled,
     /// The connection or the member failed.
     Broke(Status),
@@ -260,7 +260,7 @@ impl Stream {
         }
     }
 
-    /// Watches until the server cancels, which is a failure, or a command fails.
+    /// Watches until the server cancels the watch or a command fails. Both are errors.
     async fn run(&mut self, mut progress: mpsc::Receiver<()>) -> Result<()> {
         let mut raw = self.context.client.raw().await?;
         loop {
@@ -268,7 +268,7 @@ impl Stream {
             let create = RequestUnion::CreateRequest(self.request.clone());
             let _ = requests.send(request(create)).await;
             let mut opening = Request::new(ReceiverStream::new(receiver));
-            // A member that is cut off from the others ends the watch then, instead of being silent.
+            // Require a leader, so that a partitioned member ends the watch instead of going silent.
             let leader = AsciiMetadataValue::from_static("true");
             opening.metadata_mut().insert("hasleader", leader);
             let mut client = WatchClient::new(raw).max_decoding_message_size(usize::MAX);
@@ -297,8 +297,8 @@ impl Stream {
         }
     }
 
-    /// A connection to the next member that can be reached, however long that takes: a cluster that was there will
-    /// come back.
+    /// Connects to the next reachable member. Retries forever, because a cluster that was reachable once is expected to
+    /// recover.
     async fn another(&mut self, why: &Status) -> Result<Raw> {
         let endpoints = self.context.client.endpoints();
         let broken = *self.broken.get_or_insert_with(Instant::now);
@@ -355,7 +355,7 @@ impl Stream {
             }
             let revision = answer.header.map_or(0, |header| header.revision);
             if answer.created {
-                // From here on nothing is missed, whatever happens to this connection.
+                // Pin the start revision, so that no event is missed after a reconnect.
                 if self.request.start_revision == 0 {
                     self.request.start_revision = revision + 1;
                 }
@@ -374,7 +374,7 @@ impl Stream {
         }
     }
 
-    /// Runs the command for an event, if there is one, and waits for its end.
+    /// Runs the command, if any, for an event and waits for it to exit.
     async fn execute(&self, revision: i64, event: &Event) -> Result<()> {
         let Some((program, arguments)) = self.command.split_first() else {
             return Ok(());
@@ -405,11 +405,11 @@ impl Stream {
     }
 }
 
-/// An interruption that is over before is not worth a word.
+/// Outages shorter than this are not reported.
 const UNNOTICED: Duration = Duration::from_secs(5);
-/// Between two attempts to go on.
+/// Delay between reconnection attempts.
 const PAUSE: Duration = Duration::from_millis(100);
-/// For a member to be reached.
+/// Timeout for connecting to one member.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 fn request(union: RequestUnion) -> pb::WatchRequest {
@@ -418,11 +418,11 @@ fn request(union: RequestUnion) -> pb::WatchRequest {
     }
 }
 
-/// Whether another attempt may do better.
+/// Returns whether the error is transient, so that a retry may succeed.
 fn is_passing(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::Internal | Code::Cancelled => true,
-        // A connection that broke has no code of its own.
+        // A broken connection has no dedicated status code.
         Code::Unknown => !status.message().starts_with("etcdserver: "),
         _ => false,
     }
@@ -438,7 +438,7 @@ fn why_canceled(answer: &pb::WatchResponse) -> String {
     }
 }
 
-/// How a process ended, in Go's words.
+/// Formats an exit status in the style of Go's `os/exec`.
 fn exit_text(status: ExitStatus) -> String {
     use std::os::unix::process::ExitStatusExt;
     match (status.code(), status.signal()) {

@@ -110,7 +110,7 @@ impl Fields<'_> {
                 self.header(answer.header.as_ref());
                 for permission in &answer.perm {
                     let kind = Type::try_from(permission.perm_type).unwrap_or_default();
-                    // Two spaces, as there.
+                    // Two spaces, as in etcdctl.
                     put_line!(self.out, "\"PermType\" :  {}", kind.as_str_name());
                     self.quoted("Key", &permission.key);
                     self.quoted("RangeEnd", &permission.range_end);
@@ -162,7 +162,7 @@ impl Fields<'_> {
         let header = header.copied().unwrap_or_default();
         self.id("ClusterID", header.cluster_id);
         self.id("MemberID", header.member_id);
-        // Answers about the cluster have none.
+        // Responses about cluster membership carry no revision.
         if header.revision > 0 {
             self.plain("Revision", header.revision);
         }

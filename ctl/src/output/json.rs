@@ -252,7 +252,7 @@ fn status(json: &mut Object<'_>, status: &pb::StatusResponse) {
     }
 }
 
-/// With `--hex` the ids of members are words, and their zeros are written.
+/// Writes the header of a membership response. With `--hex`, IDs are hexadecimal strings and are written even if zero.
 fn member_header(json: &mut Object<'_>, answer: Option<&pb::ResponseHeader>, hex: bool) {
     if !hex {
         return header_field(json, answer);
@@ -288,22 +288,22 @@ fn member(json: &mut Object<'_>, member: &pb::Member, hex: bool) {
     json.flag("isLearner", member.is_learner);
 }
 
-/// Where a value is to be written.
+/// A writer for one JSON value.
 pub struct Value<'a>(pub(super) &'a mut Vec<u8>);
 
-/// An object being written.
+/// A writer for the fields of a JSON object.
 pub struct Object<'a> {
     out: &'a mut Vec<u8>,
     empty: bool,
 }
 
 impl Value<'_> {
-    /// As it is displayed: a number, a truth value, `null`.
+    /// Writes a value unquoted: a number, a boolean or `null`.
     pub fn plain(self, value: impl std::fmt::Display) {
         put!(self.0, "{value}");
     }
 
-    /// A string.
+    /// Writes a string.
     pub fn text(self, text: &str) {
         self.0.push(b'"');
         for c in text.chars() {
@@ -313,7 +313,7 @@ impl Value<'_> {
                 '\n' => self.0.extend_from_slice(b"\\n"),
                 '\r' => self.0.extend_from_slice(b"\\r"),
                 '\t' => self.0.extend_from_slice(b"\\t"),
-                // Go escapes what could end a script element as well.
+                // Like Go, also escape the characters that are unsafe in an HTML script element.
                 '\0'..' ' | '<' | '>' | '&' | '\u{2028}' | '\u{2029}' => {
                     put!(self.0, "\\u{:04x}", u32::from(c));
                 }
@@ -323,12 +323,12 @@ impl Value<'_> {
         self.0.push(b'"');
     }
 
-    /// Bytes, as a string.
+    /// Writes bytes as a base64 string.
     pub fn base64(self, bytes: &[u8]) {
         put!(self.0, "\"{}\"", Base64Display::new(bytes, &STANDARD));
     }
 
-    /// An object with the fields that `write` adds.
+    /// Writes an object with the fields that `write` adds.
     pub fn object(self, write: impl FnOnce(&mut Object<'_>)) {
         self.0.push(b'{');
         write(&mut Object {
@@ -338,7 +338,7 @@ impl Value<'_> {
         self.0.push(b'}');
     }
 
-    /// An array.
+    /// Writes an array, calling `write` for each item.
     pub fn array<T>(self, items: &[T], write: impl Fn(Value<'_>, &T)) {
         self.0.push(b'[');
         for (index, item) in items.iter().enumerate() {
@@ -352,7 +352,7 @@ impl Value<'_> {
 }
 
 impl Object<'_> {
-    /// A field that is never left out.
+    /// Starts a field that is written even if its value is zero or empty.
     pub fn field(&mut self, name: &str) -> Value<'_> {
         if !self.empty {
             self.out.push(b',');
@@ -363,35 +363,35 @@ impl Object<'_> {
         Value(self.out)
     }
 
-    /// A number, unless it is zero.
+    /// Writes a number field, unless it is zero.
     pub fn number(&mut self, name: &str, number: i128) {
         if number != 0 {
             self.field(name).plain(number);
         }
     }
 
-    /// A truth value, if it holds.
+    /// Writes a boolean field, unless it is false.
     fn flag(&mut self, name: &str, value: bool) {
         if value {
             self.field(name).plain(true);
         }
     }
 
-    /// A string, unless it is empty.
+    /// Writes a string field, unless it is empty.
     pub fn text(&mut self, name: &str, text: &str) {
         if !text.is_empty() {
             self.field(name).text(text);
         }
     }
 
-    /// Bytes, unless there are none.
+    /// Writes a base64 field, unless it is empty.
     pub fn bytes(&mut self, name: &str, bytes: &[u8]) {
         if !bytes.is_empty() {
             self.field(name).base64(bytes);
         }
     }
 
-    /// An array, unless it is empty.
+    /// Writes an array field, unless it is empty.
     pub fn list<T>(&mut self, name: &str, items: &[T], write: impl Fn(Value<'_>, &T)) {
         if !items.is_empty() {
             self.field(name).array(items, write);

@@ -40,7 +40,7 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool, value_only
         Reply::MemberAdd(answer, name) => member_add(out, answer, name),
         Reply::MemberList(answer) => rows(out, table::members(answer).1),
         Reply::Health(answer) => {
-            // Those that are not healthy go to standard error, with the failure of the command.
+            // The command reports unhealthy endpoints on standard error.
             for health in answer.iter().filter(|health| health.error.is_none()) {
                 let took = go::duration(health.took);
                 let endpoint = &health.endpoint;
@@ -82,7 +82,7 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool, value_only
     }
 }
 
-/// The name of an alarm's kind, or its number where it has none.
+/// Returns the name of an alarm's type, or its number if the type is unknown.
 pub(super) fn alarm_name(alarm: &pb::AlarmMember) -> String {
     match pb::AlarmType::try_from(alarm.alarm) {
         Ok(kind) => kind.as_str_name().to_owned(),
@@ -229,7 +229,7 @@ fn member_add(out: &mut Vec<u8>, answer: &pb::MemberAddResponse, name: &str) {
 
 fn role(out: &mut Vec<u8>, name: &str, answer: &pb::AuthRoleGetResponse) {
     put_line!(out, "Role {name}");
-    // The role root permits everything without saying so.
+    // The root role has all permissions implicitly.
     let all = [authpb::Permission {
         perm_type: Type::Readwrite.into(),
         key: bytes::Bytes::new(),

@@ -115,7 +115,7 @@ impl Scope {
 
     fn ranges_of(&self, kind: Kind) -> Vec<Range> {
         let name = &self.name;
-        // `above` is followed by the name in the keys of the recipe.
+        // `above` is the part of the recipe's keys that precedes the name.
         let directory = |above: &str, name: &str| match self.is_prefix {
             true => prefix_outside_reserved(above, name),
             false => vec![prefix(&format!("{above}{name}/"))],
