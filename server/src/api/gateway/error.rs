@@ -8,7 +8,7 @@ use tonic::{Code, Status};
 
 use crate::api::http::{Answer, BodyError};
 
-/// Why a call ends.
+/// The error with which a gateway call fails.
 #[derive(Debug)]
 pub(super) struct CallError {
     status: StatusCode,
@@ -16,7 +16,7 @@ pub(super) struct CallError {
     message: String,
 }
 
-/// The gateways of etcd 3.4 and 3.5 have the text in `error`, those since in `message`.
+/// etcd 3.4 and 3.5 put the text in `error`, later versions in `message`.
 #[derive(Serialize)]
 struct UnaryError<'a> {
     error: &'a str,
@@ -29,7 +29,7 @@ struct StreamError<'a> {
     error: Details<'a>,
 }
 
-/// The first two are what gateways since etcd 3.6 have, the others but the text what those before had.
+/// The union of etcd's formats: `code` and `message` since 3.6; `message` and the remaining fields before that.
 #[derive(Serialize)]
 struct Details<'a> {
     code: i32,
@@ -40,7 +40,7 @@ struct Details<'a> {
 }
 
 impl CallError {
-    /// In place of an answer, or at the end of a stream of them.
+    /// Encodes the error as JSON, either as a unary response or as the last message of a stream.
     pub(super) fn text(&self, is_in_stream: bool) -> String {
         let code = self.code.into();
         let message = &self.message;
@@ -64,7 +64,7 @@ impl CallError {
         text.unwrap_or_default()
     }
 
-    /// With nothing before it.
+    /// Builds the HTTP response for a call that failed before its first message.
     pub(super) fn into_answer(self, is_of_stream: bool) -> Answer {
         let text = self.text(is_of_stream) + if is_of_stream { "\n" } else { "" };
         let mut answer = Answer::new(Full::from(text).boxed_unsync());
@@ -77,7 +77,7 @@ impl CallError {
                     headers.insert(WWW_AUTHENTICATE, message);
                 }
             }
-            // The rest of the request may never come. Over HTTP/2 hyper leaves this out, and the connection goes on.
+            // The rest of the request may never arrive. Over HTTP/2, hyper strips this header and the connection stays open.
             StatusCode::PAYLOAD_TOO_LARGE | StatusCode::REQUEST_TIMEOUT => {
                 headers.insert(CONNECTION, HeaderValue::from_static("close"));
             }
@@ -112,11 +112,11 @@ impl From<BodyError> for CallError {
     }
 }
 
-/// As etcd's gateway has it since 3.6.
+/// Maps a gRPC code to an HTTP status, as etcd's gateway does since 3.6.
 fn http_status(code: Code) -> StatusCode {
     match code {
         Code::Ok => StatusCode::OK,
-        // Clients that went away are not told of it; nginx gave it its number.
+        // nginx's "client closed request". A client that has disconnected never sees it.
         Code::Cancelled => StatusCode::from_u16(499).unwrap_or(StatusCode::BAD_REQUEST),
         Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
             StatusCode::BAD_REQUEST

@@ -11,7 +11,7 @@ use tonic::Code;
 
 use super::{json, methods, requests};
 
-/// Requests are the same however their text is cut. What is none is refused, with a reason.
+/// Checks that parsing is independent of how the input is chunked, and that invalid input is rejected with a message.
 pub fn requests(text: &[u8]) {
     static TXN: LazyLock<MessageDescriptor> = LazyLock::new(|| methods()["/v3/kv/txn"].input());
     let txn = &*TXN;

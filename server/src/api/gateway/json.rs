@@ -12,7 +12,7 @@ use tonic::codec::{self, DecodeBuf, EncodeBuf};
 const READING: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
 const WRITING: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
 
-/// The message that `text` begins with. No text is a message without fields, as in etcd.
+/// Parses the message at the start of `text`. Empty input yields an empty message, as in etcd.
 pub(super) fn parse(text: &[u8], kind: MessageDescriptor) -> Result<DynamicMessage, Status> {
     if text.trim_ascii().is_empty() {
         return Ok(DynamicMessage::new(kind));
@@ -23,7 +23,7 @@ pub(super) fn parse(text: &[u8], kind: MessageDescriptor) -> Result<DynamicMessa
     let message = DynamicMessage::deserialize_with_options(kind, json, &READING);
     message.map_err(|error| {
         let path = track.path();
-        // Before the first field there is none.
+        // An error before the first field has no field path.
         let is_in_field = path.iter().any(|part| !matches!(part, Segment::Unknown));
         Status::invalid_argument(match is_in_field {
             true => format!("{path}: {error}"),
@@ -32,7 +32,7 @@ pub(super) fn parse(text: &[u8], kind: MessageDescriptor) -> Result<DynamicMessa
     })
 }
 
-/// Writes messages for services.
+/// Encodes request messages as protobuf.
 pub(super) struct Encoder;
 
 impl codec::Encoder for Encoder {
@@ -49,7 +49,7 @@ impl codec::Encoder for Encoder {
     }
 }
 
-/// Reads messages of one kind from services, and writes them in JSON.
+/// Decodes protobuf responses of one type and converts them to JSON.
 pub(super) struct Decoder(pub(super) MessageDescriptor);
 
 impl codec::Decoder for Decoder {

@@ -33,28 +33,28 @@ use crate::base::ack_timeout::AckTimeout;
 use crate::rpc::metadata::parse_timeout;
 use error::CallError;
 
-/// By which names old clients know `/v3/`.
+/// Legacy aliases of `/v3/`.
 const OLD_PREFIXES: [&str; 2] = ["/v3beta/", "/v3alpha/"];
 
-/// Stands before the names of a call's metadata, in the headers of requests and of answers.
+/// Prefix of the request and response headers that carry gRPC metadata.
 const METADATA: &str = "grpc-metadata-";
 const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
-/// Answers gRPC calls as if they had come over the network.
+/// An in-process service that handles gRPC calls as if they came from the network.
 pub type Calls = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
-/// The gateway.
+/// Translates JSON requests over HTTP into gRPC calls.
 pub struct Gateway {
-    /// By their paths.
+    /// RPC descriptors by HTTP path.
     methods: BTreeMap<String, MethodDescriptor>,
     calls: Calls,
-    /// The longest message in JSON.
+    /// Maximum size of a JSON message.
     json_bytes_max: usize,
-    /// Where calls are in progress.
+    /// Limits the number of concurrent calls.
     permits: Arc<Semaphore>,
 }
 
-/// What a call is answered with.
+/// The metadata and response messages of a call.
 struct Responses {
     metadata: HeaderMap,
     silence_max: Option<AckTimeout>,
@@ -64,19 +64,19 @@ struct Responses {
 }
 
 impl Gateway {
-    /// One to `calls`, which take messages of up to `message_bytes_max`. Beyond `calls_max` at a time they wait: in etcd all
-    /// have one connection, and its limit.
+    /// Creates a gateway to `calls`, which accepts messages of up to `message_bytes_max`. Calls beyond `calls_max` wait, as in
+    /// etcd, where all gateway calls share one connection and its stream limit.
     pub fn new(calls: Calls, message_bytes_max: usize, calls_max: u32) -> Self {
         Self {
             methods: methods(),
             calls,
-            // Base64 makes four bytes of three, and fields have names.
+            // Allow for the overhead of Base64 (4/3) and field names.
             json_bytes_max: 2 * message_bytes_max,
             permits: Arc::new(Semaphore::new(calls_max as usize)),
         }
     }
 
-    /// For listeners.
+    /// Converts the gateway into a handler that can be mounted on the HTTP router.
     pub fn into_pages(self) -> Pages {
         let gateway = Arc::new(self);
         Arc::new(move |request| {
@@ -140,7 +140,7 @@ impl Gateway {
             .await?)
     }
 
-    /// Makes a call, and waits for its first answer.
+    /// Starts a call and waits for its first response.
     async fn call(
         &self,
         method: &MethodDescriptor,
@@ -173,7 +173,7 @@ impl Gateway {
 }
 
 impl Responses {
-    /// The only one.
+    /// Builds the HTTP response of a unary call.
     fn into_one(self) -> Answer {
         let Self {
             metadata,
@@ -185,7 +185,7 @@ impl Responses {
         let text = first.unwrap_or_default();
         let length = text.len();
         let body = stream::once(async move {
-            // The connection takes the answer. Only now the call ends, because its service may want to know that it went out.
+            // Finish the call only once the connection polls the body, because the service may be waiting for a delivery receipt.
             let _ = rest.message().await;
             drop(permit);
             text
@@ -195,7 +195,7 @@ impl Responses {
         answer
     }
 
-    /// Each in a line, as it comes.
+    /// Streams the responses as newline-delimited JSON.
     fn into_lines(mut self) -> Answer {
         let metadata = std::mem::take(&mut self.metadata);
         let silence_max = self.silence_max;
@@ -219,7 +219,7 @@ impl Responses {
     }
 }
 
-/// What the client reads. In a stream, it has to tell answers from the error that ends it.
+/// Formats a response or an error. In a stream, responses are wrapped in `result` to distinguish them from the final error.
 fn text(answer: Result<Bytes, Status>, is_in_stream: bool) -> Bytes {
     match answer {
         Ok(text) if is_in_stream => [&b"{\"result\":"[..], &text, b"}"].concat().into(),
@@ -241,7 +241,7 @@ fn answer(metadata: HeaderMap, body: impl Stream<Item = Bytes> + Send + 'static)
     answer
 }
 
-/// The metadata of a call: who calls, how long it waits, and what is called metadata.
+/// Builds a call's gRPC metadata from the `authorization`, `grpc-timeout` and `grpc-metadata-*` headers.
 fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     let mut metadata = HeaderMap::new();
     for (name, value) in headers {
@@ -267,7 +267,7 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
     Ok(metadata)
 }
 
-/// Every RPC, by its paths over plain HTTP.
+/// Returns the descriptor of every RPC, keyed by HTTP path.
 fn methods() -> BTreeMap<String, MethodDescriptor> {
     let pool = DescriptorPool::decode(baton_proto::DESCRIPTORS).expect("descriptors");
     let methods = baton_proto::HTTP_PATHS.iter().map(|(path, rpc)| {

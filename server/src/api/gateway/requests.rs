@@ -7,7 +7,7 @@ use tonic::Status;
 
 use super::json;
 
-/// The messages in a text that comes in `chunks`: JSON objects one behind the other, none longer than `bytes_max`.
+/// Parses `chunks` as a sequence of concatenated JSON objects, each limited to `bytes_max`.
 pub(super) fn in_chunks<C>(
     chunks: C,
     kind: MessageDescriptor,
@@ -30,7 +30,7 @@ where
                 Ok(text) => json::parse(&text, kind),
                 Err(status) => Err(status),
             };
-            // Behind what cannot be read nobody knows where the next message begins.
+            // Stop after an error, because the start of the next message is unknown.
             let reader = message.is_ok().then_some(reader);
             Some((message, reader))
         }
@@ -39,14 +39,14 @@ where
 
 struct Reader<C> {
     chunks: std::pin::Pin<Box<C>>,
-    /// What came and was not read yet.
+    /// Received bytes that have not been parsed yet.
     text: BytesMut,
     object: Object,
     bytes_max: usize,
 }
 
 impl<C: Stream<Item = Result<Bytes, Status>>> Reader<C> {
-    /// The text of the next message.
+    /// Returns the JSON text of the next message.
     async fn next(&mut self) -> Option<Result<BytesMut, Status>> {
         loop {
             if let Some(length) = self.object.length(&mut self.text) {
@@ -61,7 +61,7 @@ impl<C: Stream<Item = Result<Bytes, Status>>> Reader<C> {
             match self.chunks.next().await {
                 Some(Ok(chunk)) => self.text.extend_from_slice(&chunk),
                 Some(Err(status)) => return Some(Err(status)),
-                // Half an object is left to the parser to complain of.
+                // Pass a truncated object to the parser, which reports the error.
                 None if !self.text.is_empty() => return Some(Ok(self.text.split())),
                 None => return None,
             }
@@ -69,7 +69,7 @@ impl<C: Stream<Item = Result<Bytes, Status>>> Reader<C> {
     }
 }
 
-/// How far the object at the beginning of a text was looked at.
+/// Scanner state for finding the end of the JSON object at the start of the buffer.
 #[derive(Default)]
 struct Object {
     seen: usize,
@@ -79,7 +79,7 @@ struct Object {
 }
 
 impl Object {
-    /// Its length, once it has ended. What is no object is taken for one that has.
+    /// Returns the object's length once it is complete. Input that does not start with `{` counts as complete.
     fn length(&mut self, text: &mut BytesMut) -> Option<usize> {
         if self.seen == 0 {
             let spaces = text.len() - text.trim_ascii_start().len();

@@ -25,22 +25,22 @@ use super::{Gateway, requests};
 use crate::api::http::{Answer, RequestBody, UpgradeGuard};
 use crate::base::ack_timeout::AckTimeout;
 
-/// What a connection has in memory while nothing is said.
+/// Size of the read and write buffers, which an idle connection also holds.
 const BUFFER_BYTES: usize = 4 << 10;
-/// How long a client may take to close its side after the last answer.
+/// Time that the client has to close its side after the last response.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A browser's machine that reads nothing for so long has vanished.
+/// A client whose host acknowledges no data for this long is considered dead.
 const SILENCE_MAX: AckTimeout = AckTimeout(Duration::from_secs(120));
-/// Stands before a token among the protocols that a client offers: browsers can send no other header.
+/// Subprotocol that precedes the token in `Sec-WebSocket-Protocol`, the only header that browsers can set on a WebSocket.
 const BEARER: &str = "Bearer";
 
-/// Whether a client asks for a WebSocket.
+/// Whether the request is a WebSocket upgrade.
 pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
     let protocol = headers.get(UPGRADE).map(HeaderValue::as_bytes);
     protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket"))
 }
 
-/// Gives the client one, for a single call.
+/// Upgrades the connection to a WebSocket that carries a single call.
 pub(super) fn open(
     gateway: Arc<Gateway>,
     mut request: Request<RequestBody>,
@@ -81,7 +81,7 @@ pub(super) fn open(
     Ok(answer)
 }
 
-/// That of `Sec-WebSocket-Protocol: Bearer, TOKEN`.
+/// Extracts the token from `Sec-WebSocket-Protocol: Bearer, TOKEN`.
 fn token(headers: &HeaderMap) -> Option<HeaderValue> {
     let protocols = headers.get(SEC_WEBSOCKET_PROTOCOL)?.to_str().ok()?;
     let token = protocols
@@ -91,7 +91,7 @@ fn token(headers: &HeaderMap) -> Option<HeaderValue> {
     HeaderValue::from_str(token.trim()).ok()
 }
 
-/// Makes a call, until it ends or the client closes the connection.
+/// Runs the call until it ends or the client closes the connection.
 async fn converse(
     gateway: &Gateway,
     method: &MethodDescriptor,
@@ -110,7 +110,7 @@ async fn converse(
     let listening = async {
         while let Some(Ok(message)) = heard.next().await {
             if message.is_text() || message.is_binary() {
-                // A call that wants nothing more goes on nevertheless.
+                // A call that has stopped reading requests keeps running.
                 let _ = sender.send(message.into_data()).await;
             }
         }

@@ -25,7 +25,7 @@ fn a_message_in_json_is_the_same_message() {
     }
 }
 
-/// A message with some of its fields, and messages in them down to `depth`.
+/// Generates a message with a random subset of its fields, nested at most `depth` levels.
 fn any(kind: &MessageDescriptor, depth: usize, random: &mut SmallRng) -> DynamicMessage {
     let mut message = DynamicMessage::new(kind.clone());
     for field in kind.fields() {

@@ -8,7 +8,7 @@ use http::{StatusCode, request};
 
 use super::{Answer, Encrypted, error};
 
-/// The rules. `*`, and no name at all, let everyone pass.
+/// Allowlists of origins and hosts. A list that is empty or contains `*` allows everything.
 pub(super) struct Access {
     origins: Names,
     hosts: Names,
@@ -34,10 +34,10 @@ impl Access {
         }
     }
 
-    /// The answer to a request that names a host this server does not go by.
+    /// Returns an error response if the request's host is not in the allowlist.
     ///
-    /// A web page can point a name of its own at a local address and so send requests there; the
-    /// `Host` header gives it away. Under TLS the server's certificate does.
+    /// This prevents DNS rebinding, in which a web page points its own domain at a local address; the `Host` header reveals that
+    /// domain. TLS requests are exempt, because the server certificate gives the same protection.
     pub(super) fn refusal(&self, request: &request::Parts) -> Option<Answer> {
         if self.hosts.all() || request.extensions.get::<Encrypted>().is_some() {
             return None;
@@ -60,7 +60,7 @@ impl Access {
         ))
     }
 
-    /// Of which origin a page may see the answer, if any.
+    /// Returns the `Access-Control-Allow-Origin` value, or `None` if the request's origin is not allowed.
     pub(super) fn origin(&self, request: &request::Parts) -> Option<HeaderValue> {
         if self.origins.all() {
             return Some(HeaderValue::from_static("*"));
@@ -71,7 +71,7 @@ impl Access {
     }
 }
 
-/// Whether a request is of no page, or of one that this server sent.
+/// Whether a request is same-origin or has no `Origin` header.
 pub(super) fn is_own(request: &request::Parts) -> bool {
     let Some(origin) = request.headers.get(ORIGIN) else {
         return true;
@@ -81,7 +81,7 @@ pub(super) fn is_own(request: &request::Parts) -> bool {
     sender.is_some() && sender == request.headers.get(HOST).map(HeaderValue::as_bytes)
 }
 
-/// Lets a browser show the answer to pages of `origin`.
+/// Adds the CORS headers that allow `origin` to read the response.
 pub(super) fn allow(origin: HeaderValue, answer: &mut Answer) {
     let headers = answer.headers_mut();
     headers.insert(
@@ -95,9 +95,9 @@ pub(super) fn allow(origin: HeaderValue, answer: &mut Answer) {
     );
 }
 
-/// The name a request is addressed to, without a port.
+/// Returns the request's host, without the port.
 fn host(request: &request::Parts) -> &str {
-    // HTTP/2 carries it in the address, HTTP/1.1 in a header.
+    // HTTP/2 carries the host in the URI, HTTP/1.1 in a header.
     if let Some(host) = request.uri.host() {
         return host;
     }

@@ -9,27 +9,27 @@ use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use tokio::runtime::Handle;
 
-/// How long a client may take to send a body.
+/// Timeout for reading a whole body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a client may go on sending what nobody reads.
+/// Maximum time spent draining an unread body.
 const DISCARD_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The body of a request, by default empty.
+/// A request body. The default is empty.
 ///
-/// What was not read when it is dropped is discarded for a while. Otherwise the connection would be reset, and a client
-/// that is still sending might never see the answer.
+/// On drop, any unread remainder is drained for a limited time. Otherwise the connection would be reset, and a client that is
+/// still sending might never see the response.
 #[derive(Default)]
 pub struct RequestBody {
-    /// `None` once it was read to its end.
+    /// `None` once the body has been fully read.
     incoming: Option<Incoming>,
 }
 
-/// Why a body was not read to its end.
+/// A failure to read a request body.
 #[derive(Clone, Debug)]
 pub struct BodyError {
-    /// What to answer with.
+    /// HTTP status to respond with.
     pub status: StatusCode,
-    /// What to say.
+    /// Error message for the client.
     pub reason: String,
 }
 
@@ -42,15 +42,15 @@ impl From<Incoming> for RequestBody {
 }
 
 impl RequestBody {
-    /// All of it, if it is no longer than `bytes_max`.
+    /// Reads the whole body, which may be at most `bytes_max` long.
     ///
     /// # Errors
-    /// The body is too long, comes too slowly or is broken.
+    /// The body is too long, times out or cannot be read.
     pub async fn read(mut self, bytes_max: usize) -> Result<Bytes, BodyError> {
         let Some(incoming) = &mut self.incoming else {
             return Ok(Bytes::new());
         };
-        // A client that asks before it sends is refused here, because the first read tells it to go on.
+        // Check before the first read, which would send `100 Continue` to a client that is waiting for it.
         if incoming.size_hint().lower() > bytes_max as u64 {
             return Err(too_long(bytes_max));
         }
@@ -66,7 +66,7 @@ impl RequestBody {
         Ok(body)
     }
 
-    /// It in pieces, as they come. They may come for as long as the connection stands.
+    /// Returns the body as a stream of chunks, without a size limit or timeout.
     pub fn into_chunks(self) -> impl Stream<Item = Result<Bytes, BodyError>> {
         stream::unfold(self, |mut body| async {
             match next(body.incoming.as_mut()?).await {
@@ -96,7 +96,7 @@ async fn next(incoming: &mut Incoming) -> Option<Result<Bytes, BodyError>> {
             status: StatusCode::BAD_REQUEST,
             reason: format!("cannot read the request's body: {error}"),
         });
-        // Anything but data is trailers, which nobody needs.
+        // Frames other than data are trailers, which are ignored.
         if let Some(chunk) = frame.map(|frame| frame.into_data().ok()).transpose() {
             return Some(chunk);
         }

@@ -6,10 +6,10 @@ use http::{StatusCode, request};
 
 use super::{Answer, Probe, error, no_sniff, query, text};
 
-/// As long as a client's request may take at etcd's default timeouts.
+/// Matches etcd's default request timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// One question with a yes or a reason.
+/// A single liveness or readiness check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Check {
     DataCorruption,
@@ -19,9 +19,9 @@ pub(super) enum Check {
 }
 
 impl Check {
-    /// Failing these, a member should be restarted.
+    /// Liveness checks: a member that fails one should be restarted.
     pub(super) const LIVEZ: &'static [Self] = &[Self::SerializableRead];
-    /// Failing these, a member should not be sent requests.
+    /// Readiness checks: a member that fails one should not receive requests.
     pub(super) const READYZ: &'static [Self] = &[
         Self::DataCorruption,
         Self::SerializableRead,
@@ -67,7 +67,7 @@ async fn linearizable_read(probe: &Probe) -> Result<(), String> {
     }
 }
 
-/// `/health`.
+/// Serves `/health`.
 pub(super) async fn health(probe: &Probe, request: &request::Parts) -> Answer {
     let answer = match unhealthy(probe, request).await {
         None => text(StatusCode::OK, r#"{"health":"true","reason":""}"#),
@@ -86,7 +86,7 @@ pub(super) async fn health(probe: &Probe, request: &request::Parts) -> Answer {
     answer
 }
 
-/// The first thing that is wrong.
+/// Returns the first reason why the member is unhealthy, if any.
 async fn unhealthy(probe: &Probe, request: &request::Parts) -> Option<String> {
     let is_serializable = query(request, "serializable").next() == Some("true");
     let facts = (probe.facts)();
@@ -108,7 +108,7 @@ async fn unhealthy(probe: &Probe, request: &request::Parts) -> Option<String> {
     read.err().map(|error| format!("RANGE ERROR:{error}"))
 }
 
-/// `/livez`, `/readyz` and each of their checks alone.
+/// Serves `/livez`, `/readyz` and their per-check subpaths.
 pub(super) async fn checks(probe: &Probe, checks: &[Check], request: &request::Parts) -> Answer {
     let is_verbose = query(request, "verbose").next().is_some();
     let mut lines = String::new();

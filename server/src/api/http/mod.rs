@@ -26,66 +26,66 @@ pub use body::{BodyError, RequestBody};
 use routes::Page;
 pub use routes::{MOUNTS, RPC_MOUNTS, page_paths};
 
-/// An answer, whole or a stream.
+/// An HTTP response with a complete or streaming body.
 ///
-/// A stream may last as long as the connection, and is dropped when the client closes it. A client that vanished without
-/// closing is only noticed over HTTP/1.1 when something is written, so a stream should not be silent for long.
+/// A stream may last as long as the connection, and is dropped when the client closes it. Over HTTP/1.1 a dead client is detected
+/// only by a write, so a stream should not stay idle for long.
 pub type Answer = Response<UnsyncBoxBody<Bytes, Infallible>>;
 
-/// Answers the plain HTTP requests of listeners. Its future is dropped when the client leaves before it has an answer.
+/// Handles a listener's plain HTTP requests. The future is dropped if the client disconnects before the response.
 pub type Handler =
     Arc<dyn Fn(Paths, Request<RequestBody>) -> BoxFuture<'static, Answer> + Send + Sync>;
 
-/// Answers what clients ask for under paths of its own.
+/// Handles client requests under a mounted path prefix.
 pub type Pages = Arc<dyn Fn(Request<RequestBody>) -> BoxFuture<'static, Answer> + Send + Sync>;
 
-/// What the answers tell of.
+/// Callbacks through which the endpoints query the member.
 pub struct Probe {
-    /// What holds at the moment.
+    /// Returns the member's current status.
     pub facts: Box<dyn Fn() -> metrics::Facts + Send + Sync>,
-    /// Reads this member's state as it is; an error if it cannot be read.
+    /// Performs a serializable read of the local state.
     pub local_read: Box<dyn Fn() -> Result<(), String> + Send + Sync>,
-    /// Waits until everything committed so far is applied here; an error if that fails.
+    /// Waits until all entries committed so far are applied locally.
     pub linearizable_read: Box<dyn Fn() -> BoxFuture<'static, Result<(), String>> + Send + Sync>,
-    /// The members of the cluster.
+    /// Returns the cluster's members.
     pub members: Box<dyn Fn() -> Vec<Member> + Send + Sync>,
-    /// The refusal of a request whose sender may not see everything.
+    /// Returns an error response unless the caller has root permissions.
     pub refusal: Box<dyn Fn(request::Parts) -> BoxFuture<'static, Option<Answer>> + Send + Sync>,
-    /// What the state hashed to after the last entries, from an index on.
+    /// Returns the state hashes after recent entries, starting at the given index.
     pub state_hashes: Box<dyn Fn(u64) -> Vec<StateHash> + Send + Sync>,
 }
 
-/// Which paths a listener answers.
+/// The set of paths that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Paths {
-    /// All there are, to whom access is given.
+    /// All client paths, subject to access control.
     Client,
-    /// Metrics and health checks, to anyone.
+    /// Metrics and health checks, without authentication.
     Monitoring,
-    /// Version and members, to anyone who could be one.
+    /// Version and member list, for anyone who can connect to the peer port.
     Peer,
 }
 
-/// Among the extensions of a request that came under TLS.
+/// Request extension that marks a request received over TLS.
 #[derive(Clone, Copy, Debug)]
 pub struct Encrypted;
 
-/// Among the extensions of a request that asks for another protocol: what has to be held for as long as that is spoken, so
-/// that the connection counts as open.
+/// Request extension on protocol upgrades. The handler must hold it for the lifetime of the upgraded connection, so that the
+/// connection still counts as open.
 #[derive(Clone)]
 pub struct UpgradeGuard(pub Arc<dyn Any + Send + Sync>);
 
-/// Answers plain HTTP requests.
+/// The plain HTTP router.
 pub struct Http {
     probe: Probe,
     metrics: Metrics,
     access: Access,
-    /// Those of other parts, by what their paths begin with.
+    /// Handlers mounted by other modules, with their path prefixes.
     further: Vec<(&'static str, Pages)>,
 }
 
 impl Http {
-    /// `cors` and `host_whitelist` are lists of names; `*`, and an empty list, let all pass.
+    /// Creates a router. `cors` and `host_whitelist` are allowlists; a list that is empty or contains `*` allows everything.
     pub fn new(
         probe: Probe,
         metrics: Metrics,
@@ -100,7 +100,7 @@ impl Http {
         }
     }
 
-    /// Has `pages` answer what clients ask for under paths that begin with `prefix`.
+    /// Mounts `pages` to handle client requests whose path starts with `prefix`.
     ///
     /// # Panics
     /// If `prefix` is not in [`MOUNTS`].
@@ -109,7 +109,7 @@ impl Http {
         self.further.push((prefix, pages));
     }
 
-    /// For listeners.
+    /// Converts the router into a handler for listeners.
     pub fn into_handler(self) -> Handler {
         let http = Arc::new(self);
         Arc::new(move |paths, request| {
@@ -134,7 +134,7 @@ impl Http {
             return refusal;
         }
         let origin = self.access.origin(&request);
-        // Whatever page it is, its browser lets it open a WebSocket.
+        // Browsers do not apply CORS to WebSockets, so the server must check the origin.
         if request.headers.contains_key(UPGRADE) && origin.is_none() && !access::is_own(&request) {
             let refusal =
                 "pages of this origin may not connect: start the server with it in --cors";
@@ -224,7 +224,7 @@ impl Http {
         json(serde_json::Value::from(members).to_string() + "\n")
     }
 
-    /// Those of entries from `from` on, of all that are kept without it; none where they are not known.
+    /// Serves the retained state hashes, starting at the index in the optional `from` parameter. Unknown hashes are omitted.
     fn state_hashes(&self, request: &request::Parts) -> Answer {
         let from = match query(request, "from").next().map(str::parse) {
             None => 0,
@@ -246,7 +246,7 @@ impl Http {
         json(serde_json::json!({ "member": member, "hashes": hashes }).to_string() + "\n")
     }
 
-    /// What Go programs publish there, as far as it is not about Go.
+    /// Serves `/debug/vars` in the style of Go's expvar, without the Go runtime's variables.
     fn vars(&self) -> Answer {
         let facts = (self.probe.facts)();
         let state = match facts.leader {
@@ -261,7 +261,7 @@ impl Http {
     }
 }
 
-/// Shows the fault points, and arms those it is told to.
+/// Lists the failpoints. A PUT first arms those in its `arm` parameter.
 #[cfg(feature = "chaos")]
 fn chaos_points(request: &request::Parts) -> Answer {
     if request.method == Method::PUT {
@@ -273,7 +273,7 @@ fn chaos_points(request: &request::Parts) -> Answer {
     json(crate::base::chaos::points().to_string() + "\n")
 }
 
-/// Answers only a GET.
+/// Runs `answer` for a GET, and rejects other methods.
 async fn get(request: &request::Parts, answer: impl Future<Output = Answer>) -> Answer {
     match refused_method(request, "GET") {
         Some(refusal) => refusal,
@@ -281,7 +281,7 @@ async fn get(request: &request::Parts, answer: impl Future<Output = Answer>) -> 
     }
 }
 
-/// The refusal of a method that is not among the `allowed`.
+/// Returns a 405 response unless the request's method is in the comma-separated list `allowed`.
 pub(crate) fn refused_method(request: &request::Parts, allowed: &'static str) -> Option<Answer> {
     if allowed.split(',').any(|method| request.method == method) {
         return None;
@@ -292,7 +292,7 @@ pub(crate) fn refused_method(request: &request::Parts, allowed: &'static str) ->
     Some(refusal)
 }
 
-/// A whole answer.
+/// Builds a response with a complete body.
 pub(crate) fn answer(
     status: StatusCode,
     content_type: &'static str,
@@ -314,12 +314,12 @@ fn json(body: String) -> Answer {
     answer(StatusCode::OK, "application/json", body)
 }
 
-/// As Go's server answers what is under no path.
+/// Returns the same 404 response as Go's HTTP server.
 pub(crate) fn not_found() -> Answer {
     error(StatusCode::NOT_FOUND, "404 page not found")
 }
 
-/// As Go's `http.Error`: a line, and no guessing at its type.
+/// Builds an error response like Go's `http.Error`: one line of text, with `nosniff`.
 pub(crate) fn error(status: StatusCode, line: impl std::fmt::Display) -> Answer {
     no_sniff(text(status, format!("{line}\n")))
 }
@@ -331,7 +331,7 @@ fn no_sniff(mut answer: Answer) -> Answer {
     answer
 }
 
-/// Values of a query parameter, in their order.
+/// Returns the values of a query parameter in order.
 fn query<'a>(request: &'a request::Parts, name: &'a str) -> impl Iterator<Item = &'a str> {
     let query = request.uri.query().unwrap_or_default();
     query.split('&').filter_map(move |pair| {

@@ -12,7 +12,7 @@ use crate::rpc::error::RpcError;
 use crate::telemetry::metrics::Facts;
 
 impl Probe {
-    /// Of the member behind `core`; `quota_bytes` is what it was configured with.
+    /// Creates a probe for the member behind `core`. `quota_bytes` is its configured storage quota.
     pub fn of(core: Core, authenticator: Authenticator, quota_bytes: Option<u64>) -> Self {
         let (local, linearizable, members) = (core.clone(), core.clone(), core.clone());
         let hashes = core.clone();
@@ -70,7 +70,7 @@ fn facts(core: &Core, quota_bytes: Option<u64>) -> Facts {
         compact_revision: state.compact_revision(),
         auth_revision: state.auth().revision(),
         keys: state.key_count(),
-        // What was written last is in the journal alone.
+        // The disk size can lag, because recent writes are only in the journal.
         disk_bytes: disk_bytes.max(used_bytes),
         used_bytes,
         quota_bytes,

@@ -6,7 +6,7 @@ use super::*;
 use crate::base::cluster_version::ClusterVersion;
 use crate::telemetry::metrics::Facts;
 
-/// A member in good health; tests make it ill.
+/// A fake member. Tests start from a healthy one and inject faults.
 struct Subject {
     facts: Facts,
     local_read: Result<(), String>,
@@ -248,7 +248,7 @@ async fn state_hashes_are_told_from_an_index_on() {
     assert_eq!(member.get("/debug/state-hashes?from=x").await.0, 400);
 }
 
-/// CVE-2018-1098: other pages asked in the name of whoever visited them.
+/// CVE-2018-1098: cross-site request forgery.
 #[tokio::test]
 async fn any_origin_may_ask_unless_some_are_named() {
     let mut member = Subject::healthy();
@@ -263,7 +263,7 @@ async fn any_origin_may_ask_unless_some_are_named() {
     assert!(!parts.headers.contains_key("access-control-allow-origin"));
 }
 
-/// CVE-2018-1099: a name that comes to stand for another address.
+/// CVE-2018-1099: DNS rebinding.
 #[tokio::test]
 async fn a_host_that_is_not_listed_is_turned_away() {
     let mut member = Subject::healthy();

@@ -94,7 +94,7 @@ struct Activity {
 }
 
 impl ConnectionLimiter {
-    /// Raises the soft limit of open files to the hard one, for a server with `threads` threads.
+    /// Raises the soft limit of open files to the hard limit, and creates a limiter for a server with `threads` threads.
     ///
     /// # Errors
     /// The hard limit is too low.

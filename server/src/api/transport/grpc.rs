@@ -24,8 +24,8 @@ const MESSAGE: &str = "grpc-message";
 const TIMEOUT: &str = "grpc-timeout";
 const UNIMPLEMENTED: &str = "12";
 
-/// Whether a call keeps running while the state is locked for long: lease renewals, and the traffic between members. These
-/// calls must read the state only in [patient](core_thread::patient) futures.
+/// Whether a call must keep running while a heavy entry holds the state lock: lease renewals and peer traffic. These calls must
+/// read the state only in [`pausable`](core_thread::pausable) futures.
 fn is_urgent(path: &str) -> bool {
     matches!(
         path,
@@ -35,7 +35,7 @@ fn is_urgent(path: &str) -> bool {
     ) || path.starts_with("/baton.peer.")
 }
 
-/// Has a call answered by its service.
+/// Dispatches a call to its service.
 ///
 /// Not an `async fn`: that would keep its arguments in memory for the whole call.
 pub(super) fn answer<B>(
@@ -88,13 +88,13 @@ where
             slow_call,
             receipt: head.extensions.remove(),
         };
-        // A call that failed at once says so in the headers and has no body.
+        // A call that fails immediately gets a trailers-only response, with the status in the headers.
         counted.conclude(&mut head.headers);
         Response::from_parts(head, counted)
     })
 }
 
-/// tonic refuses in words of its own what is not for a service to refuse; clients know those of Go.
+/// Rewrites tonic's decoding errors to the texts of grpc-go and etcd, which clients recognize.
 fn reword(headers: &mut HeaderMap) {
     const OUT_OF_RANGE: &str = "11";
     const INTERNAL: &str = "13";
@@ -105,7 +105,7 @@ fn reword(headers: &mut HeaderMap) {
                 "grpc: received message larger than max ({found} vs. {limit})"
             ))
         }),
-        // Nothing but transactions nests as deep as the decoder counts.
+        // Only transactions can nest deeply enough to reach the decoder's recursion limit.
         (Some(INTERNAL), Some(message)) if message.ends_with("recursion limit reached") => {
             Some(RpcError::TooManyOps.into())
         }
@@ -117,11 +117,11 @@ fn reword(headers: &mut HeaderMap) {
 }
 
 fn overwrite(headers: &mut HeaderMap, status: &Status) {
-    // Fails for none of the texts written here, and then leaves the code at least.
+    // Cannot fail for the messages used here, and a failure would still set the status code.
     let _ = status.add_header(headers);
 }
 
-/// The refusal of a path that is no method's.
+/// Returns the status for a path that matches no method.
 fn unknown_method(calls: &Calls, path: &str) -> Status {
     Status::unimplemented(match path.trim_start_matches('/').rsplit_once('/') {
         None => format!("malformed method name: {path:?}"),
@@ -132,7 +132,7 @@ fn unknown_method(calls: &Calls, path: &str) -> Status {
     })
 }
 
-/// Length found and length allowed.
+/// Parses the actual length and the limit from tonic's "message length too large" error.
 fn parse_too_large(message: &str) -> Option<(u64, u64)> {
     let rest = message.strip_prefix("Error, decoded message length too large: found ")?;
     let (found, rest) = rest.split_once(" bytes, the limit is: ")?;
@@ -140,7 +140,7 @@ fn parse_too_large(message: &str) -> Option<(u64, u64)> {
     Some((found.parse().ok()?, limit.parse().ok()?))
 }
 
-/// Follows length-prefixed messages through chunks of bytes.
+/// Tracks the boundaries of length-prefixed messages across chunks.
 #[derive(Debug, Default)]
 struct Frames {
     prefix: [u8; 5],
@@ -149,7 +149,7 @@ struct Frames {
 }
 
 impl Frames {
-    /// How many messages begin in `chunk`, and their lengths together.
+    /// Returns the number and total length of the messages whose prefix is completed by `chunk`.
     fn pass(&mut self, mut chunk: &[u8]) -> (u64, u64) {
         let (mut messages, mut bytes) = (0, 0);
         while !chunk.is_empty() {
@@ -173,10 +173,10 @@ impl Frames {
     }
 }
 
-/// The body of a request, counted as it is read.
+/// A request body that records message and byte counts as it is read.
 struct Counting<B> {
     body: B,
-    /// What was read of a long message and is to be taken in elsewhere.
+    /// A frame of a large message, held back until the call has left the core thread.
     read: Option<Frame<Bytes>>,
     frames: Frames,
     received: Option<Received>,
@@ -218,27 +218,27 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Counting<B> {
     }
 }
 
-/// Bytes of an answer that are handed over at a time. h2 lays claim to the window of the connection for all that it is given, and
-/// small answers would wait behind it.
+/// Maximum response bytes passed to h2 at a time. h2 reserves connection window for all the data that it is given, so larger
+/// pieces would delay small responses.
 const PIECE_BYTES: usize = 16 << 10;
 
-/// The body of an answer, counted as it is sent. Dropped before its end, the call was cancelled.
+/// A response body that records metrics as it is sent. Dropping it before its end counts the call as canceled.
 pub(super) struct Counted {
     body: tonic::body::Body,
     is_urgent: bool,
-    /// The chunk that is being handed over is worth [offloading](core_thread::offload).
+    /// Whether the current chunk is large enough to [offload](core_thread::offload).
     is_large: bool,
-    /// What is left of a large piece.
+    /// Unsent remainder of a chunk larger than [`PIECE_BYTES`].
     rest: Bytes,
     frames: Frames,
     call: Option<Call>,
     slow_call: Option<Duration>,
-    /// Who wants to know whether the answer went out.
+    /// Notified when the final status is passed to the connection.
     receipt: Option<Receipt>,
 }
 
 impl Counted {
-    /// Takes note of the outcome if these headers or trailers tell it.
+    /// Records the call's outcome if these headers or trailers contain a gRPC status.
     fn conclude(&mut self, headers: &mut HeaderMap) {
         if !headers.contains_key(STATUS) {
             return;

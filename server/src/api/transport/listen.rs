@@ -18,18 +18,18 @@ use super::thread_placement::Placement;
 use crate::base::ack_timeout::ConnectionAckTimeout;
 use crate::config::Url;
 
-/// Connections that wait to be accepted.
+/// Length of the accept queue.
 const BACKLOG: i32 = 1024;
-/// Silence after which the system asks whether the other side is still there.
+/// Idle time before the first TCP keepalive probe, and the interval between probes.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// A bound socket: connections queue up from now on.
+/// A listening socket. The kernel queues connections until the server accepts them.
 #[derive(Debug)]
 pub struct Listener {
     socket: Bound,
-    /// Takes connections that are not encrypted.
+    /// Whether plaintext connections are accepted.
     pub is_plain: bool,
-    /// Takes connections under TLS.
+    /// Whether TLS connections are accepted.
     pub is_encrypted: bool,
 }
 
@@ -39,10 +39,10 @@ enum Bound {
     Unix(UnixListener, PathBuf),
 }
 
-/// Binds to `urls`. Those that differ in nothing but encryption share a socket.
+/// Binds to `urls`. URLs that differ only in their use of TLS share a socket.
 ///
 /// # Errors
-/// An address is taken, or not one of this machine's.
+/// An address is in use, is not local, or cannot be resolved or bound.
 pub fn bind(urls: &[Url], is_port_shared: bool) -> io::Result<Vec<Listener>> {
     let is_same = |a: &Url, b: &Url| {
         a.address() == b.address() && a.host_port().is_some() == b.host_port().is_some()
@@ -94,7 +94,7 @@ fn explain(error: &io::Error, network: &str, address: &str) -> io::Error {
     )
 }
 
-/// Of several addresses the first of IPv4, as Go does.
+/// Resolves `host`, preferring the first IPv4 address as Go does.
 fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
     let addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
     addresses
@@ -122,7 +122,7 @@ fn bind_tcp(address: SocketAddr, is_port_shared: bool) -> io::Result<TcpListener
 }
 
 fn bind_unix(path: &PathBuf) -> io::Result<UnixListener> {
-    // Left over from a process that was killed; a living one would not notice, as with etcd.
+    // Remove a stale socket left by a killed process. As in etcd, this also silently unlinks the socket of a running one.
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
@@ -133,10 +133,10 @@ fn bind_unix(path: &PathBuf) -> io::Result<UnixListener> {
 }
 
 impl Listener {
-    /// Where it listens, with the port the system chose if it was to choose one.
+    /// Returns the local address, including the assigned port if port 0 was requested.
     ///
     /// # Errors
-    /// The system does not know.
+    /// `getsockname` fails.
     pub fn address(&self) -> io::Result<String> {
         match &self.socket {
             Bound::Tcp(listener) => Ok(listener.local_addr()?.to_string()),
@@ -144,7 +144,7 @@ impl Listener {
         }
     }
 
-    /// Gives it to the runtime in whose context this is called.
+    /// Registers the listener with the current runtime.
     pub(super) fn register(self) -> io::Result<Registered> {
         match self.socket {
             Bound::Tcp(listener) => {
@@ -156,35 +156,35 @@ impl Listener {
     }
 }
 
-/// A listener of a runtime.
+/// A listener registered with a runtime.
 pub(super) enum Registered {
     Tcp(tokio::net::TcpListener),
     Unix(tokio::net::UnixListener, PathBuf),
 }
 
-/// A socket of a runtime.
+/// A socket registered with a runtime.
 type Registration = Either<tokio::net::TcpStream, tokio::net::UnixStream>;
 
-/// A connection of a runtime.
+/// A connection whose socket follows it from runtime to runtime.
 pub(super) struct Stream {
-    /// `None` if no runtime took it.
+    /// `None` if a migration failed.
     socket: Option<Registration>,
     pub(super) silence: ConnectionAckTimeout,
-    /// What the system was told of it.
+    /// The `TCP_USER_TIMEOUT` currently set on the socket.
     silence_millis: u32,
     placement: Arc<Placement>,
-    /// How often the connection had moved when its socket was given to a runtime.
+    /// The connection's migration count when the socket was last registered.
     moves: usize,
 }
 
-/// A connection that belongs to no runtime.
+/// A connection that is not registered with any runtime.
 pub(super) enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
 }
 
 impl Socket {
-    /// Who connected, if it is somebody on a network.
+    /// Returns the remote address, or `None` for a Unix socket.
     pub(super) fn peer(&self) -> Option<SocketAddr> {
         match self {
             Self::Tcp(stream) => stream.peer_addr().ok(),
@@ -192,7 +192,7 @@ impl Socket {
         }
     }
 
-    /// Gives it to the runtime in whose context this is called.
+    /// Registers the socket with the current runtime.
     pub(super) fn into_stream(self, placement: Arc<Placement>) -> io::Result<Stream> {
         Ok(Stream {
             socket: Some(self.register()?),
@@ -212,7 +212,7 @@ impl Socket {
 }
 
 impl Stream {
-    /// The socket, as one of the runtime that the connection is served by now.
+    /// Returns the socket, re-registering it with the current runtime if the connection has migrated.
     pub(super) fn socket(&mut self) -> io::Result<&mut Registration> {
         let moves = self.placement.moves();
         if self.moves != moves {
@@ -229,13 +229,13 @@ impl Stream {
             .ok_or_else(|| io::ErrorKind::NotConnected.into())
     }
 
-    /// The socket, to write to.
+    /// Returns the socket for writing, after applying any change of the ACK timeout.
     fn out(&mut self) -> io::Result<Pin<&mut Registration>> {
         let millis = self.silence.millis_max();
         let should_log = std::mem::replace(&mut self.silence_millis, millis) != millis;
         let socket = self.socket()?;
         if should_log && let Either::Left(socket) = socket {
-            // The connection may be broken already, and then writing tells.
+            // If the connection is already broken, the write reports the error.
             let _ = sockopt::set_tcp_user_timeout(socket, millis);
         }
         Ok(Pin::new(socket))
@@ -296,7 +296,7 @@ impl Registered {
         match self {
             Self::Tcp(listener) => {
                 let (stream, _) = listener.accept().await?;
-                // The peer may be gone already, and its socket with it: serving will tell.
+                // These calls fail if the client has already disconnected, which serving the connection will detect.
                 let _ = stream.set_nodelay(true);
                 let _ = sockopt::set_socket_keepalive(&stream, true);
                 let _ = sockopt::set_tcp_keepidle(&stream, TCP_KEEPALIVE);

@@ -58,37 +58,35 @@ use tls::Opened;
 use write_coalescing::CoalescingWriter;
 
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
-/// Half of it is what a connection may have in small messages that are not read yet, each counted as a
-/// quarter of a kilobyte; beyond, it is taken for an attack and closed. A client that keeps 100,000
-/// leases alive, or opens as many watches, sends as many small messages at once.
+/// h2 lets unread small messages use half of this window, counting each as 256 bytes, and closes the connection as a flood beyond
+/// that. A client that renews 100,000 leases or opens as many watches sends that many small messages at once.
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
-/// A client that gives up many calls at once is not an attack yet.
+/// High enough that canceling many calls at once is not mistaken for a rapid reset attack.
 const RESET_STREAMS_PENDING_MAX: usize = 4096;
-/// Tokens and the like; what Go's server takes.
+/// Maximum size of the request headers, including tokens. Matches Go's server.
 const HEADER_BYTES_MAX: u32 = 1 << 20;
-/// How long a client that was told to go away may finish the calls it is in.
+/// Grace period for in-flight calls at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
-/// How long a client without calls may take to close its connection after it was told to.
+/// Time that an idle client has to close its connection after a graceful shutdown has begun.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// Pause after a failure to accept: mostly the machine has no descriptors left, and no event says when
-/// there are again.
+/// Backoff after a failed accept. The usual cause is descriptor exhaustion, and no event signals its end.
 const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// How long connections that are to make room may keep others waiting. They leave at once, unless their thread is busy.
+/// Maximum time that accepting waits for evicted handshakes to close. They close immediately unless their thread is busy.
 const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// What a listener answers.
+/// The protocols that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocols {
     /// gRPC and plain HTTP.
     All(Paths),
-    /// gRPC alone.
+    /// gRPC only.
     Grpc,
-    /// Plain HTTP alone.
+    /// Plain HTTP only.
     Http(Paths),
 }
 
 impl Protocols {
-    /// Whether clients connect there, and not only other members or monitoring.
+    /// Whether the listener serves clients, as opposed to only peers or monitoring.
     fn are_for_clients(self) -> bool {
         !matches!(
             self,
@@ -97,19 +95,19 @@ impl Protocols {
     }
 }
 
-/// What a connection may ask for, and how long it may be silent.
+/// Per-connection HTTP/2 stream limit and keepalive settings.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
-    /// Calls in flight on one connection.
+    /// Maximum number of concurrent streams.
     pub streams: u32,
-    /// Idle time after which the other side is pinged; `None` is never.
+    /// Idle time before a keepalive ping. `None` disables pings.
     pub ping_interval: Option<Duration>,
-    /// Time the other side has to answer.
+    /// Timeout for the ping's acknowledgment.
     pub ping_timeout: Duration,
 }
 
 impl ConnectionLimits {
-    /// Those that clients were given.
+    /// Returns the configured limits for client connections.
     pub fn of_clients(config: &Config) -> Self {
         Self {
             streams: config.max_concurrent_streams,
@@ -118,39 +116,39 @@ impl ConnectionLimits {
         }
     }
 
-    /// Those of other members, who hold few streams and ping by themselves.
+    /// Returns the limits for peers, which open few streams and send their own pings.
     pub fn of_members() -> Self {
         Self {
             streams: u32::MAX,
-            // The answer may stand behind a snapshot on a slow link. Who waits for this member asks it more often.
+            // The ack may queue behind a snapshot on a slow link. A peer that is waiting for this member pings more often.
             ping_interval: Some(Duration::from_secs(2)),
             ping_timeout: Duration::from_secs(10),
         }
     }
 }
 
-/// What answers requests, the same on every listener.
+/// Request handlers shared by all listeners.
 #[derive(Clone)]
 pub struct Handlers {
     /// The gRPC services.
     pub routes: AuthInterceptor,
-    /// Counts calls.
+    /// Per-method call metrics.
     pub calls: Calls,
-    /// Plain HTTP.
+    /// The plain HTTP handler.
     pub http: Handler,
-    /// Calls that take longer are logged.
+    /// Duration above which a unary call is logged as slow.
     pub slow_call: Option<Duration>,
     /// Limits how many connections are open.
     pub limiter: ConnectionLimiter,
-    /// For listeners that are encrypted.
+    /// TLS configuration for encrypted listeners.
     pub tls: Option<Arc<Tls>>,
 }
 
-/// Listeners at work.
+/// Handle to a set of running listeners.
 #[derive(Debug)]
 pub struct Server {
     closing: watch::Sender<bool>,
-    /// Ends when the last connection has ended, and the last call of one.
+    /// Closes when all connections and their calls have ended.
     connections: mpsc::Receiver<Infallible>,
 }
 
@@ -190,13 +188,13 @@ impl Server {
         })
     }
 
-    /// Stops accepting, and tells clients to begin their next calls elsewhere. Those that were begun go on; those that come
-    /// nevertheless are refused, undone.
+    /// Stops accepting and sends GOAWAY, so that clients fail over. In-flight calls continue; new gRPC calls are rejected with
+    /// `REFUSED_STREAM` without being executed.
     pub fn begin_shutdown(&self) {
         self.closing.send_replace(true);
     }
 
-    /// Turns clients away, and waits a moment for the calls they are in.
+    /// Begins the shutdown and waits briefly for in-flight calls.
     pub async fn stop(mut self) {
         self.begin_shutdown();
         if tokio::time::timeout(DRAIN_TIMEOUT, self.connections.recv())
@@ -208,7 +206,7 @@ impl Server {
     }
 }
 
-/// Spawns the calls of a connection. They end after it: each is told by its own wake-up.
+/// Spawns a connection's calls. They can outlive the connection, because each learns of the close at its own wakeup.
 #[derive(Clone, Debug)]
 struct Spawner {
     placement: Arc<Placement>,
@@ -246,7 +244,7 @@ fn connection_builder(limits: &ConnectionLimits, spawner: Spawner) -> auto::Buil
     builder
 }
 
-/// What every connection of a listener is given.
+/// State shared by all connections of a listener.
 #[derive(Clone)]
 struct ListenerContext {
     protocols: Protocols,
@@ -292,7 +290,7 @@ async fn accept(listener: listen::Registered, shared: ListenerContext, runtimes:
     }
 }
 
-/// Takes over a socket on the thread that serves it first.
+/// Sets up and serves an accepted socket, starting on the connection's initial thread.
 async fn handle_connection(
     socket: Socket,
     shared: ListenerContext,
@@ -309,7 +307,7 @@ async fn handle_connection(
         return;
     };
     slot.end_handshake();
-    // Apart, so that a connection costs little until it is open.
+    // Boxed separately, so that a connection uses little memory until its handshake completes.
     if let Err(error) = Box::pin(serve(opened, shared, slot, placement)).await {
         tracing::debug!(error, "a connection ended with an error");
     }
@@ -359,7 +357,7 @@ where
                 .extensions_mut()
                 .insert(UpgradeGuard(Arc::new(held)));
         }
-        // It was under way when the client was told to go elsewhere. So it learns that nothing was done, and makes it there.
+        // The call raced with GOAWAY. REFUSED_STREAM tells the client that it was not executed and is safe to retry elsewhere.
         if *is_closing.borrow() && is_grpc(&request) {
             let refusal = h2::Error::from(h2::Reason::REFUSED_STREAM);
             return Either::Left(ready(Err(refusal)));
@@ -397,7 +395,7 @@ where
     }
 }
 
-/// The answer to a client that there is no descriptor for.
+/// Returns the response for a client that is rejected for lack of file descriptors.
 fn refuse(is_grpc: bool) -> Response<Content> {
     const REASON: &str =
         "this member has no file descriptors left for more clients; its log says what to do";
@@ -441,7 +439,7 @@ fn answer(
     Either::Right(answer.map(|answer| answer.map(Content::Http)))
 }
 
-/// Has a gRPC call answered that came over no listener, but over a connection in memory or from within this process.
+/// Handles a gRPC call that bypasses the listeners: one from an in-memory connection or from within this process.
 pub async fn answer_grpc<B>(
     routes: AuthInterceptor,
     calls: &Calls,
@@ -462,8 +460,8 @@ fn is_grpc(request: &Request<Incoming>) -> bool {
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Whether a call takes little time, so that it may be served on the core's thread. If one of these has much to do after all, its
-/// service [leaves](crate::base::core_thread::leave).
+/// Whether a call is normally fast enough to run on the core thread. If it turns out to be expensive, its handler
+/// [leaves](crate::base::core_thread::leave) that thread.
 fn is_brief(request: &Request<Incoming>) -> bool {
     is_grpc(request)
         && matches!(
@@ -484,7 +482,7 @@ fn is_brief(request: &Request<Incoming>) -> bool {
         )
 }
 
-/// Whether a request asks how the member is, and is answered at once.
+/// Whether a monitoring-only connection may make this request: a gRPC health check, or a GET without an upgrade.
 fn is_for_monitoring(request: &Request<Incoming>) -> bool {
     if is_grpc(request) {
         return request.uri().path() == "/grpc.health.v1.Health/Check";
@@ -492,7 +490,7 @@ fn is_for_monitoring(request: &Request<Incoming>) -> bool {
     request.method() == Method::GET && !request.headers().contains_key(UPGRADE)
 }
 
-/// The body of an answer; the call ends when it is dropped.
+/// A response body. The call counts as in progress until the body is dropped.
 struct Body {
     content: Content,
     _call: CallInProgress,
@@ -534,7 +532,7 @@ impl hyper::body::Body for Body {
     }
 }
 
-/// `name` in headers or trailers, if it is text.
+/// Returns the value of header or trailer `name`, if it is visible ASCII.
 fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }

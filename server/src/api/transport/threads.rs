@@ -12,7 +12,7 @@ use super::thread_placement::{Runtimes, offload};
 use super::wake_batch::WakeBatch;
 use crate::base::core_thread;
 
-/// Threads with a runtime each.
+/// The RPC thread pool.
 #[derive(Debug)]
 pub struct Threads {
     threads: Vec<Thread>,
@@ -22,16 +22,16 @@ pub struct Threads {
 #[derive(Debug)]
 struct Thread {
     runtime: Handle,
-    /// Dropped, it ends the thread.
+    /// Dropping this sender stops the thread.
     running: oneshot::Sender<Infallible>,
     join: JoinHandle<()>,
 }
 
 impl Threads {
-    /// Starts `count` of them, at least one, as the RPC threads of the calling thread, which is the core thread.
+    /// Starts `count` RPC threads (at least one) and associates them with the calling thread, which must be the core thread.
     ///
     /// # Errors
-    /// The system refuses a thread or a runtime.
+    /// A thread or a runtime cannot be created.
     pub fn start(count: usize) -> io::Result<Self> {
         let count = count.max(1);
         let end = Arc::new(Barrier::new(count));
@@ -47,12 +47,12 @@ impl Threads {
         })
     }
 
-    /// Their runtimes.
+    /// Returns the threads' runtimes.
     pub fn runtimes(&self) -> &Runtimes {
         &self.runtimes
     }
 
-    /// Ends them; tasks are dropped where they wait.
+    /// Stops and joins the threads, dropping their pending tasks.
     pub fn stop(self) {
         let ended = self.threads.into_iter().map(|thread| {
             drop(thread.running);
@@ -76,8 +76,8 @@ impl Thread {
                 runtime.spawn(WakeBatch::install());
                 let _ = runtime.block_on(stopped);
                 runtime.block_on(offload::finish());
-                // Connections have moved between the threads. If one still ran, it might ask a timer of another's runtime that
-                // has been shut down, and tokio panics.
+                // Wait for all threads to stop. A migrated connection may still poll a timer of another thread's runtime, and
+                // tokio panics if that runtime has shut down.
                 end.wait();
                 runtime.shutdown_background();
             })?;

@@ -15,21 +15,21 @@ use super::thread_placement::Placement;
 use super::{ClientCertificate, ListenerContext};
 use crate::base::ack_timeout::ConnectionAckTimeout;
 
-/// For everything before the first request. As long as etcd gives.
+/// Timeout for protocol detection and the TLS handshake. Same as in etcd.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// What every TLS connection begins with, and no other.
+/// First byte of a TLS handshake record. No plaintext protocol starts with it.
 const HANDSHAKE: u8 = 0x16;
 
 /// A connection that is ready for requests.
 pub(super) struct Opened<S = Either<Stream, Box<TlsStream<Stream>>>> {
     pub(super) stream: S,
     pub(super) is_encrypted: bool,
-    /// Whose it is, if certificates tell.
+    /// The client's identity, if its certificate provides one.
     pub(super) certificate: Option<ClientCertificate>,
     pub(super) silence: ConnectionAckTimeout,
 }
 
-/// `None` if the connection is not let in, which the log then tells.
+/// Sets up a connection. Logs the reason and returns `None` if it is rejected.
 pub(super) async fn open(
     socket: Socket,
     shared: &ListenerContext,
@@ -48,7 +48,7 @@ pub(super) async fn open(
             let tls = shared.handlers.tls.as_ref();
             let endpoint = tls.map_or("client", |tls| tls.endpoint());
             let address = address.map(|address| address.to_string());
-            // Whoever only looks whether the port is open says nothing.
+            // Port probes connect without sending anything, so log these only at debug level.
             if matches!(
                 error.kind(),
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::TimedOut
@@ -103,7 +103,7 @@ impl Opened {
     }
 }
 
-/// Waits for the first byte, which stays to be read.
+/// Waits for the first byte and returns it without consuming it.
 async fn first_byte(stream: &mut Stream) -> io::Result<u8> {
     let mut byte = [0];
     let count = match stream.socket()? {

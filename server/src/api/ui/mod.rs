@@ -19,10 +19,10 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::http::{Answer, Pages, RequestBody};
 
-/// What its paths begin with.
+/// Path prefix of the web UI.
 pub const PREFIX: &str = "/ui";
 
-/// The members that the page may ask.
+/// Returns the members that the UI may connect to.
 pub type Members = Box<dyn Fn() -> Vec<Member> + Send + Sync>;
 
 struct File {
@@ -77,7 +77,7 @@ fn compress(text: &str) -> Bytes {
     compressed.expect("memory can be written to").into()
 }
 
-/// For listeners.
+/// Returns the UI's handler, to be mounted on the HTTP router.
 pub fn into_pages(members: Members) -> Pages {
     Arc::new(move |request| {
         let answer = answer(&request, &members);
@@ -107,7 +107,7 @@ fn answer(request: &Request<RequestBody>, members: &Members) -> Answer {
 
 impl File {
     fn answer(&self, asked: &HeaderMap, policy: &str) -> Answer {
-        // Browsers keep the policy with the text.
+        // Browsers cache the CSP with the file, so the ETag must cover both.
         let tag = xxh3_64(self.text.as_bytes()) ^ xxh3_64(policy.as_bytes());
         let tag = format!("\"{tag:016x}\"");
         let names = |header: HeaderName, name: &str| {
@@ -130,7 +130,7 @@ impl File {
         let headers = answer.headers_mut();
         for (name, value) in [
             (CONTENT_TYPE, content_type(self.name)),
-            // It has to fit the server, which may have been upgraded.
+            // Always revalidate: the UI must match the server, which may have been upgraded.
             (CACHE_CONTROL, "no-cache"),
             (VARY, "accept-encoding"),
             (X_CONTENT_TYPE_OPTIONS, "nosniff"),
@@ -147,7 +147,7 @@ impl File {
     }
 }
 
-/// The page may load these files, and ask this member and the others. Nothing else.
+/// Builds the Content Security Policy, which allows only the embedded files and connections to cluster members.
 fn policy(members: &[Member]) -> String {
     let mut policy =
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; base-uri 'none'; \
@@ -160,7 +160,7 @@ fn policy(members: &[Member]) -> String {
     policy
 }
 
-/// Whether a URL is no more than a scheme, a host and a port, so that it means the same in a policy.
+/// Whether a URL consists only of a scheme, host and port, and is therefore safe to use as a CSP source.
 fn is_source(url: &str) -> bool {
     let address = url
         .strip_prefix("http://")

@@ -19,9 +19,9 @@ use super::{V2, error, now};
 use crate::api::http::{Answer, BodyError, answer, refused_method};
 use crate::auth::{PasswordError, Passwords};
 
-/// The user and the role that may do everything.
+/// Name of the superuser and its role.
 const ROOT: &str = "root";
-/// The role of those who don't say who they are.
+/// The role of unauthenticated requests.
 const GUEST: &str = "guest";
 
 type List = Option<Vec<String>>;
@@ -56,7 +56,7 @@ struct Permissions {
     kv: Patterns,
 }
 
-/// Paths. One with `*` at its end means all that begin with the rest.
+/// Readable and writable paths. A trailing `*` matches any suffix.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Patterns {
@@ -64,7 +64,7 @@ struct Patterns {
     write: List,
 }
 
-/// A user as it is shown, with what its roles may do.
+/// A user as returned to clients, with its roles expanded.
 #[derive(Serialize)]
 struct UserJson {
     user: String,
@@ -72,16 +72,16 @@ struct UserJson {
     roles: Vec<Role>,
 }
 
-/// What a request may do to keys.
+/// The key permissions of a request.
 pub(super) struct Rights(Vec<Role>);
 
 impl Rights {
-    /// Whether it may do everything.
+    /// Whether the request has the root role.
     pub(super) fn are_all(&self) -> bool {
         self.0.iter().any(|role| role.role == ROOT)
     }
 
-    /// Whether it may read or write at a path, and below it if it `is_recursive`.
+    /// Whether the request may read or write `path`, including its subtree if `is_recursive`.
     pub(super) fn reach(&self, path: &[u8], is_write: bool, is_recursive: bool) -> bool {
         let patterns = self.0.iter().flat_map(|role| {
             let Patterns { read, write } = &role.permissions.kv;
@@ -120,7 +120,7 @@ fn is_empty(permissions: &Option<Permissions>) -> bool {
     patterns.is_none_or(|kv| items(&kv.read).is_empty() && items(&kv.write).is_empty())
 }
 
-/// A list with some items more, of which none may be there, and some less.
+/// Returns `list` with `more` added and `less` removed. Adding an existing item is a conflict.
 fn changed(
     list: &List,
     more: &List,
@@ -152,7 +152,7 @@ fn parse<T: DeserializeOwned>(body: Result<Bytes, BodyError>) -> Result<T, HttpE
 }
 
 impl V2 {
-    /// `path` is what follows in the path.
+    /// Serves `/v2/auth`. `path` is the rest of the URL path.
     pub(super) async fn users(
         &self,
         request: &head::Parts,
@@ -203,10 +203,10 @@ impl V2 {
         self.with_cluster_id(answered.unwrap_or_else(HttpError::into_answer))
     }
 
-    /// Who sends a request that only those may send who may do everything.
+    /// Authenticates a request that requires root permissions.
     pub(super) async fn root(&self, request: &head::Parts) -> Result<Caller, HttpError> {
         if request.method != Method::GET {
-            // What was acknowledged by another member counts, too.
+            // Observe auth changes that other members have acknowledged.
             let current = self.core.read_barrier().await;
             current.map_err(|_| refuse(StatusCode::SERVICE_UNAVAILABLE, "During election"))?;
         }
@@ -217,7 +217,7 @@ impl V2 {
         is_admitted.then_some(caller).ok_or_else(unauthorised)
     }
 
-    /// What a request may do, as far as users of this API have a say; nothing if it names none of them.
+    /// Returns the request's permissions under v2 authentication, or `None` if its credentials are invalid.
     pub(super) async fn rights(&self, request: &head::Parts) -> Option<Rights> {
         if self.auth.is_enabled() || !self.has_users_of_its_own() {
             return Some(Rights(vec![Role::of_everything(ROOT)]));
@@ -241,7 +241,7 @@ impl V2 {
         enabled.is_some_and(|(is_enabled, _)| is_enabled)
     }
 
-    /// What is in a file, and its index.
+    /// Returns the parsed value of the node at `path` and its modified index.
     fn file<T: DeserializeOwned>(&self, path: &[u8]) -> Option<(T, u64)> {
         let state = self.core.state().read();
         let node = state.v2().get(path)?;
@@ -267,7 +267,7 @@ impl V2 {
         roles.filter_map(|name| Some(self.role(name)?.0)).collect()
     }
 
-    /// The names of all users or roles, in their order.
+    /// Returns the sorted names of all users or roles.
     fn names(&self, kind: &str) -> Vec<String> {
         let directory = place(kind, "");
         let listed = {
@@ -318,7 +318,7 @@ impl V2 {
 
     fn show_user(&self, name: &str) -> Result<Answer, HttpError> {
         let (user, _) = self.user(name).ok_or_else(|| no_user(name))?;
-        // As in etcd, which takes it when it is granted, and leaves it out where it lists all users.
+        // As in etcd, a nonexistent role is an error here, although it can be granted and is omitted from the user list.
         let mut roles = items(&user.roles).iter();
         if let Some(missing) = roles.find(|role| self.role(role).is_none()) {
             return Err(no_role(missing));
@@ -362,7 +362,7 @@ impl V2 {
                 let roles = changed(&known.roles, &asked.grant, &asked.revoke, |role| {
                     format!("auth: Granting duplicate role {role} for user {name}")
                 })?;
-                // To etcd, an empty list differs from none.
+                // etcd distinguishes an empty list from a missing one.
                 if password.is_none() && roles == known.roles {
                     return Err(invalid(
                         "auth: User not updated. Use grant/revoke/password to update the user.",
@@ -502,7 +502,7 @@ impl V2 {
         Ok(answer(StatusCode::OK, JSON, ""))
     }
 
-    /// Writes a file that is new, or that is still as it was at an index.
+    /// Creates the node if `index` is 0, and otherwise compares and swaps on that modified index.
     async fn write(
         &self,
         caller: &Caller,

@@ -15,7 +15,7 @@ pub(super) const VALUE_ON_REFRESH: u16 = 211;
 pub(super) const NO_TTL_ON_REFRESH: u16 = 212;
 pub(super) const NOT_DONE: u16 = 300;
 
-/// The refusal of a request that did not come as far as the keys.
+/// Builds the error for a request that failed before reaching the key tree.
 pub(super) fn of_request(code: u16, cause: impl Into<String>) -> Refusal {
     Refusal {
         code,

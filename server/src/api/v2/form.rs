@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::error::{self, Refusal, of_request};
 
-/// The names that mean something.
+/// The recognized parameter names.
 const NAMES: [&str; 14] = [
     "dir",
     "noValueOnSuccess",
@@ -22,12 +22,12 @@ const NAMES: [&str; 14] = [
     "waitIndex",
 ];
 
-/// Values by their names. The first that a name is given counts.
+/// Parameter values, indexed like [`NAMES`]. The first occurrence of a parameter wins.
 #[derive(Debug, Default)]
 pub(super) struct Form([Option<Bytes>; NAMES.len()]);
 
 impl Form {
-    /// What the body has comes before what the address has.
+    /// Parses the body and the query string. The body takes precedence.
     pub(super) fn read(body: &[u8], query: &[u8]) -> Result<Self, Refusal> {
         let mut form = Self::default();
         for pair in [body, query].into_iter().flat_map(pairs) {
@@ -57,7 +57,7 @@ impl Form {
         self.0[at].as_ref()
     }
 
-    /// A number that is 0 if it is not there.
+    /// Parses an unsigned integer parameter, which defaults to 0.
     pub(super) fn number(&self, name: &str, code: u16) -> Result<u64, Refusal> {
         let Some(value) = self.get(name) else {
             return Ok(0);
@@ -68,14 +68,14 @@ impl Form {
         number.ok_or_else(|| of_request(code, format!("invalid value for \"{name}\"")))
     }
 
-    /// Whether something is so, if it is said.
+    /// Parses an optional boolean parameter.
     pub(super) fn flag(&self, name: &str) -> Result<Option<bool>, Refusal> {
         match self.get(name).map(|value| &value[..]) {
             None => Ok(None),
             Some(b"1" | b"t" | b"T" | b"true" | b"True" | b"TRUE") => Ok(Some(true)),
             Some(b"0" | b"f" | b"F" | b"false" | b"False" | b"FALSE") => Ok(Some(false)),
             Some(_) => {
-                // etcd quotes the names of the others.
+                // etcd quotes all parameter names except these two.
                 let name = match name {
                     "prevExist" | "refresh" => name.to_owned(),
                     _ => format!("\"{name}\""),
@@ -103,7 +103,7 @@ fn decode(text: &[u8]) -> Result<Vec<u8>, String> {
     })
 }
 
-/// Replaces `%41` by `A`. An error is the escape that is none.
+/// Percent-decodes `text`. The error is the invalid escape sequence.
 pub(super) fn unescape(text: &[u8]) -> Result<Vec<u8>, &[u8]> {
     let digit = |at: usize| text.get(at).and_then(|byte| char::from(*byte).to_digit(16));
     let mut plain = Vec::with_capacity(text.len());

@@ -6,7 +6,7 @@ use baton_proto::log::{V2Action, V2Event, V2Node};
 
 use super::error::{self, Refusal};
 
-/// What happened, in a line. A quiet one leaves out to what.
+/// Encodes an event as one line of JSON. `is_quiet` omits the nodes.
 pub(super) fn event(event: &V2Event, is_quiet: bool) -> Vec<u8> {
     let mut text = action(event.action());
     let nodes = [("node", &event.node), ("prevNode", &event.prev_node)];
@@ -21,11 +21,11 @@ pub(super) fn event(event: &V2Event, is_quiet: bool) -> Vec<u8> {
     text
 }
 
-/// What was found, as the tree lists it. TTLs are counted from `time`, in nanoseconds since 1970.
+/// Encodes a listing of `(depth, node)` pairs. TTLs are relative to `time`, in nanoseconds since the Unix epoch.
 pub(super) fn listing(nodes: &[(usize, V2Node)], time: u64) -> Vec<u8> {
     let mut text = action(V2Action::Get);
     field(&mut text, "node");
-    // Directories are closed behind what is in them.
+    // Stack of open nodes. A directory is closed after its children.
     let mut opened = Vec::new();
     for (depth, node) in nodes {
         if *depth == opened.len() && *depth > 0 {
@@ -79,7 +79,7 @@ fn action(action: V2Action) -> Vec<u8> {
     format!("{{\"action\":\"{name}\"").into_bytes()
 }
 
-/// A node up to where `nodes` stands.
+/// Writes the fields of a node that precede `nodes`.
 fn open(text: &mut Vec<u8>, node: &V2Node, time: u64) {
     text.push(b'{');
     if !node.key.is_empty() {
@@ -114,7 +114,7 @@ fn string(text: &mut Vec<u8>, name: &str, value: &[u8]) {
     text.extend(quoted.as_bytes());
 }
 
-/// 0 is left out.
+/// Writes a numeric field, omitting it if it is 0.
 fn number(text: &mut Vec<u8>, name: &str, number: i128) {
     if number != 0 {
         field(text, name);
@@ -129,7 +129,7 @@ fn field(text: &mut Vec<u8>, name: &str) {
     text.extend(format!("\"{name}\":").as_bytes());
 }
 
-/// Adds a string as Go quotes it. What is no UTF-8 is shown as such, byte by byte.
+/// Appends a JSON string with Go's escaping. Each invalid UTF-8 byte becomes U+FFFD.
 pub(super) fn quote(value: &[u8], text: &mut String) {
     text.push('"');
     for chunk in value.utf8_chunks() {
@@ -153,7 +153,7 @@ pub(super) fn quote(value: &[u8], text: &mut String) {
     text.push('"');
 }
 
-/// A time of nanoseconds since 1970 as in RFC 3339, in UTC and as short as it can be.
+/// Formats nanoseconds since the Unix epoch as RFC 3339 in UTC, without trailing zeros in the fraction.
 pub(super) fn time_text(nanos: u64) -> String {
     let time =
         humantime::format_rfc3339_nanos(UNIX_EPOCH + Duration::from_nanos(nanos)).to_string();

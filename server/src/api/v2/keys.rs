@@ -28,7 +28,7 @@ use crate::rpc::error::RpcError;
 const METHODS: &str = "HEAD,GET,PUT,POST,DELETE";
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// How many nodes are read while the state stands still.
+/// Number of nodes listed per acquisition of the state lock.
 const STEP_NODES: usize = 512;
 
 const INDEX: HeaderName = HeaderName::from_static("x-etcd-index");
@@ -51,7 +51,7 @@ impl Proposal for V2Change {
     }
 }
 
-/// An answer without its headers.
+/// The status, etcd index and body of a response.
 #[derive(Debug)]
 pub(super) struct Found {
     pub(super) status: StatusCode,
@@ -87,7 +87,7 @@ impl Found {
 }
 
 impl V2 {
-    /// `path` is what follows in the path.
+    /// Serves `/v2/keys`. `path` is the rest of the URL path.
     pub(super) async fn keys(
         &self,
         request: &head::Parts,
@@ -173,7 +173,7 @@ impl V2 {
                 let ended = async move {
                     tokio::select! {
                         _ = stopping.wait_for(|stopping| *stopping) => {}
-                        // Whoever may still watch asks again.
+                        // End the watch on an auth change. Clients that are still authorized will reconnect.
                         _ = users.changed() => {}
                     }
                 };
@@ -196,7 +196,7 @@ impl V2 {
         }
     }
 
-    /// What is at a key, and the index as of which it is. Others get their turn meanwhile.
+    /// Lists `key` in steps, yielding between them. Returns the nodes and the index at which they were read.
     async fn list(
         &self,
         key: Bytes,
@@ -223,14 +223,14 @@ impl V2 {
     ) -> Result<Arc<V2Event>, Refusal> {
         let grows = self.core.state().read().v2().grows_by(&change);
         if grows {
-            // Directories above that may have to be created. Each has its whole path.
+            // Account for parent directories that may be created, each of which stores its full path.
             let slashes = change.key.iter().enumerate();
             let above = slashes.filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
             let above: usize = above.sum();
             if above > self.core.identity().request_bytes_max {
                 return Err(not_done(ProposeError::TooLarge));
             }
-            // The event has it all, too.
+            // The event holds a second copy of the key and value.
             let cost = pair_cost(above + 2 * (change.key.len() + change.value.len()));
             self.admission.space(cost).await.map_err(not_done)?;
         }
@@ -251,7 +251,7 @@ impl V2 {
     }
 }
 
-/// Others are not looked at, as in Go.
+/// Whether the body is a URL-encoded form. As in Go, other bodies are ignored.
 fn is_form(request: &head::Parts) -> bool {
     let content_type = request.headers.get(CONTENT_TYPE);
     let content_type = content_type.and_then(|kind| kind.to_str().ok());
@@ -264,13 +264,13 @@ fn whole(text: Vec<u8>) -> Answer {
     Answer::new(Full::from(text).boxed_unsync())
 }
 
-/// Each in one piece: clients in C take what comes at once for all of it.
+/// Streams each line as a single chunk, because C clients treat one read as a complete message.
 fn in_lines(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> Answer {
     let frames = lines.map(|line| Ok::<_, Infallible>(Frame::data(line.into())));
     Answer::new(StreamBody::new(frames).boxed_unsync())
 }
 
-/// Of what the cluster did not do, or may have done without telling.
+/// Builds the error for a request that the cluster did not execute, or whose outcome is unknown.
 fn not_done(error: impl Into<RpcError>) -> Refusal {
     of_request(error::NOT_DONE, error.into().wire().1)
 }

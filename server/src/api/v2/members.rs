@@ -26,7 +26,7 @@ struct MemberListJson<'a> {
     members: Vec<MemberJson<'a>>,
 }
 
-/// In the order in which etcd has the fields.
+/// The field order matches etcd's.
 #[derive(Serialize)]
 struct MemberJson<'a> {
     id: String,
@@ -49,7 +49,7 @@ impl<'a> From<&'a Member> for MemberJson<'a> {
 }
 
 impl V2 {
-    /// `id` is what follows in the path.
+    /// Serves `/v2/members`. `id` is the rest of the URL path.
     pub(super) async fn members(
         &self,
         request: &head::Parts,
@@ -155,7 +155,7 @@ impl V2 {
         })
     }
 
-    /// Where clients reach all members.
+    /// Serves `/v2/machines`: the client URLs of all members.
     pub(super) async fn machines(&self, request: &head::Parts) -> Answer {
         if let Some(refusal) = refused_method(request, "GET,HEAD") {
             return refusal;
@@ -181,7 +181,7 @@ fn unknown(id: &str) -> HttpError {
     refuse(StatusCode::NOT_FOUND, format!("No such member: {id}"))
 }
 
-/// The addresses that a request has for a member.
+/// Parses and validates the peer URLs in the request body.
 fn wanted(request: &head::Parts, body: Result<Bytes, BodyError>) -> Result<Vec<String>, HttpError> {
     let kind = request.headers.get(CONTENT_TYPE);
     let kind = kind.map_or("", |kind| kind.to_str().unwrap_or_default());
@@ -201,7 +201,7 @@ fn wanted(request: &head::Parts, body: Result<Bytes, BodyError>) -> Result<Vec<S
 
 pub(super) fn line(status: StatusCode, content: &impl Serialize) -> Answer {
     let text = serde_json::to_string(content).unwrap_or_default();
-    // As Go does.
+    // Escape HTML characters as Go's JSON encoder does.
     let text = text.replace('<', "\\u003c").replace('>', "\\u003e");
     let text = text.replace('&', "\\u0026");
     answer(status, JSON, text + "\n")
@@ -216,7 +216,7 @@ pub(super) fn refuse(status: StatusCode, why: impl Into<String>) -> HttpError {
     HttpError { status, why }
 }
 
-/// Why there is no answer. Keys have [refusals](super::error) of their own.
+/// An error response. `/v2/keys` has its own [error format](super::error).
 pub(super) struct HttpError {
     status: StatusCode,
     why: String,

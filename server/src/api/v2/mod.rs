@@ -35,7 +35,7 @@ use crate::telemetry::logging::since_epoch;
 use stats::Counts;
 pub use watchers::Watchers;
 
-/// What its paths begin with.
+/// Path prefix of the v2 API.
 pub const PREFIX: &str = "/v2/";
 
 enum Route {
@@ -62,15 +62,15 @@ pub fn route_paths() -> impl Iterator<Item = &'static str> {
     ROUTES.into_iter().map(|(path, _)| path)
 }
 
-/// The longest body, as in Go.
+/// Maximum body size, as in Go's form parser.
 const BODY_BYTES_MAX: usize = 10 << 20;
 
-/// Pause between two looks for keys that have expired, while there are some that will.
+/// Interval between checks for expired keys, while any key has a TTL.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(500);
 
 const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
 
-/// The API.
+/// The v2 API's request handler.
 pub struct V2 {
     core: Core,
     authenticator: Authenticator,
@@ -78,12 +78,12 @@ pub struct V2 {
     admission: Admission,
     watchers: Arc<Watchers>,
     counts: Counts,
-    /// Since 1970.
+    /// Start time, since the Unix epoch.
     started: Duration,
 }
 
 impl V2 {
-    /// Of the member behind `core`, whose store may hold `quota_bytes`.
+    /// Creates the handler for the member behind `core`. `quota_bytes` is its storage quota.
     pub fn new(
         core: Core,
         authenticator: Authenticator,
@@ -102,7 +102,7 @@ impl V2 {
         }
     }
 
-    /// For listeners.
+    /// Converts the API into a handler that can be mounted on the HTTP router.
     pub fn into_pages(self) -> Pages {
         let v2 = Arc::new(self);
         Arc::new(move |request| {
@@ -113,7 +113,7 @@ impl V2 {
 
     async fn answer(&self, request: Request<RequestBody>) -> Answer {
         let (request, body) = request.into_parts();
-        // Also where nobody looks at it: the connection would close behind the answer.
+        // Read the body even if the route ignores it. Otherwise the connection would close after the response.
         let body = body.read(BODY_BYTES_MAX).await;
         let path = match paths::read(&request) {
             Ok(path) => path,
@@ -142,18 +142,18 @@ impl V2 {
     }
 }
 
-/// What follows in a path that is `start` or below it.
+/// Returns the rest of `path` if it equals `start` or lies below it.
 fn under<'a>(start: &str, path: &'a [u8]) -> Option<&'a [u8]> {
     let rest = path.strip_prefix(start.as_bytes())?;
     (rest.is_empty() || rest[0] == b'/').then_some(rest)
 }
 
-/// A key as the tree has it, from what follows in the path.
+/// Converts the path after `/v2/keys` to a tree key by removing any trailing slash.
 fn key_of(path: &[u8]) -> Bytes {
     Bytes::copy_from_slice(path.strip_suffix(b"/").unwrap_or(path))
 }
 
-/// Nanoseconds since 1970, from which TTLs are counted.
+/// Returns the wall-clock time used for TTLs, in nanoseconds since the Unix epoch.
 fn now() -> u64 {
     nanos(since_epoch())
 }
@@ -162,7 +162,8 @@ fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// While this member leads, has keys removed that have expired. On every member, for others may serve the API. Never returns.
+/// Proposes the removal of expired keys while this member is the leader. Must run on every member, because another member may
+/// serve the v2 API even if this one does not. Never returns.
 pub async fn expire(core: Core, watchers: Arc<Watchers>) {
     loop {
         let next = core.state().read().v2().next_expiration();
@@ -172,7 +173,7 @@ pub async fn expire(core: Core, watchers: Arc<Watchers>) {
         };
         let time = now();
         if core.is_leader() && next <= time {
-            // What did not expire now is found again at the next look.
+            // A failed proposal is retried at the next check.
             let _ = core.propose(INTERNAL_CALLER, V2Expire { time }).await;
         }
         tokio::time::sleep(EXPIRY_INTERVAL).await;

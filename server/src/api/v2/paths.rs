@@ -6,7 +6,7 @@ use http::{Method, StatusCode, request};
 use super::form::unescape;
 use crate::api::http::{Answer, answer};
 
-/// The path that is asked for, or where to ask instead.
+/// Returns the decoded request path. The error is a redirect to the canonical path, or a 400 response.
 pub(super) fn read(request: &request::Parts) -> Result<Vec<u8>, Box<Answer>> {
     let Ok(path) = unescape(request.uri.path().as_bytes()) else {
         let text = "400 Bad Request";
@@ -49,7 +49,7 @@ fn is_change(method: &Method) -> bool {
     !matches!(*method, Method::GET | Method::HEAD)
 }
 
-/// Without empty parts, `.` and `..`. A slash at the end stays.
+/// Resolves `.` and `..` and removes empty segments, keeping a trailing slash.
 fn shorten(path: &[u8]) -> Vec<u8> {
     let mut parts: Vec<&[u8]> = Vec::new();
     for part in path.split(|byte| *byte == b'/') {

@@ -9,29 +9,29 @@ use super::form::Form;
 
 const NANOS: u64 = 1_000_000_000;
 
-/// A request that makes sense.
+/// A validated request.
 #[derive(Debug)]
 pub(super) enum Request {
     Get {
         is_recursive: bool,
-        /// What was acknowledged anywhere has to be seen.
+        /// Whether the read must be linearizable (`quorum=true`).
         is_current: bool,
     },
     Watch {
         is_recursive: bool,
         is_stream: bool,
-        /// The index of the first event that counts; 0 is the next there is.
+        /// Index of the first event to report, or 0 for the next event.
         from: u64,
     },
     Change {
         change: V2Change,
-        /// The answer is to be short.
+        /// Whether to omit the nodes from the response (`noValueOnSuccess`).
         is_quiet: bool,
     },
 }
 
 impl Request {
-    /// Whether it writes, and whether it is about everything below the key, too.
+    /// Returns whether the request is a write, and whether it is recursive.
     pub(super) fn reach(&self) -> (bool, bool) {
         match self {
             Self::Get { is_recursive, .. } | Self::Watch { is_recursive, .. } => {
@@ -41,7 +41,8 @@ impl Request {
         }
     }
 
-    /// Reads a form, in which etcd looks for mistakes in this order. `time` is now, in nanoseconds since 1970.
+    /// Parses a form, validating its fields in the same order as etcd. `time` is the current time in nanoseconds since the Unix
+    /// epoch.
     pub(super) fn read(
         method: &Method,
         key: Bytes,

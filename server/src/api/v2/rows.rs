@@ -1,15 +1,15 @@
 //! Parser for the test cases in `rows.txt`, shared by the unit and end-to-end tests.
 
-/// A line of the file.
+/// One test case.
 pub struct Row {
-    /// How often its first request is sent.
+    /// Number of times that the first request is sent.
     pub times: usize,
     pub sent: Sent,
-    /// What is sent while the first request waits.
+    /// Requests sent while the first request is waiting.
     pub then: Vec<Sent>,
-    /// Seconds that pass before.
+    /// Seconds to wait before the first request.
     pub pause: u64,
-    /// Status, index and body, if the line has them.
+    /// Expected status, index and body, if specified.
     #[allow(dead_code, reason = "etcd itself tells the other tests")]
     pub answer: Option<[&'static str; 3]>,
 }
@@ -44,7 +44,7 @@ impl Sent {
     }
 }
 
-/// All rows, in their order.
+/// Returns all test cases in file order.
 pub fn rows() -> Vec<Row> {
     let lines = include_str!("rows.txt").lines();
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));

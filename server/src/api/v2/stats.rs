@@ -13,7 +13,7 @@ use super::{V2, json, nanos};
 use crate::api::http::{Answer, answer, refused_method};
 use crate::telemetry::logging::since_epoch;
 
-/// What is counted, in the order in which etcd shows it.
+/// The counted actions, in etcd's output order.
 const ACTIONS: [(V2Action, &str); 7] = [
     (V2Action::Get, "gets"),
     (V2Action::Set, "sets"),
@@ -24,7 +24,7 @@ const ACTIONS: [(V2Action, &str); 7] = [
     (V2Action::CompareAndDelete, "compareAndDelete"),
 ];
 
-/// Requests that this member has answered.
+/// Per-action counts of the requests that this member has served.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     succeeded: [AtomicU64; ACTIONS.len()],
@@ -45,7 +45,7 @@ impl Counts {
     }
 }
 
-/// In the order in which etcd has the fields, as below.
+/// The field order matches etcd's, here and in the structs below.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct SelfStats {
@@ -140,7 +140,7 @@ impl V2 {
         })
     }
 
-    /// Only the leader knows how the others do.
+    /// Serves `/v2/stats/leader`. Only the leader has statistics about followers.
     pub(super) fn leader_stats(&self) -> Answer {
         let me = self.core.member_id();
         if !self.core.is_leader() {

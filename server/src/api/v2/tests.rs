@@ -19,12 +19,12 @@ use super::{json, key_of, paths, under};
 
 const SECOND: u64 = 1_000_000_000;
 
-/// The API without a server and without a clock.
+/// The v2 API without a server, on a manual clock.
 #[derive(Default)]
 struct Subject {
     state: State,
     watchers: Arc<Watchers>,
-    /// In nanoseconds since 1970.
+    /// Nanoseconds since the Unix epoch.
     time: u64,
 }
 
@@ -97,7 +97,7 @@ impl Subject {
     }
 }
 
-/// What `rows.txt` has in short, as it is sent.
+/// Expands the shorthand of `rows.txt` into the expected JSON.
 struct Short<'a> {
     rest: &'a str,
     index: &'a str,
@@ -272,7 +272,7 @@ fn a_path_that_can_be_shorter_is_somewhere_else() {
     assert_eq!(place("/v2/keys/%zz"), (400, None));
 }
 
-/// A stream that nobody reads, and one whose history was replaced.
+/// Covers a stream that is never read, and one whose history was replaced.
 #[test]
 fn a_stream_that_would_miss_events_ends() {
     let mut subject = Subject::default();

@@ -10,7 +10,7 @@ use super::V2;
 use crate::auth::Passwords;
 
 impl V2 {
-    /// Who sends a request, known by a token, or by name and password as clients of v2 give them.
+    /// Authenticates a request by token, or by the Basic credentials that v2 clients send.
     pub(super) async fn caller(&self, request: &request::Parts) -> Option<Caller> {
         match credentials(request) {
             Some((user, password)) if self.auth.is_enabled() => self.log_in(user, password).await,
@@ -41,7 +41,7 @@ impl V2 {
     }
 }
 
-/// Name and password.
+/// Parses the user name and password of HTTP Basic authentication.
 pub(super) fn credentials(request: &request::Parts) -> Option<(String, String)> {
     let given = request.headers.get(AUTHORIZATION)?.to_str().ok()?;
     let (scheme, encoded) = given.split_once(' ')?;

@@ -16,22 +16,22 @@ use futures_util::{Stream, StreamExt, stream};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc};
 
-/// Events that may wait for a client. Then its stream ends, as in etcd.
+/// Maximum number of buffered events per watcher. On overflow the stream ends, as in etcd.
 const EVENTS_MAX: usize = 100;
 
-/// What somebody wants to hear of.
+/// The parameters of a watch.
 #[derive(Clone, Debug)]
 pub(super) struct Interest {
     pub(super) key: Bytes,
-    /// And of everything below.
+    /// Whether to watch the key's subtree as well.
     pub(super) is_recursive: bool,
-    /// More than once.
+    /// Whether to keep watching after the first event.
     pub(super) is_stream: bool,
-    /// The first index that counts; 0 is the next there is.
+    /// Index of the first event to report, or 0 for the next event.
     pub(super) from: u64,
 }
 
-/// Everybody who waits on this member.
+/// Registry of this member's v2 watchers.
 #[derive(Debug, Default)]
 pub struct Watchers {
     waiting: Mutex<Waiting>,
@@ -55,7 +55,7 @@ struct Watcher {
 }
 
 impl Watchers {
-    /// Passes on what entries changed.
+    /// Notifies watchers of the effects of applied entries.
     pub fn effects(&self, effects: &[Effect]) {
         for effect in effects {
             match effect {
@@ -65,7 +65,7 @@ impl Watchers {
                     }
                     self.tell(event, removed);
                 }
-                // Clients ask again from the last index they know.
+                // End all watches. Clients resume from the last index that they saw.
                 Effect::V2Replaced => self.waiting.lock().by_key.clear(),
                 _ => continue,
             }
@@ -73,7 +73,7 @@ impl Watchers {
         }
     }
 
-    /// Returns when keys have changed since the last call. For one caller.
+    /// Waits until a key has changed since the last call. Supports only a single caller.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -85,7 +85,7 @@ impl Watchers {
         else {
             return;
         };
-        // Whoever watches a key that is gone hears of it, whichever directory went with it.
+        // Notify the watchers of each removed key, including keys removed with an ancestor directory.
         if let (Some(first), Some(last)) = (removed.first(), removed.last()) {
             let range = (Bound::Included(first), Bound::Included(last));
             let watched = waiting.by_key.range::<Bytes, _>(range);
@@ -95,13 +95,13 @@ impl Watchers {
                 waiting.tell(&key, event, |_| true);
             }
         }
-        // A stream on the key itself hears of its deletion once more here.
+        // A streaming watcher of the key itself receives the deletion a second time here.
         let hidden = node.key.windows(2).rposition(|pair| pair == b"/_");
         let ends = node.key.iter().enumerate();
         let ends = ends.filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
         for end in ends.chain([node.key.len()]) {
             let is_own = end == node.key.len();
-            // Nobody hears of what is hidden below the key.
+            // Skip the watchers of ancestors above a hidden (`_`-prefixed) path segment.
             if hidden.is_none_or(|hidden| hidden < end) {
                 waiting.tell(&node.key[..end], event, |watcher| {
                     is_own || watcher.is_recursive
@@ -110,8 +110,8 @@ impl Watchers {
         }
     }
 
-    /// The events that somebody is interested in, and the index now. Call it while `tree` is locked: what happens after that
-    /// is told here.
+    /// Returns the stream of matching past and future events. The caller must hold the lock on `tree`, so that no event is missed
+    /// between the replay and the registration.
     pub(super) fn watch(
         self: &Arc<Self>,
         tree: &Tree,
@@ -162,12 +162,12 @@ impl Watchers {
         Registration { watchers, key, id }
     }
 
-    /// How many wait.
+    /// Returns the number of registered watchers.
     pub(super) fn count(&self) -> usize {
         self.waiting.lock().by_key.values().map(Vec::len).sum()
     }
 
-    /// How many keys have expired.
+    /// Returns the number of keys that have expired.
     pub(super) fn expired(&self) -> u64 {
         self.expired.load(Ordering::Relaxed)
     }
@@ -192,7 +192,7 @@ impl Waiting {
     }
 }
 
-/// Whether somebody who asks is told of an event of the past.
+/// Whether a historical event matches a watch.
 fn is_told(interest: &Interest, event: &V2Event) -> bool {
     let node = event.node.as_ref();
     let Some(node) = node.filter(|node| !event.refresh && !is_private(&node.key)) else {
@@ -203,7 +203,7 @@ fn is_told(interest: &Interest, event: &V2Event) -> bool {
         let below = node.key.strip_prefix(watched);
         interest.is_recursive && below.is_some_and(|below| below.starts_with(b"/"))
     };
-    // etcd takes `/dirty` for a part of `/dir` here.
+    // As in etcd, this is a plain prefix match, so `/dirty` counts as being inside `/dir`.
     let is_gone = || {
         let is_end = matches!(event.action(), V2Action::Delete | V2Action::Expire);
         is_end && node.dir && watched.starts_with(&node.key)
@@ -211,7 +211,7 @@ fn is_told(interest: &Interest, event: &V2Event) -> bool {
     node.key == watched || is_below() || is_gone()
 }
 
-/// Of somebody who waits. Dropped, it is given up.
+/// RAII guard that unregisters a watcher on drop.
 struct Registration {
     watchers: Arc<Watchers>,
     key: Bytes,

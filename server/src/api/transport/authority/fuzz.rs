@@ -6,16 +6,16 @@ use http::uri::Authority;
 
 use super::{Repairer, repair_authority};
 
-/// A connection is mended alike however its bytes are cut, and once is enough.
+/// Checks that the repair is idempotent and independent of how the input is chunked.
 pub fn connection(input: &[u8]) {
     let output = mended(input, || usize::MAX);
     assert_eq!(mended(input, || 1), output);
     assert_eq!(mended(&output, || 100), output);
-    // The shortest codes have five bits; a value may need a frame of its own.
+    // The shortest Huffman codes have five bits, and a decoded value may need an extra frame.
     assert!(output.len() <= 2 * input.len());
 }
 
-/// What is put in place of an authority is one, of the same length.
+/// Checks that a replacement is a valid authority of the same length as the original.
 pub fn authority(given: &[u8]) {
     if let Some(mended) = repair_authority(given) {
         assert_eq!(mended.len(), given.len());
@@ -23,7 +23,7 @@ pub fn authority(given: &[u8]) {
     }
 }
 
-/// Feeds `input` in pieces of the sizes that `size` returns, and ends.
+/// Feeds `input` to a repairer in chunks of the sizes that `size` returns, then flushes it.
 pub(super) fn mended(input: &[u8], mut size: impl FnMut() -> usize) -> Vec<u8> {
     let mut mender = Repairer::default();
     let mut output = BytesMut::new();

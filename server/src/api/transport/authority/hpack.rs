@@ -1,7 +1,7 @@
 //! Minimal HPACK (RFC 7541) decoding: the integers and strings needed to walk a header block.
 
-/// Characters by the length of their code in HPACK's Huffman code, in the order of their codes.
-/// Longer codes belong to nothing that is typed as an endpoint.
+/// HPACK's Huffman code: characters indexed by code length, in code order. Characters with longer codes do not occur in
+/// endpoints.
 const HUFFMAN: [&[u8]; 14] = [
     b"",
     b"",
@@ -41,7 +41,7 @@ pub(super) fn integer(input: &mut &[u8], prefix_bits: u32) -> Option<usize> {
     None
 }
 
-/// Writes the length of a string that is not in the Huffman code.
+/// Writes the length prefix of a string literal that is not Huffman-encoded.
 pub(super) fn put_length(length: usize, output: &mut Vec<u8>) {
     let Some(mut above) = length.checked_sub(0x7f) else {
         output.push(length as u8);
@@ -55,7 +55,7 @@ pub(super) fn put_length(length: usize, output: &mut Vec<u8>) {
     output.push(above as u8);
 }
 
-/// A string as it is represented.
+/// An encoded string literal.
 pub(super) struct Text<'a> {
     pub(super) is_huffman: bool,
     pub(super) bytes: &'a [u8],
@@ -71,7 +71,7 @@ pub(super) fn string<'a>(input: &mut &'a [u8]) -> Option<Text<'a>> {
 }
 
 impl Text<'_> {
-    /// The string itself; `None` if it is malformed or has characters no endpoint has.
+    /// Decodes the string. Returns `None` if it is malformed or uses a code that is missing from [`HUFFMAN`].
     pub(super) fn text(&self) -> Option<Vec<u8>> {
         if !self.is_huffman {
             return Some(self.bytes.to_vec());

@@ -29,7 +29,7 @@ use hpack::{integer, put_length, string};
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FRAME_HEADER_BYTES: usize = 9;
-/// What HTTP/2 begins with; the server offers no more.
+/// HTTP/2's default maximum frame size, which the server does not raise.
 const FRAME_PAYLOAD_BYTES_MAX: usize = 16_384;
 const HEADERS: u8 = 0x1;
 const CONTINUATION: u8 = 0x9;
@@ -39,11 +39,11 @@ const PRIORITY: u8 = 0x20;
 const PRIORITY_BYTES: usize = 5;
 const AUTHORITY_INDEX: usize = 1;
 
-/// A connection of which the server reads mended requests.
+/// A stream that repairs `:authority` in the requests read from it.
 pub(super) struct Repaired<S> {
     stream: S,
     mender: Repairer,
-    /// What has passed the mender and was not read yet.
+    /// Repairer output that has not been read yet.
     passed: BytesMut,
 }
 
@@ -109,16 +109,15 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Repaired<S> {
 #[derive(Default)]
 struct Repairer {
     stage: Stage,
-    /// The beginning of a frame, kept until it is known what to do with it: at most one frame of
-    /// the largest size.
+    /// The start of a frame, buffered until it can be examined. Bounded by the maximum frame size.
     held: Vec<u8>,
     has_mended: bool,
 }
 
 enum Stage {
-    /// So many bytes of the preface have passed.
+    /// Number of preface bytes matched so far.
     Preface(usize),
-    /// So many bytes of the present frame pass as they are.
+    /// Number of bytes left in the current frame, which pass through unchanged.
     Frames(usize),
     Copy,
 }
@@ -168,7 +167,7 @@ impl Repairer {
         }
     }
 
-    /// What is held is a frame's header, or a whole frame.
+    /// Processes `held`, which is either a frame header or a complete frame.
     fn examine(&mut self, output: &mut BytesMut) {
         let payload_bytes = frame_bytes(&self.held) - FRAME_HEADER_BYTES;
         if self.held[3] != HEADERS {
@@ -199,7 +198,7 @@ impl Repairer {
     }
 }
 
-/// The length of the frame that begins with `held`, or of a frame's header while that is not whole.
+/// Returns the length of the frame that starts with `held`, or the header length while the header is incomplete.
 fn frame_bytes(held: &[u8]) -> usize {
     if held.len() < FRAME_HEADER_BYTES {
         return FRAME_HEADER_BYTES;
@@ -208,7 +207,7 @@ fn frame_bytes(held: &[u8]) -> usize {
     FRAME_HEADER_BYTES + u32::from_be_bytes(length) as usize
 }
 
-/// The frame or frames to put in place of a HEADERS frame; `None` if it is to stay.
+/// Returns the frames that replace a HEADERS frame, or `None` to leave it unchanged.
 fn mend_frame(frame: &[u8]) -> Option<Vec<u8>> {
     let (header, mut payload) = frame.split_at_checked(FRAME_HEADER_BYTES)?;
     let (flags, stream) = (header[4], &header[5..]);
@@ -241,7 +240,7 @@ fn mend_frame(frame: &[u8]) -> Option<Vec<u8>> {
     Some(mended)
 }
 
-/// HPACK's representation of some fields, with the authority mended; `None` if it is to stay.
+/// Returns the header block fragment with its authority repaired, or `None` to leave it unchanged.
 fn mend_fields(fields: &[u8]) -> Option<Vec<u8>> {
     let mut rest = fields;
     loop {
@@ -276,8 +275,8 @@ fn mend_fields(fields: &[u8]) -> Option<Vec<u8>> {
     }
 }
 
-/// An authority as long as `given`, naming the same host if there is one in it; `None` if `given` is
-/// good.
+/// Returns a valid authority of the same length as `given`, keeping its host if possible. Returns `None` if `given` needs no
+/// repair.
 fn repair_authority(given: &[u8]) -> Option<Vec<u8>> {
     let is_good = |text: &[u8]| Authority::try_from(text).is_ok();
     if given.is_empty() || is_good(given) {

@@ -7,11 +7,11 @@ use super::fuzz::{self, mended};
 use super::hpack::Text;
 use super::*;
 
-/// What etcdctl 3.4 sends for `--endpoints=http://127.0.0.1:29379 endpoint status`.
+/// Header fields that etcdctl 3.4 sends for `--endpoints=http://127.0.0.1:29379 endpoint status`.
 const STATUS_OF_URL: &[u8] = b"\x83\x86\x45\x97\x60\xa9\x24\x88\x2d\x9d\xcb\x65\x71\xaf\xa0\x66\xa9\x25\xa8\x75\x10\xac\x6e\x48\xd3\x6a\x3f\
 \x41\x90\x9d\x29\xae\xe3\x0c\x04\x4e\xae\x05\xc0\xb8\x6e\x09\xf6\x5d\x7f\
 \x5f\x8b\x1d\x75\xd0\x62\x0d\x26\x3d\x4c\x4d\x65\x64";
-/// What it sends for `--endpoints=http://127.0.0.1:29379 get a`, up to the same field.
+/// The same fields for `--endpoints=http://127.0.0.1:29379 get a`.
 const GET_OF_ADDRESS: &[u8] =
     b"\x83\x86\x45\x90\x60\xa9\x24\x88\x2d\x9d\xcb\x65\x71\xaf\x9b\x8b\x1b\x47\x54\xc5\
 \x41\x8b\x08\x9d\x5c\x0b\x81\x70\xdc\x13\xec\xba\xff\
@@ -207,7 +207,7 @@ fn malformed_padding_and_fields_are_left_to_the_library() {
 
 #[test]
 fn what_outgrows_its_frame_is_continued_in_another() {
-    // 16 bytes in the Huffman code, 22 without.
+    // The value takes 16 bytes Huffman-encoded and 22 decoded.
     let url = &STATUS_OF_URL[27..45];
     let filler = FRAME_PAYLOAD_BYTES_MAX - url.len();
     let fields = [url, &vec![0x82; filler]].concat();

@@ -22,8 +22,7 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&head.concat(), payload].concat()
 }
 
-/// The error that the server ends a connection with on which all of this is said at once, if it does, and whether any request
-/// was heard.
+/// Sends all `frames` at once. Returns the server's GOAWAY error code, if any, and whether any request reached the handler.
 async fn say(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
     let limiter = ConnectionLimiter::within(u64::MAX);
     let (mut handlers, _) = handlers(limiter.clone()).await;
@@ -40,7 +39,7 @@ async fn say(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
     let (mut client, stream) = tokio::io::duplex(said.len());
     client.write_all(&said).await.unwrap();
     let mut answer = Vec::new();
-    // A connection that stays is closed in the end, for nobody answers its pings.
+    // A connection that survives the frames is eventually closed by the keepalive timeout.
     let (_, read) = tokio::join!(
         serve(
             opened(stream),
@@ -63,7 +62,7 @@ async fn say(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
     (error, is_heard.load(Ordering::Relaxed))
 }
 
-/// CVE-2023-44487, "rapid reset": requests that are taken back at once cost their sender nothing.
+/// CVE-2023-44487, "rapid reset": requests that are canceled immediately cost the sender nothing.
 #[tokio::test(start_paused = true)]
 async fn a_client_that_takes_back_thousands_of_requests_is_sent_away() {
     let requests = |count: u32| {
@@ -75,12 +74,12 @@ async fn a_client_that_takes_back_thousands_of_requests_is_sent_away() {
     };
     let (error, _) = say(&requests(5_000)).await;
     assert_eq!(error, Some(ENHANCE_YOUR_CALM));
-    // Who gives up many calls at once is no attacker.
+    // A legitimate client may cancel many calls at once.
     let (error, _) = say(&requests(4_000)).await;
     assert_ne!(error, Some(ENHANCE_YOUR_CALM));
 }
 
-/// CVE-2023-45288: fields that never end.
+/// CVE-2023-45288: CONTINUATION flood.
 #[tokio::test(start_paused = true)]
 async fn a_request_that_goes_on_in_ever_more_frames_ends_its_connection() {
     let mut frames = vec![frame(HEADERS, END_STREAM, 1, GET)];
@@ -88,11 +87,11 @@ async fn a_request_that_goes_on_in_ever_more_frames_ends_its_connection() {
     assert_eq!(say(&frames).await, (Some(ENHANCE_YOUR_CALM), false));
 }
 
-/// CVE-2022-41723 and its like: a few bytes that stand for many.
+/// CVE-2022-41723 and similar: HPACK bombs.
 #[tokio::test(start_paused = true)]
 async fn a_request_whose_fields_unpack_to_megabytes_is_not_heard() {
     let with_field = |times| {
-        // Defines `a`, of 4000 letters, as field 62, and names that again and again.
+        // Adds header `a` with a 4000-byte value to the dynamic table at index 62, then references it repeatedly.
         let field = [&b"\x40\x01a\x7f\xa1\x1e"[..], &[b'x'; 4_000]].concat();
         let fields = [GET, &field, &vec![0x80 | 62; times]].concat();
         [frame(HEADERS, END_STREAM | END_HEADERS, 1, &fields)]
@@ -101,7 +100,7 @@ async fn a_request_whose_fields_unpack_to_megabytes_is_not_heard() {
     assert!(!say(&with_field(10_000)).await.1);
 }
 
-/// CVE-2026-33186: elsewhere a path without a slash led to the call, but not to the rule of who may make it.
+/// CVE-2026-33186: in another server, a path without a leading slash reached the handler but bypassed its authorization rule.
 #[tokio::test(start_paused = true)]
 async fn a_path_begins_with_a_slash() {
     for (fields, is_heard) in [

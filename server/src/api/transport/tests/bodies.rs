@@ -54,7 +54,7 @@ impl Client {
     }
 }
 
-/// A connection to a server that answers with `handler`.
+/// Connects to a server that responds with `handler`.
 async fn connect(handler: Handler) -> DuplexStream {
     let limiter = ConnectionLimiter::within(u64::MAX);
     let (mut handlers, _) = handlers(limiter.clone()).await;
@@ -70,7 +70,7 @@ async fn connect(handler: Handler) -> DuplexStream {
     client
 }
 
-/// Answers with the body that was sent.
+/// Returns a handler that echoes the request body.
 fn echo() -> Handler {
     Arc::new(|_, request| {
         Box::pin(async {

@@ -61,7 +61,7 @@ async fn handlers(limiter: ConnectionLimiter) -> (Handlers, Metrics) {
     (handlers, metrics)
 }
 
-/// To a connection that no listener accepted.
+/// Returns a context for serving a connection without a listener.
 fn door(handlers: Handlers, closing: watch::Receiver<bool>) -> ListenerContext {
     let (alive, _) = mpsc::channel(1);
     ListenerContext {
@@ -75,7 +75,7 @@ fn door(handlers: Handlers, closing: watch::Receiver<bool>) -> ListenerContext {
     }
 }
 
-/// On this thread.
+/// Returns a placement on the current runtime.
 fn placement() -> Arc<Placement> {
     Placement::new(&Runtimes::one(tokio::runtime::Handle::current()))
 }
@@ -184,7 +184,7 @@ async fn a_port_for_http_alone_serves_no_calls() {
 async fn a_socket_in_the_file_system_is_served_and_removed_at_the_end() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("b.sock");
-    // What a killed process leaves behind.
+    // A stale socket, as left by a killed process.
     drop(std::os::unix::net::UnixListener::bind(&path).unwrap());
     let running = start(
         &format!("unix://{}", path.display()),
@@ -258,7 +258,7 @@ async fn bytes_that_are_no_protocol_end_only_their_own_connection() {
         .unwrap();
     stream.write_all(&[0xff; 64]).await.unwrap();
     let mut answer = Vec::new();
-    // Refused or reset, as the system likes.
+    // The kernel may deliver either an error response or a reset.
     let _ = stream.read_to_end(&mut answer).await;
     running.grpc().await.check(question("")).await.unwrap();
 }
@@ -299,7 +299,7 @@ fn a_taken_port_is_refused_in_the_words_of_go() {
     assert!(refusal.to_string().starts_with(&words), "{refusal}");
 }
 
-/// The next frame of a kind: what it carries.
+/// Returns the payload of the next frame of type `kind`.
 async fn next_frame(stream: &mut tokio::net::TcpStream, kind: u8) -> Vec<u8> {
     loop {
         let mut head = [0; 9];

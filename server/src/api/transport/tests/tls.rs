@@ -10,7 +10,7 @@ use crate::api::transport::listen::Socket;
 use crate::api::transport::tls::open;
 use crate::tls::tests::{caller, server};
 
-/// Tells whether a request came encrypted, and whose certificate came with it.
+/// Returns a handler that reports whether the request used TLS, and its client certificate.
 fn tell_origin() -> Handler {
     Arc::new(|_, request| {
         let is_encrypted = request.extensions().get::<Encrypted>().is_some();
@@ -58,7 +58,7 @@ async fn one_address_takes_plain_and_encrypted_connections() {
     }
 }
 
-/// To a connection that has to be encrypted.
+/// Returns the context of a TLS-only listener.
 async fn encrypted_door(
     limiter: ConnectionLimiter,
     closing: watch::Receiver<bool>,
@@ -74,7 +74,7 @@ async fn encrypted_door(
     }
 }
 
-/// The client's end, on which `said` was said, and the server's.
+/// Returns the client and server ends of a connection on which the client has written `said`.
 fn connection(said: &[u8]) -> (UnixStream, Socket) {
     let (mut client, socket) = UnixStream::pair().unwrap();
     socket.set_nonblocking(true).unwrap();
@@ -87,7 +87,7 @@ fn connection(said: &[u8]) -> (UnixStream, Socket) {
 async fn a_connection_without_a_handshake_is_closed() {
     let (_stop, closing) = watch::channel(false);
     let door = encrypted_door(ConnectionLimiter::within(u64::MAX), closing).await;
-    // Half of a handshake is none, and for another protocol there is nothing to wait for.
+    // A missing or partial handshake times out; another protocol is rejected immediately.
     for (said, seconds) in [
         (&b""[..], 10),
         (&[0x16, 0x03, 0x01, 0x02], 10),
