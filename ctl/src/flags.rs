@@ -458,7 +458,7 @@ fn with_short_names(mut command: Command) -> Command {
             let short = &name[..length];
             let meant = names.iter().filter(|other| other.starts_with(short));
             if meant.count() == 1 && command.find_subcommand(short).is_none() {
-                // Leaking is harmless: the command tree lives as long as the process.
+                // clap needs a static string. This leaks a few bytes per alias each time a command tree is built.
                 let short: &'static str = short.to_owned().leak();
                 command = command.mut_subcommand(name, |command| command.alias(short));
             }
