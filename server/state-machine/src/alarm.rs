@@ -11,7 +11,7 @@ use crate::{ApplyError, RowChange, rows};
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Alarms {
     raised: BTreeSet<(u64, AlarmType)>,
-    /// Members whose data alone are corrupt. The others have the same, and go on.
+    /// Members that have diverged. The other members agree with each other and keep serving.
     differing: BTreeSet<u64>,
 }
 
@@ -27,14 +27,14 @@ impl Alarms {
         }
     }
 
-    /// Whether the data of a member are known to differ from those of the others.
+    /// Whether the member is known to have diverged.
     pub fn differs(&self, member: u64) -> bool {
         self.differing.contains(&member)
     }
 
-    /// The data of a member differ. Returns the row if that was not known.
+    /// Marks a member as diverged. Returns the row unless the member already had a CORRUPT alarm.
     pub fn set_differing(&mut self, member: u64) -> Option<RowChange> {
-        // What is raised for the whole cluster stays.
+        // An existing cluster-wide alarm stays cluster-wide.
         let is_new = self.raised.insert((member, AlarmType::Corrupt));
         is_new.then(|| {
             self.differing.insert(member);
@@ -42,7 +42,7 @@ impl Alarms {
         })
     }
 
-    /// Clears what concerns members alone that are none any more. Returns the rows.
+    /// Clears the divergence alarms of removed members. Returns the changed rows.
     pub fn keep_members(&mut self, members: &BTreeMap<u64, Member>) -> Vec<RowChange> {
         let left = self
             .differing
@@ -64,7 +64,7 @@ impl Alarms {
         alarm == AlarmType::Corrupt && self.differs(member)
     }
 
-    /// Whether data may be read or changed at all.
+    /// Fails while a cluster-wide CORRUPT alarm blocks reads and writes.
     pub fn admit(&self) -> Result<(), ApplyError> {
         if self.any(AlarmType::Corrupt) {
             Err(ApplyError::Corrupt)
@@ -73,7 +73,7 @@ impl Alarms {
         }
     }
 
-    /// Whether data may grow.
+    /// Fails while an alarm blocks writes that grow the store.
     pub fn admit_growth(&self) -> Result<(), ApplyError> {
         self.admit()?;
         if self.any(AlarmType::Nospace) {
@@ -83,8 +83,8 @@ impl Alarms {
         }
     }
 
-    /// Lists, raises or clears. The row is there if the set changed. A request that names no known
-    /// action or alarm is answered with an empty list.
+    /// Lists, raises or clears alarms, and returns a row if the set changed. An unknown action or alarm type yields an empty
+    /// list.
     pub fn apply(&mut self, request: &AlarmRequest) -> (AlarmResponse, Option<RowChange>) {
         let alarm = AlarmType::try_from(request.alarm).ok();
         let mut changed = None;

@@ -16,7 +16,7 @@ use crate::{NotHeld, Rev, RowChange, v2};
 pub struct Applied {
     /// Revision of the store after the entry.
     pub revision: i64,
-    /// For whoever proposed it. An error changed nothing.
+    /// Result for the proposer. An error means that nothing changed.
     pub outcome: Result<Response, ApplyError>,
     /// The events of the revision, if the entry made one; a batch of expired leases may make several.
     pub events: Vec<Arc<RevisionEvents>>,
@@ -26,18 +26,18 @@ pub struct Applied {
     pub rows: Vec<RowChange>,
 }
 
-/// What came of a call that may have been sent again.
+/// The stored result of a deduplicated call.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Remembered {
-    /// What its entry said of the answer.
+    /// The note from the call's entry, used to rebuild the call's response.
     pub note: Bytes,
-    /// That of the entry. `None` if there was none, or it was too long.
+    /// The entry's response. `None` if there was none or it was too large to store.
     pub response: Option<Response>,
-    /// Of the store after the entry.
+    /// Store revision after the entry.
     pub revision: i64,
 }
 
-/// The response message of the wire, without its outer header.
+/// The protobuf response, without its outer header.
 #[derive(Clone, Debug, PartialEq)]
 #[allow(missing_docs)]
 pub enum Response {
@@ -129,27 +129,27 @@ pub enum ApplyError {
 /// What the rest of the server must do because of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// A lease exists now.
+    /// A lease was granted.
     LeaseGranted {
-        /// Its id.
+        /// Lease ID.
         id: i64,
         /// Time to live.
         ttl: Duration,
     },
-    /// Nobody has renewed a lease for long.
+    /// A checkpoint of the remaining TTL of a lease that has not been renewed for a long time.
     LeaseLeft {
-        /// Its id.
+        /// Lease ID.
         id: i64,
-        /// What it has left; `None` once it was renewed all the same.
+        /// Remaining TTL, or `None` if the lease has since been renewed.
         left: Option<Duration>,
     },
-    /// The leases are others now, and nobody was told of what happened between.
+    /// The lease table was replaced, without effects for the individual changes.
     LeasesReplaced,
-    /// Another member leads, or the same one anew.
+    /// A new Raft term began, with the same leader or a different one.
     TermBegun,
-    /// A lease is gone, and its keys with it.
+    /// A lease was revoked and its keys were deleted.
     LeaseRevoked {
-        /// Its id.
+        /// Lease ID.
         id: i64,
     },
     /// History below this revision is no longer readable and can be removed.
@@ -159,37 +159,37 @@ pub enum Effect {
     },
     /// The set of alarms changed.
     AlarmsChanged,
-    /// The data of a member differ from those that a majority holds.
+    /// A member has diverged from the majority.
     DataDiffers {
         /// The member.
         member: u64,
     },
     /// A member's name, addresses or role changed.
     MembersChanged,
-    /// Users, roles, or whether they count, changed.
+    /// Users or roles changed, or authentication was enabled or disabled.
     AuthChanged,
-    /// A user is known by a token from here on.
+    /// An auth token was issued to a user.
     TokenAssigned {
         /// The user's name.
         user: String,
         /// SHA-256 of the token.
         token_hash: Bytes,
     },
-    /// No earlier token of a user counts any more.
+    /// All of a user's existing tokens were invalidated.
     TokensEnded {
         /// The user's name.
         user: String,
     },
-    /// No earlier token counts any more.
+    /// All existing tokens were invalidated.
     AllTokensEnded,
-    /// Something happened to the keys of etcd's v2 API.
+    /// The v2 store changed.
     V2Changed {
-        /// What.
+        /// The change.
         event: Arc<V2Event>,
-        /// The paths that are gone, in order.
+        /// The removed paths, in order.
         removed: Vec<Bytes>,
     },
-    /// The keys of etcd's v2 API are others now, and nobody was told of what happened between.
+    /// The v2 store was replaced, without effects for the individual changes.
     V2Replaced,
 }
 
@@ -221,11 +221,11 @@ impl Event {
     }
 }
 
-/// The pair before a change. Its value may not be in memory.
+/// The key-value pair before a change. Its value may not be in memory.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Previous {
     known: KeyValue,
-    /// Where the value is, if it is not in `known`.
+    /// Location of the value in the archive, if `known` lacks it.
     value_at: Option<Rev>,
     bytes: u32,
 }
@@ -244,12 +244,12 @@ impl Previous {
         &self.known
     }
 
-    /// Bytes of the whole pair, more or less.
+    /// Approximate size of the whole pair in bytes.
     pub fn bytes(&self) -> usize {
         self.bytes as usize
     }
 
-    /// The whole pair. `read` finds what stands at a revision, unless compaction removed it.
+    /// Returns the whole pair. `read` loads the pair at a revision, or returns `None` if it was compacted.
     pub fn pair(&self, read: impl FnOnce(Rev) -> Option<KeyValue>) -> Option<KeyValue> {
         self.value_at.map_or_else(|| Some(self.known.clone()), read)
     }

@@ -4,19 +4,18 @@ use baton_proto::mvccpb::KeyValue;
 
 use crate::Previous;
 
-/// The place of one change in history: its revision, and its number within that revision.
+/// The position of a change in the history: its revision and sub-revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rev {
     /// The revision.
     pub main: i64,
-    /// Counts the changes of one revision from 0.
+    /// Zero-based index of the change within the revision.
     pub sub: i64,
 }
 
-/// All values. The state has only the newest of each key in memory, and not even all of those if it
-/// [keeps](crate::ValuesKept) fewer.
+/// Storage for all values. The state caches only the newest value of each key, within its [limits](crate::ValueCacheLimits).
 ///
-/// What stands at a [`Rev`] never changes, so reading it is deterministic wherever it is kept.
+/// The pair at a [`Rev`] is immutable, so reads are deterministic wherever it is stored.
 pub trait Archive {
     /// The pair written at `rev`.
     ///
@@ -25,7 +24,7 @@ pub trait Archive {
     fn read(&self, rev: Rev) -> KeyValue;
 }
 
-/// Of a state that has all newest values in memory, where no others are read.
+/// A stub for a state that caches all newest values and never reads older ones.
 pub(crate) struct NoArchive;
 
 impl Archive for NoArchive {
@@ -34,11 +33,11 @@ impl Archive for NoArchive {
     }
 }
 
-/// How the answer to an entry is made.
+/// Context for building an entry's response.
 #[derive(Clone, Copy)]
 pub(crate) struct ResponseContext<'a> {
     pub archive: &'a dyn Archive,
-    /// Otherwise nobody sees it, and what only reads is left out.
+    /// Whether the response is needed. If not, reads that only fill in the response are skipped.
     pub is_awaited: bool,
 }
 

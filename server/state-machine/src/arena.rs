@@ -2,21 +2,21 @@
 
 use bytes::{Bytes, BytesMut};
 
-/// Bytes of the first piece; each is twice as large as the one before, up to [`PIECE_MAX`].
+/// Size of the first chunk in bytes. Each further chunk doubles, up to [`PIECE_MAX`].
 const PIECE: usize = 1 << 10;
 const PIECE_MAX: usize = 32 << 10;
 
-/// Makes copies that share pieces of memory, because asking for memory for each takes longer than copying. A piece goes with the
-/// last copy in it, so they are for what goes together.
+/// Copies bytes into shared chunks, because an allocation costs more than a small copy. A chunk is freed with its last copy,
+/// so use one arena only for data with similar lifetimes.
 #[derive(Debug, Default)]
 pub struct Arena {
     piece: BytesMut,
-    /// Bytes of the last piece.
+    /// Size of the current chunk in bytes.
     len: usize,
 }
 
 impl Arena {
-    /// A copy.
+    /// Returns a copy of `bytes`.
     pub fn of(&mut self, bytes: &[u8]) -> Bytes {
         if bytes.len() > PIECE_MAX / 8 {
             return Bytes::copy_from_slice(bytes);

@@ -13,7 +13,7 @@ use crate::Rev;
 pub(crate) struct Change {
     pub main: i64,
     pub sub: u32,
-    /// Bytes of its row, key included.
+    /// Size of its row in bytes, including the key.
     pub row_bytes: u32,
     pub create_revision: i64,
     /// 0 for a tombstone.
@@ -33,7 +33,7 @@ impl Change {
         self.version == 0
     }
 
-    /// The pair of this change.
+    /// Builds the key-value pair for this change.
     pub fn pair(&self, key: Bytes, value: Bytes) -> KeyValue {
         KeyValue {
             key,
@@ -82,11 +82,10 @@ pub(crate) fn number(bytes: &mut &[u8]) -> u64 {
     decode_varint(bytes).expect("encoded above")
 }
 
-/// Changes that are decoded one after the other to find one of them.
+/// Number of changes in a run. A lookup decodes one run sequentially.
 const RUN: u32 = 64;
 
-/// Changes of one key in their order. There may be many millions of them until they are compacted, so each takes only a few
-/// bytes: what differs from the one before.
+/// A key's changes, oldest first. Millions can accumulate before compaction, so each is delta-encoded in a few bytes.
 #[derive(Clone, Debug)]
 pub(crate) struct Changes {
     /// Each has [`RUN`] changes, except the first, of which compaction may have removed some.
@@ -106,14 +105,14 @@ impl PartialEq for Changes {
     }
 }
 
-/// Where a condition ends that holds for the oldest changes.
+/// The partition point of a predicate that holds for a prefix of the changes.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Split {
-    /// For how many it holds.
+    /// Number of changes that match.
     pub at: usize,
-    /// The last of these.
+    /// The last matching change.
     pub before: Option<Change>,
-    /// The first of the others.
+    /// The first change that does not match.
     pub behind: Option<Change>,
 }
 
@@ -140,16 +139,16 @@ impl Changes {
         self.open.push(change);
     }
 
-    /// How many changes the first run has less than the other full ones.
+    /// Number of changes that compaction removed from the first full run.
     fn removed(&self) -> usize {
         let first = self.full.front();
         first.map_or(0, |first| (RUN - first.len) as usize)
     }
 
-    /// The changes behind the first `skipped`.
+    /// Iterates over the changes after the first `skipped`.
     pub fn iter_from(&self, skipped: usize) -> impl Iterator<Item = Change> {
         let run = RUN as usize;
-        // Whole runs are skipped without a look at them.
+        // Skip whole runs without decoding them.
         let removed = self.removed();
         let whole = ((skipped + removed) / run).min(self.full.len());
         let rest = match whole {
@@ -160,7 +159,7 @@ impl Changes {
         runs.flat_map(Run::iter).skip(rest)
     }
 
-    /// Where the changes end for which `holds`. It does for none behind one for which it doesn't.
+    /// Finds the partition point of `holds`, which must be true for a prefix of the changes and false for the rest.
     pub fn split(&self, holds: impl Fn(&Change) -> bool) -> Split {
         let runs = self.full.partition_point(|run| holds(&run.last));
         let mut split = Split {
@@ -179,7 +178,7 @@ impl Changes {
         split
     }
 
-    /// Moves the `count` oldest changes to `removed`. There are as many.
+    /// Moves the `count` oldest changes to `removed`. `count` must not exceed the length.
     pub fn take(&mut self, mut count: usize, removed: &mut Vec<Change>) {
         debug_assert!(count <= self.len());
         while count > 0 {
@@ -197,7 +196,7 @@ impl Changes {
     }
 }
 
-/// Changes one after the other.
+/// A sequence of delta-encoded changes.
 #[derive(Clone, Debug)]
 struct Run {
     bytes: Vec<u8>,
@@ -205,7 +204,7 @@ struct Run {
     last: Change,
 }
 
-/// What the first of a run is compared with.
+/// The base for the first delta of a run.
 const ZERO: Change = Change {
     main: 0,
     sub: 0,
@@ -215,7 +214,7 @@ const ZERO: Change = Change {
     lease: 0,
 };
 
-/// Small numbers for what is near 0.
+/// Zigzag encoding: maps numbers of small magnitude to small unsigned ones.
 fn zigzag(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)).cast_unsigned()
 }
@@ -233,7 +232,7 @@ impl Run {
 
     fn push(&mut self, change: Change) {
         let last = std::mem::replace(&mut self.last, change);
-        // Of most changes all of these are 0.
+        // For most changes, all of these deltas are 0.
         let others = [
             u64::from(change.sub),
             zigzag(i64::from(change.row_bytes) - i64::from(last.row_bytes)),

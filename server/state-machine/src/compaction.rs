@@ -6,16 +6,16 @@ use crate::index::visit;
 use crate::key_range::KeyRange;
 use crate::{RowChange, State, rows};
 
-/// How far a pass over all keys has come. Begin a new one after every compaction, and after a restart.
+/// The progress of a pass over all keys. Start a new pass after every compaction and after a restart.
 #[derive(Clone, Debug, Default)]
 pub struct CompactCursor {
-    /// The key to go on from: the last removal may have left some of it.
+    /// The key to resume at, inclusive: the previous step may have removed only some of its changes.
     from: Option<Bytes>,
     done: bool,
 }
 
 impl CompactCursor {
-    /// At the first key.
+    /// Creates a cursor at the first key.
     pub fn new() -> Self {
         Self::default()
     }
@@ -27,11 +27,10 @@ impl CompactCursor {
 }
 
 impl State {
-    /// Visits more keys and forgets the changes that cannot be read at the compact revision or above,
-    /// nor at `floor` or above: the lowest revision a scan under way still reads at, `i64::MAX` if
-    /// there is none. Ends after `max` keys or about as many changes (at least one), wherever that is:
-    /// a key may have any number of them. Returns the rows to remove; they have to go in the order of
-    /// the steps, those of one step at once, or a deleted key could come back.
+    /// Removes the next changes that are visible neither at or above the compact revision nor at or above `floor`. `floor`
+    /// is the lowest revision that a running scan reads, or `i64::MAX` if there is none. Stops after `max` keys or about
+    /// `max` changes (at least one), even in the middle of a key's history. Returns the rows to delete. Each step's rows
+    /// must be deleted atomically and in step order, or a deleted key could reappear.
     pub fn compact_step(
         &mut self,
         cursor: &mut CompactCursor,
@@ -53,8 +52,8 @@ impl State {
         rows.collect()
     }
 
-    /// Visits up to `max` more keys (at least one), and adds to `left` the keys of the rows below `revision` that remain after a
-    /// compaction there, in no order. Returns how many bytes these rows have.
+    /// Visits up to `max` more keys (at least one) and appends to `left`, unordered, the keys of the rows below `revision`
+    /// that survive a compaction at `revision`. Returns the size of those rows in bytes.
     pub fn left_step(
         &self,
         cursor: &mut CompactCursor,
@@ -75,7 +74,7 @@ impl State {
     }
 }
 
-/// Stands before the rows of `revision` and behind those below it.
+/// Returns a row key that sorts after all rows below `revision` and before the rows of `revision`.
 pub fn rows_before(revision: i64) -> Bytes {
     Bytes::copy_from_slice(&revision.to_be_bytes())
 }

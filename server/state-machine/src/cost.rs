@@ -12,10 +12,10 @@ use bytes::Bytes;
 use crate::entry::KeyEntry;
 use crate::{KeyRange, State, txn};
 
-/// To read a value from the archive may take as long as to visit so many keys.
+/// Cost of reading one value from the archive, in key visits.
 const READ: usize = 512;
 
-/// What it takes to read these keys, `most` if it is more.
+/// Returns the cost of reading these keys, capped at `most`.
 fn effort<'a>(keys: impl Iterator<Item = &'a KeyEntry>, most: usize) -> usize {
     let mut left = most;
     for key in keys {
@@ -32,8 +32,8 @@ fn effort<'a>(keys: impl Iterator<Item = &'a KeyEntry>, most: usize) -> usize {
 }
 
 impl State {
-    /// How many keys applying `command` visits besides those it names, `most` if there are more. One whose value has to be read
-    /// from the archive counts many times.
+    /// Estimates how many keys `command` visits besides those it names, capped at `most`. A key whose value must be read
+    /// from the archive counts as many visits.
     pub fn keys_visited(&self, command: &Command, most: usize) -> usize {
         match &command.op {
             Some(Op::Put(put)) => self.keys_read_by_put(put, most),
@@ -93,7 +93,7 @@ impl State {
         let limit = usize::try_from(request.limit).unwrap_or(0);
         if limit > 0 && !request.range_end.is_empty() {
             let range = KeyRange::new(request.key.clone(), request.range_end.clone());
-            // The number of keys is known there, so that it ends at the limit.
+            // The index knows the key count for these ranges, so the scan stops at the limit.
             if self.index.is_within(&range) || self.index.covering(&range).is_some() {
                 return match self.may_be_missing(reads) {
                     true => effort(self.index.live(&range).take(limit), most),
@@ -104,7 +104,7 @@ impl State {
         self.keys_in(&request.key, &request.range_end, reads, most)
     }
 
-    /// Whether some of what is read may have to come from the archive.
+    /// Whether the operation may have to read values from the archive.
     fn may_be_missing(&self, reads: bool) -> bool {
         reads && !self.index.has_all_values()
     }
@@ -128,7 +128,7 @@ impl State {
 
     fn keys_of(&self, lease: i64) -> usize {
         let keys = self.lease(lease).map_or(0, |lease| lease.keys.len());
-        // Of who holds the lock next, the record has the value.
+        // The hold history reads the value of the next holder's key.
         match self.may_be_missing(self.holds.count() > 0) {
             true => keys * READ,
             false => keys,

@@ -15,33 +15,34 @@ use prost::Message;
 
 use crate::{Applied, ApplyError, Remembered, Response, RowChange, State, rows};
 
-/// How many are remembered.
+/// Maximum number of stored responses.
 const ANSWERS_MAX: usize = 100_000;
-/// The longest that is, with the name of its request. Of one that is longer, only that it was given.
+/// Maximum size of a stored response, including its request ID. For a larger one, only the fact that it was applied is
+/// stored.
 const ANSWER_BYTES_MAX: usize = 512;
-/// The same for calls, which may write many things at once.
+/// The size limit for calls, which may write many keys at once.
 const CALL_BYTES_MAX: usize = 4096;
-/// All of them together. Only those of calls can reach it.
+/// Maximum total size. Only the responses of calls can reach it.
 const BYTES_MAX: usize = ANSWERS_MAX * ANSWER_BYTES_MAX;
 
-/// Answers that are remembered.
+/// The stored responses.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DedupTable {
-    /// As they are stored. They are numbered, without a gap.
+    /// Encoded responses, numbered consecutively.
     kept: VecDeque<Bytes>,
-    /// How long these are together.
+    /// Total size of `kept`.
     bytes: usize,
-    /// The number of the first.
+    /// Sequence number of the first response.
     first: u64,
-    /// By the names of the requests.
+    /// Sequence numbers by request ID.
     numbers: BTreeMap<Bytes, u64>,
 }
 
-/// A request that may be sent again.
+/// A request that carries a retry ID.
 pub(crate) struct RetryableRequest {
     retry_id: Bytes,
     asked: u32,
-    /// That of a call.
+    /// The note, if the request is part of a call.
     note: Option<Bytes>,
 }
 
@@ -57,7 +58,7 @@ impl RetryableRequest {
         })
     }
 
-    /// `asked` is a hash of a request that is no call.
+    /// `asked` hashes the request. It is not used for calls, which carry their own hash.
     fn by(caller: &Caller, asked: impl FnOnce() -> u32) -> Option<Self> {
         if caller.retry_id.is_empty() {
             return None;
@@ -79,7 +80,7 @@ impl DedupTable {
         StoredAnswer::decode(self.kept.get(place)?.clone()).ok()
     }
 
-    /// What came of a call, if it took effect.
+    /// Returns the stored result of a call, if the call took effect.
     pub fn recall(&self, caller: &Caller) -> Result<Option<Remembered>, ApplyError> {
         let Some(call) = RetryableRequest::by(caller, || 0) else {
             return Ok(None);
@@ -97,8 +98,8 @@ impl DedupTable {
         }))
     }
 
-    /// What the request was answered when it took effect, if it did. One that is sent again as part of a call is another
-    /// request: whoever proposed it [recalls](Self::recall) what came of the first.
+    /// Returns the stored result of a request, if the request took effect. A retry that is part of a call counts as a
+    /// different request: its proposer must [recall](Self::recall) the first result.
     pub fn find(&self, request: &RetryableRequest) -> Option<Applied> {
         let stored = self.stored(&request.retry_id)?;
         let outcome = match stored.answer {
@@ -117,7 +118,7 @@ impl DedupTable {
         })
     }
 
-    /// Remembers an answer that was given at `revision`. Returns the rows that change.
+    /// Stores a response produced at `revision`. Returns the changed rows.
     pub fn keep(
         &mut self,
         request: RetryableRequest,
@@ -126,7 +127,7 @@ impl DedupTable {
     ) -> Vec<RowChange> {
         let is_call = request.note.is_some();
         let answer = match response {
-            // The call reads again what it compared, and tries once more.
+            // The call will reread the compared keys and try again.
             Response::Txn(answer) if is_call && !answer.succeeded => return Vec::new(),
             Response::Put(answer) => Some(Answer::Put(answer.clone())),
             Response::DeleteRange(answer) => Some(Answer::DeleteRange(answer.clone())),
@@ -159,7 +160,7 @@ impl DedupTable {
         rows
     }
 
-    /// Takes in what is stored: false if that is no answer, or not the next.
+    /// Adds an encoded response. Returns false if it is malformed, a duplicate or out of sequence.
     pub fn take_in(&mut self, number: u64, stored: Bytes) -> bool {
         if self.kept.is_empty() {
             self.first = number;
@@ -167,7 +168,7 @@ impl DedupTable {
         let Ok(answer) = StoredAnswer::decode(stored.clone()) else {
             return false;
         };
-        // It is a slice of what is stored: the frame of the request can go.
+        // The ID is a slice of `stored`, so it does not keep the request's frame alive.
         let is_new = self.numbers.insert(answer.retry_id, number).is_none();
         let is_next = number == self.first + self.kept.len() as u64;
         self.bytes += stored.len();
@@ -175,7 +176,7 @@ impl DedupTable {
         is_new && is_next
     }
 
-    /// Forgets the first while there are more than `most`, or they are too long together. Returns their rows.
+    /// Evicts the oldest responses until at most `most` remain and they fit the size limit. Returns the row deletions.
     fn forget(&mut self, most: usize) -> Vec<RowChange> {
         let mut rows = Vec::new();
         while (self.kept.len() > most || self.bytes > BYTES_MAX)

@@ -13,11 +13,11 @@ use smallvec::SmallVec;
 use crate::key_range::KeyRange;
 use crate::sorted::{Item, Sorted};
 
-/// A range over more directories than this is not worth asking for one by one.
+/// Ranges that span more directories than this are scanned instead.
 const DIRECTORIES_MAX: usize = 64;
 
-/// A key of a directory: where it was created, the highest byte first, and its name without the directory. There may be many
-/// millions of them, so that usual names need no memory of their own.
+/// A directory entry: the big-endian create revision, then the key without its directory. There can be millions, so typical
+/// names are stored inline.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Created(SmallVec<[u8; 24]>);
 
@@ -54,7 +54,7 @@ type Directory = Sorted<Created>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Directories(BTreeMap<Box<[u8]>, Directory>);
 
-/// Directory and name of a key, unless it is in none.
+/// Splits a key into directory and name. Returns `None` if it has no `/`.
 fn split(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let slash = key.iter().rposition(|byte| *byte == b'/')?;
     Some(key.split_at(slash + 1))
@@ -86,7 +86,7 @@ impl Listing {
 }
 
 impl Directories {
-    /// Lists a key that is new, or was deleted before.
+    /// Adds a newly created key.
     pub fn add(&mut self, key: &[u8], revision: i64) {
         let Some((directory, name)) = split(key) else {
             return;
@@ -105,7 +105,7 @@ impl Directories {
         }
     }
 
-    /// Takes a key off the list that was created at `revision`.
+    /// Removes a key that was created at `revision`.
     pub fn remove(&mut self, key: &[u8], revision: i64) {
         let Some((directory, name)) = split(key) else {
             return;
@@ -121,13 +121,13 @@ impl Directories {
         }
     }
 
-    /// The keys of all directories in `range`, one directory after the other, and in each the first created first.
+    /// Returns the keys in `range`, ordered by directory and then by create revision.
     pub fn keys(&self, range: &KeyRange) -> impl Iterator<Item = Vec<u8>> {
         let within = self.0.range::<[u8], _>(range.bounds());
         within.flat_map(|(directory, keys)| keys.iter().map(|key| whole(directory, key)))
     }
 
-    /// The directories that make up `range`, `None` where it covers one only in part or too many.
+    /// Returns the directories that make up `range`, or `None` if it covers a partial directory or too many.
     pub fn covering(&self, range: &KeyRange) -> Option<Covering<'_>> {
         if !range.is_directory() {
             return None;
@@ -143,25 +143,24 @@ fn whole(directory: &[u8], key: &Created) -> Vec<u8> {
     [directory, key.name()].concat()
 }
 
-/// Some directories as one.
+/// A combined view of several directories.
 #[derive(Debug)]
 pub(crate) struct Covering<'a> {
     within: Vec<(&'a [u8], &'a Directory)>,
 }
 
 impl<'a> Covering<'a> {
-    /// How many directories there are with anything in them.
+    /// Number of non-empty directories.
     pub fn directories(&self) -> usize {
         self.within.len()
     }
 
-    /// How many keys are live.
+    /// Number of live keys.
     pub fn len(&self) -> usize {
         self.within.iter().map(|(_, keys)| keys.len()).sum()
     }
 
-    /// Of each directory the first `most` keys created from `min` to `max`, both included. In no
-    /// order.
+    /// Returns the oldest `most` keys of each directory with a create revision in `min..=max`, unordered.
     pub fn first_created(&self, min: i64, max: i64, most: usize) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
         for (directory, keys) in self.created(min, max) {
@@ -170,8 +169,7 @@ impl<'a> Covering<'a> {
         found
     }
 
-    /// Of each directory the last `most` keys created from `min` to `max`, both included, and what
-    /// was created together with the last of them. In no order.
+    /// Returns the newest `most` keys of each directory with a create revision in `min..=max`, plus ties, unordered.
     pub fn last_created(&self, min: i64, max: i64, most: usize) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
         for (directory, keys) in self.created(min, max) {
@@ -187,7 +185,7 @@ impl<'a> Covering<'a> {
         found
     }
 
-    /// How many keys were created before `revision`. Visits each.
+    /// Counts the keys created before `revision`, in linear time.
     pub fn created_before(&self, revision: i64) -> usize {
         let created = self.created(i64::MIN, revision - 1);
         created.map(|(_, keys)| keys.count()).sum()
@@ -203,7 +201,7 @@ impl<'a> Covering<'a> {
             impl DoubleEndedIterator<Item = &'a Created> + use<'a>,
         ),
     > {
-        // Names are never below the empty one.
+        // The bare revision sorts before every entry with that revision.
         let start = |keys: &Directory, revision: i64| {
             let revision = revision.max(0).to_be_bytes();
             keys.search(&revision).unwrap_or_else(|place| place)

@@ -7,17 +7,17 @@ use crate::changes::{Change, Changes, Encoded, NUMBERS, number};
 use crate::planted::{Mutant, planted};
 use crate::sorted::Item;
 
-/// A key, its newest change and, unless only the archive has it, its value, in one piece of memory:
+/// A key, its newest change and its cached value (if any), in one allocation:
 ///
 /// ```text
 /// length of the key, key, numbers of the change, value
 /// ```
 ///
-/// Numbers take as few bytes as they need.
+/// Numbers are encoded as varints.
 #[derive(Clone, Debug)]
 struct Newest(Box<[u8]>);
 
-/// Whether the value is in memory says nothing of the key.
+/// Equality ignores whether the value is cached.
 impl PartialEq for Newest {
     fn eq(&self, other: &Self) -> bool {
         let ((change, value), (other_change, other_value)) = (self.change(), other.change());
@@ -32,7 +32,7 @@ impl Newest {
             change.version.cast_unsigned(),
             change.main.cast_unsigned(),
             u64::from(change.sub) << 1 | u64::from(value.is_none()),
-            // Of most keys the same, or nearly.
+            // For most keys this difference is 0 or small.
             change
                 .main
                 .wrapping_sub(change.create_revision)
@@ -56,7 +56,7 @@ impl Newest {
         )
     }
 
-    /// The key, and what stands behind it.
+    /// Splits the buffer into the key and the rest.
     fn split(&self) -> (&[u8], &[u8]) {
         let mut rest = &self.0[..];
         let len = number(&mut rest) as usize;
@@ -99,12 +99,11 @@ impl Newest {
     }
 }
 
-/// A key's changes. There may be many millions of them, so each is as small as it can be.
+/// A key and its changes. There can be millions of entries, so the layout is compact.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct KeyEntry {
     newest: Newest,
-    /// Each below the next and below the newest. Compaction takes the oldest, bit by bit. `None` if there are none, as is true
-    /// of most keys.
+    /// Superseded changes, oldest first. Compaction removes them incrementally. `None` if there are none, as for most keys.
     older: Option<Box<Changes>>,
 }
 
@@ -119,7 +118,7 @@ impl Item for KeyEntry {
 /// A change of a key, with its value where that is in memory.
 pub(crate) type Visible<'a> = (Change, Option<&'a [u8]>);
 
-/// Gives the value of a change to `read`, from `archive` if it is not in memory.
+/// Passes the value of a change to `read`, loading it from `archive` if it is not cached.
 pub(crate) fn with_value<T>(
     (change, value): Visible<'_>,
     archive: &dyn Archive,
@@ -132,7 +131,7 @@ pub(crate) fn with_value<T>(
 }
 
 impl KeyEntry {
-    /// `value` is `None` where only the archive has it.
+    /// `value` is `None` if it is not cached.
     pub fn new(key: &[u8], newest: &Change, value: Option<&[u8]>) -> Self {
         Self {
             newest: Newest::new(key, newest, value),
@@ -144,7 +143,7 @@ impl KeyEntry {
         self.newest.key()
     }
 
-    /// Of what it has in memory.
+    /// Reads the first byte of the entry's allocation, to prefetch it.
     pub fn first_byte(&self) -> u8 {
         self.newest.0[0]
     }
@@ -154,12 +153,12 @@ impl KeyEntry {
         Some(self.newest.change()).filter(|(change, _)| !change.is_tombstone())
     }
 
-    /// Where the key was created, unless it is deleted.
+    /// Returns the create revision, unless the key is deleted.
     pub fn created(&self) -> Option<i64> {
         self.live().map(|(change, _)| change.create_revision)
     }
 
-    /// What is visible at `revision`.
+    /// Returns the change that is visible at `revision`.
     pub fn at(&self, revision: i64) -> Option<Visible<'_>> {
         let (newest, value) = self.newest.change();
         let (change, value) = if newest.main <= revision {
@@ -185,29 +184,29 @@ impl KeyEntry {
         self.changes_from(0)
     }
 
-    /// The changes behind the first `skipped`, none of which is the newest.
+    /// Iterates over the changes after the first `skipped`. The newest change is never skipped.
     pub fn changes_from(&self, skipped: usize) -> impl Iterator<Item = Visible<'_>> {
         let older = self.older().iter_from(skipped);
         let older = older.map(|change| (change, None));
         older.chain([self.newest.change()])
     }
 
-    /// Whether only the archive has the value.
+    /// Whether the value is not cached.
     pub fn lacks_value(&self) -> bool {
         self.newest.change().1.is_none()
     }
 
-    /// Bytes of memory for the key with its newest value. This is known without looking at them.
+    /// Size of the allocation for the key and its newest value. Does not dereference it.
     pub fn newest_bytes(&self) -> usize {
         self.newest.0.len()
     }
 
-    /// Leaves the value to the archive.
+    /// Evicts the cached value.
     pub fn forget_value(&mut self) {
         self.newest = Newest::new(self.key(), &self.newest(), None);
     }
 
-    /// Adds a change. Returns the value before, unless only the archive has it.
+    /// Appends a change. Returns the previous value if it was cached.
     pub fn push(&mut self, change: &Change, value: Option<&[u8]>) -> Option<Bytes> {
         let newest = Newest::new(self.key(), change, value);
         let (before, value) = std::mem::replace(&mut self.newest, newest).into_parts();
@@ -221,8 +220,8 @@ impl KeyEntry {
         (visible.main < revision).then_some(visible)
     }
 
-    /// Forgets what is not visible at `revision` or above, keeping every change *at* `revision`; the oldest first,
-    /// and at most `max` of the older ones. True if nothing is left.
+    /// Removes up to `max` superseded changes, oldest first, that are not visible at or above `revision`. Keeps every change
+    /// *at* `revision`. Returns true if the entry has no changes left.
     pub fn compact(&mut self, revision: i64, max: usize, removed: &mut Vec<Change>) -> bool {
         let drops = |change: &Change| {
             planted(Mutant::DropTombstone) && change.is_tombstone() && change.main == revision
@@ -245,7 +244,7 @@ impl KeyEntry {
             }
             self.older = None;
         }
-        // Without its tombstone the key would be back, so that goes last.
+        // The tombstone is removed last, or the key would reappear.
         let is_over = newest.is_tombstone() && is_below(&newest);
         if is_over {
             removed.push(newest);

@@ -25,7 +25,7 @@ use crate::{Access, ApplyError, Holder, KeyRange, Response, RowChange, State, ro
 /// All guards.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Guards {
-    /// The names of their locks, by their prefixes.
+    /// Lock names by guarded prefix.
     locks: BTreeMap<Bytes, Bytes>,
     /// Bytes of their rows.
     bytes: u64,
@@ -34,13 +34,13 @@ pub(crate) struct Guards {
 /// Why a guard refused a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotHeld {
-    /// What the guard is for.
+    /// The guarded prefix.
     pub prefix: Bytes,
     /// The lock that has to be held.
     pub lock: Bytes,
-    /// Who holds it, as far as the caller may know.
+    /// The current holder, if the caller is permitted to see it.
     pub holder: Option<Holder>,
-    /// Nobody holds it.
+    /// Whether the lock is free.
     pub is_free: bool,
     /// The fencing tokens that came with the request.
     pub given: Vec<i64>,
@@ -75,11 +75,11 @@ impl Guards {
         row
     }
 
-    /// Those of which a key in `range` may be.
+    /// Returns the guards whose prefixes overlap `range`.
     fn over<'a>(&'a self, range: &KeyRange) -> Vec<(&'a Bytes, &'a Bytes)> {
         let start = range.start();
         let mut found = Vec::new();
-        // The prefixes of `start`, the longest first: each is the last guard that is not above what is left of it.
+        // Find the prefixes of `start`, longest first. Each candidate is the last guard at or below the remaining part.
         let mut left = Some(start.len());
         while let Some(len) = left {
             let below = (Bound::Unbounded, Bound::Included(&start[..len]));
@@ -102,8 +102,8 @@ impl Guards {
         found
     }
 
-    /// Whether nobody could obtain `lock` any more if it guarded `prefix`: its own line would be under that guard, or under
-    /// others whose locks can't be obtained without it.
+    /// Whether guarding `prefix` would make `lock` impossible to acquire: its wait queue would be under that guard, directly
+    /// or through a chain of other guards.
     fn would_lock_out<'a>(&'a self, prefix: &Bytes, lock: &'a Bytes) -> bool {
         let mut looked_at: Vec<&'a Bytes> = Vec::new();
         let mut left = vec![lock];
@@ -124,7 +124,7 @@ impl Guards {
 }
 
 impl State {
-    /// All guards: prefixes, each with the lock that has to be held to change what is under it.
+    /// Returns each guarded prefix with the lock that a writer must hold.
     pub fn guards(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
         self.guards.all()
     }
@@ -157,7 +157,7 @@ impl State {
         Ok(Response::Done)
     }
 
-    /// Whether `caller` may change keys of a range, as far as guards are concerned.
+    /// Checks that the write guards allow `caller` to change the keys of a range.
     pub(crate) fn admit_write(
         &self,
         caller: Option<&Caller>,
@@ -172,7 +172,7 @@ impl State {
         }
     }
 
-    /// The same for all that a transaction is about to do.
+    /// Checks the write guards for every write in the branches that a transaction takes.
     pub(crate) fn admit_changes(
         &self,
         caller: Option<&Caller>,
@@ -188,11 +188,11 @@ impl State {
     }
 }
 
-/// What a request shows of the locks it says to hold.
+/// A request's proof that it holds locks.
 struct Claim<'a> {
     state: &'a State,
     caller: &'a Caller,
-    /// Of the transactions around an operation, as far as they had to hold for it to be done.
+    /// Conditions of the enclosing transactions that had to be true for the operation to run.
     conditions: Vec<&'a [Compare]>,
 }
 
@@ -266,8 +266,8 @@ impl<'a> Claim<'a> {
     }
 }
 
-/// Whether a condition that holds names this hold, and would hold for no other: that a key exists, or has changed since, is
-/// true of later holds of the same session, too.
+/// Whether a true condition identifies exactly this hold. A condition that the key exists or has changed is not enough,
+/// because it is also true for later holds of the same session.
 fn is_only_true_of(condition: &Compare, holder: &Holder) -> bool {
     condition.target == CompareTarget::Create as i32
         && condition.result == CompareResult::Equal as i32

@@ -21,7 +21,7 @@ pub struct HashKv {
     pub hash_revision: i64,
 }
 
-/// A hash under way. Equal to etcd's `HashKV` for the same history.
+/// An incremental hash computation. The result equals etcd's `HashKV` for the same history.
 #[derive(Debug)]
 pub struct HashScan {
     revision: i64,
@@ -29,7 +29,7 @@ pub struct HashScan {
     after: Option<Bytes>,
     found: Vec<Hashed>,
     copies: Arena,
-    /// How many of them are hashed, in revision order.
+    /// Number of changes hashed so far, in revision order.
     hashed: usize,
     hash: u32,
 }
@@ -38,7 +38,7 @@ pub struct HashScan {
 struct Hashed {
     key: Bytes,
     change: Change,
-    /// `None`: the archive has it.
+    /// `None` if the value is not cached.
     value: Option<Bytes>,
 }
 
@@ -55,7 +55,7 @@ impl HashScan {
         }
     }
 
-    /// The lowest revision it reads at: what compaction must leave in place until it is finished.
+    /// Returns the lowest revision that the scan reads. Compaction must preserve it until the scan finishes.
     pub fn oldest(&self) -> i64 {
         self.compact_revision
     }
@@ -70,8 +70,8 @@ impl HashScan {
                 if change.main > self.revision {
                     break;
                 }
-                // Below the compact revision only what is still visible counts, so that the hash
-                // does not depend on how far the removal of the rest has come.
+                // Below the compact revision, hash only the changes that are still visible, so that the result does not
+                // depend on the progress of compaction.
                 if change.main > self.compact_revision || visible == Some(change.rev()) {
                     self.found.push(Hashed {
                         key: self.copies.of(entry.key()),
@@ -119,7 +119,7 @@ impl HashScan {
         self.hashed == self.found.len()
     }
 
-    /// [Hashes](Self::fetch) what is left, and answers.
+    /// [Hashes](Self::fetch) the remaining changes and returns the result.
     pub fn finish(mut self, archive: &dyn Archive) -> HashKv {
         self.fetch(archive, usize::MAX);
         HashKv {

@@ -10,18 +10,17 @@ use crate::{EventKind, Rev, State};
 /// A change in the past. Its pair is to be read from the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PastEvent {
-    /// Where it stands, and where a PUT's pair is read.
+    /// Position of the change, at which a PUT's pair can be read.
     pub rev: Rev,
     /// PUT or DELETE.
     pub kind: EventKind,
     /// The key.
     pub key: Bytes,
-    /// Where the pair of the revision before is read; `None` if there was none, or if it lies
-    /// below the compact revision.
+    /// Position of the previous pair. `None` if there was none or it is below the compact revision.
     pub prev: Option<Rev>,
 }
 
-/// A search for the changes of a range of keys between two revisions, in pieces.
+/// An incremental scan for the changes to a key range between two revisions.
 #[derive(Debug)]
 pub struct HistoryScan {
     range: KeyRange,
@@ -46,8 +45,8 @@ impl HistoryScan {
         }
     }
 
-    /// The lowest revision it reads at: what compaction must leave in place until the events and
-    /// the pairs before them are read.
+    /// Returns the lowest revision that the scan reads. Compaction must preserve it until the events and their previous
+    /// pairs have been read.
     pub fn oldest(&self) -> i64 {
         self.from - 1
     }
@@ -61,7 +60,7 @@ impl HistoryScan {
                 return;
             }
             let earlier = entry.older().split(|change| change.main < self.from);
-            // The newest change of an earlier revision, and simply the change before.
+            // `visible` is the newest change of an earlier revision; `before` is the preceding change of any revision.
             let mut visible = earlier.before;
             let mut before = visible;
             let mut copied: Option<Bytes> = None;
@@ -72,7 +71,7 @@ impl HistoryScan {
                 if before.is_some_and(|before| before.main < change.main) {
                     visible = before;
                 }
-                // Also where the same revision deleted the key first.
+                // This includes a key that the same revision deleted first.
                 let is_creation =
                     !change.is_tombstone() && before.is_none_or(|before| before.is_tombstone());
                 before = Some(change);

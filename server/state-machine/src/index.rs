@@ -38,7 +38,7 @@ fn row_bytes(row: &RowChange) -> u32 {
     u32::try_from(len).unwrap_or(u32::MAX)
 }
 
-/// What one change of a key did.
+/// The result of changing one key.
 pub(crate) struct Written {
     pub row: RowChange,
     pub event: Event,
@@ -53,18 +53,18 @@ pub(crate) type Keys = Sorted<KeyEntry>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Index {
     live: Keys,
-    /// Those that are deleted, and of which older changes or the deletion can still be read.
+    /// Deleted keys whose tombstone or older changes are still readable.
     deleted: Keys,
-    /// The live ones by the order in which they were created.
+    /// Live keys by directory and create revision.
     directories: Directories,
     size: Size,
     values: Values,
 }
 
-/// What the rows of all changes take that can be read, or that compaction has yet to remove.
+/// Total size of the rows of all changes, including those that compaction has yet to remove.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
-    /// How many there are.
+    /// Number of rows.
     pub rows: u64,
     /// Bytes of their keys and values.
     pub bytes: u64,
@@ -77,7 +77,7 @@ impl Size {
     }
 }
 
-/// What is in either of two ordered sequences, in order. No key is in both.
+/// Merges two sorted sequences that have no key in common.
 fn merged<T>(
     one: impl Iterator<Item = T>,
     other: impl Iterator<Item = T>,
@@ -107,7 +107,7 @@ fn insert(keys: &mut Keys, entry: KeyEntry) {
     }
 }
 
-/// Where the first key is that is not below a lower bound.
+/// Returns the slot of the first key that satisfies a lower bound.
 fn start(keys: &Keys, bound: Bound<&[u8]>) -> Slot {
     match bound {
         Bound::Unbounded => Slot::START,
@@ -166,7 +166,7 @@ impl Index {
         }
     }
 
-    /// Leaves values to the archive, if there are too many in memory.
+    /// Evicts values if the cache is over its limit.
     pub fn forget_values(&mut self) {
         let visits = self.values.visits();
         if visits == 0 {
@@ -175,7 +175,7 @@ impl Index {
         let from = start(&self.live, Bound::Included(&self.values.hand));
         let mut entries = self.live.iter_mut_from(from);
         for entry in entries.by_ref().take(visits) {
-            // Most have nothing to give up, and to fetch them from memory would take many times as long.
+            // Most entries have nothing to evict. Checking the size first avoids a cache miss for each.
             if entry.newest_bytes() <= self.values.short() {
                 continue;
             }
@@ -192,12 +192,12 @@ impl Index {
         self.values.hand = next.map_or(Bytes::new(), |next| Bytes::copy_from_slice(next.key()));
     }
 
-    /// Whether no value was left to the archive so far.
+    /// Whether no value has been evicted so far.
     pub fn has_all_values(&self) -> bool {
         self.values.are_all_here()
     }
 
-    /// How many keys are not deleted.
+    /// Number of live keys.
     pub fn len(&self) -> usize {
         self.live.len()
     }
@@ -243,18 +243,18 @@ impl Index {
         )
     }
 
-    /// The live keys of `range` by the order in which they were created, where they are kept in it.
+    /// Returns the directory index for `range`, if the index covers it.
     pub fn covering(&self, range: &KeyRange) -> Option<Covering<'_>> {
         self.directories.covering(range)
     }
 
-    /// The live keys of all directories in `range`, one directory after the other, and in each the first created first.
+    /// Returns the live keys in `range`, ordered by directory and then by create revision.
     pub fn by_directory(&self, range: &KeyRange) -> impl Iterator<Item = &KeyEntry> {
         let keys = self.directories.keys(range);
         keys.filter_map(|key| self.find(&key))
     }
 
-    /// Whether keys are where they have to be, and the directories are what they would be if they were made anew.
+    /// Checks that the keys are sorted and in the right set, and that the directory index matches a rebuilt one.
     pub fn check(&self) -> bool {
         let is_in_order = |keys: &Keys| keys.iter().is_sorted_by(|a, b| a.key() < b.key());
         is_in_order(&self.live)
@@ -279,8 +279,8 @@ impl Index {
         ends.all(|entry| range.contains(entry.key()))
     }
 
-    /// Writes a pair. `ignore_value` and `ignore_lease` keep what a live key has; a missing key
-    /// counts as empty there, refusing that is up to the caller.
+    /// Writes a pair. `ignore_value` and `ignore_lease` keep the live key's value and lease. A missing key is treated as
+    /// empty; the caller must reject that case.
     pub fn put(&mut self, rev: Rev, request: &PutRequest, archive: &dyn Archive) -> Written {
         let place = self.live.search(&request.key);
         let live = place.ok().and_then(|place| self.live.get(place).live());
@@ -349,7 +349,7 @@ impl Index {
         }
     }
 
-    /// Deletes every live key of `range`, in key order, each at the next `sub` from that of `first` on.
+    /// Deletes every live key of `range` in key order, with consecutive sub-revisions starting at `first`.
     pub fn delete(&mut self, first: Rev, range: &KeyRange, mut deleted: impl FnMut(Written)) {
         let mut rev = first;
         if range.is_single() {
@@ -370,7 +370,7 @@ impl Index {
         }
     }
 
-    /// Deletes a key that is no longer among the live ones.
+    /// Adds the tombstone to an entry that was already removed from the live set.
     fn delete_one(&mut self, rev: Rev, mut entry: KeyEntry) -> Written {
         let before = entry.newest();
         let (row, key) = rows::tombstone(rev, entry.key());
@@ -403,8 +403,8 @@ impl Index {
         }
     }
 
-    /// Compacts keys from `from` on until `max` were visited, or as many changes are gone. Returns these, and the key to
-    /// go on from, `None` once there is none left.
+    /// Compacts keys starting at `from`, until `max` keys are visited or `max` changes are removed. Returns the removed
+    /// changes and the key to resume at, or `None` at the end.
     pub fn compact(
         &mut self,
         revision: i64,
@@ -429,7 +429,7 @@ impl Index {
             if entry.compact(revision, max - removed.len(), &mut removed) {
                 emptied.push(Bytes::copy_from_slice(entry.key()));
             }
-            // There may be more of this one.
+            // This key may have more changes to remove.
             if removed.len() >= max {
                 next = Some(Bytes::copy_from_slice(entry.key()));
                 break;

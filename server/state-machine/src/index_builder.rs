@@ -18,19 +18,19 @@ use crate::index::{Index, Size};
 use crate::sorted::Sorted;
 use crate::values::{ValueCacheLimits, Values};
 
-/// As many as a processor fetches at a time, and some more.
+/// Number of entries to prefetch: slightly more than a CPU loads concurrently.
 const FETCHED: usize = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct IndexBuilder {
-    /// In the order in which their oldest changes were made.
+    /// Ordered by each key's oldest change.
     entries: Vec<KeyEntry>,
-    /// Of as many of them as were needed: a key that is new needs no search.
+    /// Positions in `entries`, filled lazily because a new key needs no lookup.
     places: Places,
     has_deleted: bool,
     size: Size,
     values: Values,
-    /// How many bytes all keys begin with.
+    /// Length of the prefix that all keys share.
     shared: usize,
 }
 
@@ -42,7 +42,7 @@ impl IndexBuilder {
         }
     }
 
-    /// Takes a row in. Rows come in the order they were written.
+    /// Adds a row. Rows must arrive in revision order.
     pub fn take_in(&mut self, change: &Change, key: &[u8], value: &[u8]) {
         self.size.add(change);
         self.has_deleted |= change.is_tombstone();
@@ -63,11 +63,11 @@ impl IndexBuilder {
         self.entries.push(KeyEntry::new(key, change, value));
     }
 
-    /// Where a key is that has an earlier row.
+    /// Returns the position of a key that has an earlier row.
     fn place(&mut self, key: &[u8]) -> Option<usize> {
         for place in self.places.len()..self.entries.len() {
             let mut hash = hash(self.entries[place].key());
-            // Whatever has the hash of another key is at the next one that is free.
+            // Resolve hash collisions by linear probing.
             while self.places.contains_key(&hash) {
                 hash = hash.wrapping_add(1);
             }
@@ -83,13 +83,13 @@ impl IndexBuilder {
         None
     }
 
-    /// All keys, and those that are attached to leases.
+    /// Returns the index, and the keys that are attached to leases.
     pub fn finish(self) -> (Index, Vec<(i64, Bytes)>) {
         drop(self.places);
         let (mut live, mut deleted) = (Vec::new(), Vec::new());
         let mut directories = Listing::default();
         let mut attached = Vec::new();
-        // Most of the time goes to fetching keys from memory, so each is looked at once, and some are fetched side by side.
+        // Cache misses dominate, so read each key only once and prefetch in batches.
         for (place, entry) in self.entries.iter().enumerate() {
             if place % FETCHED == 0 {
                 let next = self.entries[place..].iter().take(FETCHED);
@@ -108,7 +108,7 @@ impl IndexBuilder {
             }
         }
         for places in [&mut live, &mut deleted] {
-            // Where keys came in their order, there is little left to do for a stable sort.
+            // A stable sort is fast when the keys arrived mostly in order.
             places.sort_by(|(lead, place), (other_lead, other)| {
                 let key = |place: usize| self.entries[place].key();
                 lead.cmp(other_lead)
@@ -126,14 +126,14 @@ impl IndexBuilder {
     }
 }
 
-/// Where in the entries a key is, by its hash: keys would take twice the memory.
+/// Entry positions by key hash. Storing the keys would double the memory use.
 #[allow(
     clippy::disallowed_types,
     reason = "nobody goes through it in its order"
 )]
 type Places = HashMap<u64, usize, BuildHasherDefault<IdentityHasher>>;
 
-/// Hashes what is a hash already.
+/// A pass-through hasher for values that are already hashes.
 #[derive(Debug, Default)]
 struct IdentityHasher(u64);
 
@@ -157,7 +157,7 @@ fn hash(key: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// What distinguishes most keys: the bytes behind what all begin with.
+/// Returns the first 16 bytes after the shared prefix, which suffice to order most keys.
 fn lead(rest: &[u8]) -> u128 {
     let mut lead = [0; 16];
     let len = rest.len().min(lead.len());

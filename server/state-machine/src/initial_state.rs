@@ -15,22 +15,22 @@ use crate::{RowChange, rows};
 pub struct InitialState {
     /// The lowest revision that can be read; 0 without any compaction.
     pub compact_revision: i64,
-    /// Times to live in seconds, by the ids of leases.
+    /// TTLs in seconds, by lease ID.
     pub leases: BTreeMap<i64, i64>,
-    /// Whether users have to say who they are.
+    /// Authentication settings.
     pub auth: StoredAuth,
     /// All users.
     pub users: Vec<User>,
     /// All roles.
     pub roles: Vec<Role>,
-    /// The locks of guards, by their prefixes.
+    /// Write guards: lock names by prefix.
     pub guards: BTreeMap<Bytes, Bytes>,
     /// The members of the new cluster.
     pub members: Membership,
 }
 
 impl InitialState {
-    /// The rows that say so, in the order of their keys.
+    /// Encodes the state as rows, in key order.
     pub fn rows(self) -> Vec<RowChange> {
         self.rows_with(&BTreeMap::new(), 0, Vec::new())
     }
@@ -71,7 +71,7 @@ impl InitialState {
             mut key_permission,
         } in self.roles
         {
-            // Found by both; etcd sorts by the key alone.
+            // Lookups use both key and range end, but etcd sorts by key only.
             key_permission.sort_by(|a, b| (&a.key, &a.range_end).cmp(&(&b.key, &b.range_end)));
             all.push(rows::role(&name_of(&name), &key_permission));
         }

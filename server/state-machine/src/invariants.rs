@@ -13,7 +13,7 @@ impl State {
     /// Checks the parts of the state against each other, visiting all of it.
     ///
     /// # Errors
-    /// A sentence on the first thing that does not hold: a bug, or damaged rows.
+    /// Describes the first violated invariant, which indicates a bug or damaged rows.
     pub fn check_invariants(&self) -> Result<(), String> {
         if self.compact_revision > self.revision {
             return Err(format!(

@@ -4,7 +4,7 @@ use std::ops::Bound;
 
 use bytes::Bytes;
 
-/// A set of keys as the wire spells it: one key, all keys from one on, or a half-open interval.
+/// A set of keys as the API expresses it: a single key, all keys from a start key, or a half-open interval.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
     start: Bytes,
@@ -17,7 +17,7 @@ enum UpperBound {
     Single,
     /// Everything from `start` on.
     Unbounded,
-    /// Up to, without it.
+    /// An exclusive upper bound.
     Before(Bytes),
 }
 
@@ -49,7 +49,7 @@ impl KeyRange {
         }
     }
 
-    /// The `key` and `range_end` that spell it.
+    /// Returns the range as `key` and `range_end`.
     pub fn bounds_on_wire(&self) -> (Bytes, Bytes) {
         let end = match &self.end {
             UpperBound::Single => Bytes::new(),
@@ -64,7 +64,7 @@ impl KeyRange {
         &self.start
     }
 
-    /// The key before which it ends, if it is an interval.
+    /// Returns the exclusive end, if the range is an interval.
     pub(crate) fn end(&self) -> Option<&[u8]> {
         match &self.end {
             UpperBound::Before(end) => Some(end),
@@ -81,7 +81,7 @@ impl KeyRange {
         }
     }
 
-    /// Whether it means one key by name.
+    /// Whether the range is a single key.
     pub fn is_single(&self) -> bool {
         self.end == UpperBound::Single
     }
@@ -106,7 +106,7 @@ impl KeyRange {
         }
     }
 
-    /// The bounds of what is left after `after`, in a form ordered maps accept without panicking.
+    /// Returns the bounds of the part above `after`, in a form that ordered maps accept without panicking.
     pub(crate) fn bounds_after<'a>(
         &'a self,
         after: Option<&'a Bytes>,
@@ -118,7 +118,7 @@ impl KeyRange {
         let high = match &self.end {
             UpperBound::Single => Bound::Included(&self.start[..]),
             UpperBound::Unbounded => Bound::Unbounded,
-            // An inverted interval would be a panic in the map; the empty one at `start` is not.
+            // An inverted interval would panic in the map, so use the empty interval at `start`.
             UpperBound::Before(end) if *end <= self.start => Bound::Excluded(&self.start[..]),
             UpperBound::Before(end) => Bound::Excluded(&end[..]),
         };

@@ -8,19 +8,19 @@ use bytes::Bytes;
 
 use crate::{ApplyError, KeyRange};
 
-/// What is done to a key.
+/// The kind of access to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Learning of it, or of what it was.
+    /// Reading the key or its history.
     Read,
     /// Changing or deleting it.
     Write,
 }
 
-/// What a caller may do.
+/// A caller's permissions.
 #[derive(Clone, Copy, Debug)]
 pub struct Rights<'a> {
-    /// Its roles among all; `None` if it may do everything.
+    /// The caller's role names and the role table, or `None` if the caller is unrestricted.
     limits: Option<(&'a [String], &'a BTreeMap<String, Role>)>,
     has_recipe_rules: bool,
 }
@@ -52,23 +52,23 @@ impl<'a> Rights<'a> {
         self.has_recipe_rules
     }
 
-    /// Whether nothing is forbidden.
+    /// Whether the caller is unrestricted.
     pub fn is_everything(&self) -> bool {
         self.limits.is_none()
     }
 
-    /// What only those may do who may do everything.
+    /// Requires unrestricted (root) access.
     ///
     /// # Errors
-    /// The caller may not.
+    /// Permission is denied.
     pub fn everything(&self) -> Result<(), ApplyError> {
         allow(self.is_everything())
     }
 
-    /// Access to each key of a range, whether it exists or not.
+    /// Requires `access` to every key in `range`, including keys that do not exist.
     ///
     /// # Errors
-    /// The caller may not.
+    /// Permission is denied.
     pub fn check(&self, access: Access, range: &KeyRange) -> Result<(), ApplyError> {
         let Some((names, roles)) = self.limits else {
             return Ok(());
@@ -90,7 +90,7 @@ fn allow(is_allowed: bool) -> Result<(), ApplyError> {
     }
 }
 
-/// A role: what it was granted, and the keys that follow from it.
+/// A role's permissions, and the readable and writable spans derived from them.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Role {
     permissions: Vec<Permission>,
@@ -99,7 +99,7 @@ pub(crate) struct Role {
 }
 
 impl Role {
-    /// Of permissions in the order of their ranges.
+    /// `permissions` must be sorted by range.
     pub fn new(permissions: Vec<Permission>) -> Self {
         let of = |access| {
             let granted = permissions.iter().filter(|p| grants(p, access));
@@ -117,7 +117,7 @@ impl Role {
     }
 }
 
-/// A type that is not known grants nothing.
+/// An unknown permission type grants nothing.
 fn grants(permission: &Permission, access: Access) -> bool {
     match Type::try_from(permission.perm_type) {
         Ok(Type::Readwrite) => true,
@@ -127,7 +127,7 @@ fn grants(permission: &Permission, access: Access) -> bool {
     }
 }
 
-/// What the role has that may do everything, as it is shown.
+/// The permission that is displayed for the root role.
 pub(super) fn everything() -> Permission {
     Permission {
         perm_type: Type::Readwrite.into(),
@@ -136,26 +136,26 @@ pub(super) fn everything() -> Permission {
     }
 }
 
-/// Whether a permission is for any key at all.
+/// Whether a permission covers at least one key.
 pub(crate) fn is_range(permission: &Permission) -> bool {
     let range = KeyRange::new(permission.key.clone(), permission.range_end.clone());
     !permission.key.is_empty() && !range.is_empty()
 }
 
-/// All keys from the first to before the second, or without an upper end.
+/// A half-open key range. `None` means no upper bound.
 type Span = (Bytes, Option<Bytes>);
 
 fn span(permission: &Permission) -> Span {
     let key = permission.key.clone();
     match &permission.range_end[..] {
-        // Nothing lies between a key and the one with a zero byte more.
+        // Appending a zero byte gives the key's immediate successor.
         [] => (key.clone(), Some([&key[..], &[0]].concat().into())),
         [0] => (key, None),
         _ => (key, Some(permission.range_end.clone())),
     }
 }
 
-/// Spans in order that neither overlap nor touch.
+/// Sorted spans that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Spans(Vec<Span>);
 
@@ -178,7 +178,7 @@ impl Spans {
         Self(merged)
     }
 
-    /// The span that has `key`.
+    /// Returns the span that contains `key`.
     fn around(&self, key: &[u8]) -> Option<&Span> {
         let after = self.0.partition_point(|(start, _)| start[..] <= *key);
         let span = self.0[..after].last()?;
@@ -187,7 +187,7 @@ impl Spans {
     }
 }
 
-/// Whether several together have each key of a range. An empty range counts as its lower end.
+/// Whether the union of the spans covers `range`. An empty range is treated as its start key.
 fn cover<'a>(all: impl Iterator<Item = &'a Spans> + Clone, range: &KeyRange) -> bool {
     let end = range.end();
     let mut at = &range.start()[..];
@@ -212,7 +212,7 @@ mod tests {
 
     use super::*;
 
-    /// Keys are strings of `a`, `b` and `c`, at most three long, so that each range has few.
+    /// All strings of up to three letters from `a`, `b` and `c`, so that ranges are small.
     fn keys() -> Vec<Bytes> {
         let mut keys = vec![Bytes::new()];
         for at in 0..13 {
@@ -234,8 +234,8 @@ mod tests {
         }
     }
 
-    /// A range is allowed only if each of its keys is. The other way round it need not be so, for keys longer than those
-    /// tried lie between them: those are tried by their neighbours, the longest key with a zero byte more.
+    /// A range is allowed only if each of its keys is. Longer keys lie between the tested ones, so for the converse the test
+    /// also checks each key's successor (the key plus a zero byte).
     #[test]
     fn what_is_allowed_is_what_each_key_is_allowed() {
         let keys = keys();

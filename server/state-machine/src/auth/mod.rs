@@ -17,7 +17,7 @@ use crate::planted::{Mutant, planted};
 use crate::revision::Changes;
 use crate::{ApplyError, Effect, Response, rows};
 
-/// The user and the role that may do everything.
+/// Name of the superuser and of its role.
 pub const ROOT: &str = "root";
 /// First feature level whose commands are authorized with the [rules for recipe keys](Rights::has_recipe_rules).
 pub const RECIPE_RULES_LEVEL: u32 = 10;
@@ -43,12 +43,12 @@ impl Default for Auth {
 }
 
 impl Auth {
-    /// Whether clients have to say who they are.
+    /// Whether authentication is enabled.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
-    /// Grows with each change of users and roles.
+    /// Returns the auth revision, which increases with each change to users or roles.
     pub fn revision(&self) -> u64 {
         self.revision
     }
@@ -63,7 +63,7 @@ impl Auth {
         self.roles.keys()
     }
 
-    /// What a role may do, by key; `None` if there is no such role.
+    /// Returns a role's permissions sorted by key, or `None` if the role does not exist.
     pub fn permissions(&self, role: &str) -> Option<Vec<Permission>> {
         let stored = self.roles.get(role)?;
         Some(if role == ROOT {
@@ -79,11 +79,11 @@ impl Auth {
         user.is_some_and(|user| user.roles.iter().any(|name| name == role))
     }
 
-    /// What somebody may do. A member itself, which is nobody, may do everything, and so may everyone while users don't have
-    /// to say who they are.
+    /// Returns a caller's permissions. Internal requests (`None`) are unrestricted, as are all requests while authentication
+    /// is disabled.
     ///
     /// # Errors
-    /// The caller had to say who it is, and did not, or is no user any more.
+    /// Authentication is enabled, and the caller is anonymous or its user no longer exists.
     pub fn rights(&self, caller: Option<&Caller>) -> Result<Rights<'_>, ApplyError> {
         let caller = match caller {
             Some(caller) if self.is_enabled => &caller.user,
@@ -321,7 +321,7 @@ impl Auth {
         Ok(Response::RoleRevokePermission(response))
     }
 
-    /// Has the members know a user by a token, unless the password may have changed since it was looked at.
+    /// Registers a user's token on all members, unless the password may have changed since it was verified.
     pub(crate) fn assign_token(
         &self,
         request: &AssignToken,
@@ -361,7 +361,7 @@ impl Auth {
     }
 }
 
-/// Whether a user can only be known by a certificate.
+/// Whether the user can authenticate only with a certificate.
 pub fn has_no_password(user: &User) -> bool {
     matches!(user.options, Some(UserAddOptions { no_password: true }))
 }

@@ -1,4 +1,4 @@
-//! What each request needs the right to.
+//! //PLACE
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::request_op::Request;
@@ -19,7 +19,7 @@ use crate::{ApplyError, KeyRange, State};
 type LeaseCheck<'a> = &'a mut dyn FnMut(i64) -> Result<(), ApplyError>;
 
 impl State {
-    /// Whether whoever asked for a command may have it applied.
+    /// Checks that the command's caller is authorized to run it.
     pub(crate) fn admit(&mut self, command: &Command) -> Result<(), ApplyError> {
         let Self {
             auth,
@@ -51,10 +51,10 @@ impl State {
         }
     }
 
-    /// Whether a caller may read a range.
+    /// Checks that the caller may read a range.
     ///
     /// # Errors
-    /// It may not.
+    /// Authorization failed.
     pub fn may_read(
         &self,
         caller: Option<&Caller>,
@@ -64,10 +64,10 @@ impl State {
         may_read(&self.auth.rights(caller)?, leases, range)
     }
 
-    /// Whether a caller may have a transaction answered that [is no write](Self::is_write_txn).
+    /// Checks that the caller may run a [read-only](Self::is_write_txn) transaction.
     ///
     /// # Errors
-    /// It may not.
+    /// Authorization failed.
     pub fn may_read_txn(
         &self,
         caller: Option<&Caller>,
@@ -83,10 +83,10 @@ impl State {
         })
     }
 
-    /// Whether a caller may write a key.
+    /// Checks that the caller may write a key.
     ///
     /// # Errors
-    /// It may not.
+    /// Authorization failed.
     pub fn may_write(&self, caller: Option<&Caller>, key: &Bytes) -> Result<(), ApplyError> {
         self.auth.rights(caller)?.check(Access::Write, &one(key))
     }
@@ -94,7 +94,7 @@ impl State {
     /// Checks access to each key of a lease, except [markers](wait_queue::keys::is_marker). A lease that does not exist has no keys.
     ///
     /// # Errors
-    /// The caller may not.
+    /// Authorization failed.
     pub fn may_touch_lease(
         &self,
         caller: Option<&Caller>,
@@ -130,7 +130,7 @@ impl Auth {
     }
 }
 
-/// A put, whose lease takes all its keys with it one day.
+/// Checks a put. Attaching a key to a lease also requires permission on the lease's other keys, which expire with it.
 fn may_put(
     rights: &Rights<'_>,
     leases: LeaseCheck<'_>,
@@ -148,8 +148,8 @@ fn may_put(
     leases(put.lease)
 }
 
-/// A transaction with all that is nested in it, whichever branches are taken: which they are would tell of the keys that
-/// are compared.
+/// Checks both branches of a transaction and all nested ones. Checking only the branch taken would leak information about
+/// the compared keys.
 fn may_run(
     rights: &Rights<'_>,
     leases: LeaseCheck<'_>,
