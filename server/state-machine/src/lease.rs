@@ -12,14 +12,14 @@ use crate::{RowChange, rows};
 pub struct Lease {
     /// Time to live in seconds, as granted.
     pub ttl: i64,
-    /// The same in milliseconds, where seconds cannot tell; else 0.
+    /// The TTL in milliseconds if whole seconds cannot express it, otherwise 0.
     ttl_ms: u32,
-    /// The keys that go when it goes, in order: all members delete them in the same one.
+    /// The attached keys. They are sorted, so that all members delete them in the same order.
     pub keys: BTreeSet<Bytes>,
 }
 
 impl Lease {
-    /// How long it lives without being renewed.
+    /// Returns the granted TTL.
     pub fn time_to_live(&self) -> Duration {
         match self.ttl_ms {
             0 => Duration::from_secs(self.ttl.max(0).cast_unsigned()),
@@ -37,10 +37,9 @@ pub(crate) struct LeaseTable {
     leases: BTreeMap<i64, Lease>,
     /// Bytes of their rows.
     bytes: u64,
-    /// Who asked for the entry that is applied, if its rights are limited.
+    /// The caller of the entry being applied, if its permissions are restricted.
     pub writer: Option<Writer>,
-    /// Who may write all keys of a lease, as far as that was looked into: or each put would look through all keys of its
-    /// lease again.
+    /// Caches, per lease, a caller that may write all of its keys. Otherwise every put would recheck all the lease's keys.
     known: BTreeMap<i64, Writer>,
 }
 
@@ -67,7 +66,7 @@ impl LeaseTable {
         self.bytes
     }
 
-    /// Adds a lease of which `row` is the row. False if there is one of that id already.
+    /// Adds a lease that is stored as `row`. Returns false if the ID is in use.
     pub fn grant(&mut self, id: i64, ttl: i64, ttl_ms: u32, row: &RowChange) -> bool {
         if self.contains(id) {
             return false;
@@ -91,12 +90,12 @@ impl LeaseTable {
         Some(lease)
     }
 
-    /// Whether the writer is known to have the right to all keys of a lease.
+    /// Whether the current writer is cached as permitted to write all keys of the lease.
     pub fn is_known_to_writer(&self, id: i64) -> bool {
         self.writer.is_some() && self.known.get(&id) == self.writer.as_ref()
     }
 
-    /// Takes note that the writer has the right to all keys of a lease.
+    /// Caches that the current writer may write all keys of the lease.
     pub fn make_known_to_writer(&mut self, id: i64) {
         if let Some(writer) = self.writer.clone().filter(|_| self.contains(id)) {
             self.known.insert(id, writer);

@@ -1,10 +1,7 @@
 #![doc = include_str!("../README.md")]
 //!
 //! # Entries
-//! [`State::apply`] takes one committed entry and tells what changed: the response for whoever
-//! proposed it, the events for watchers, effects for the lessor, rows for the state store. The same
-//! entries give the same bytes on every member, so nothing here reads a clock, a file or chance,
-//! and nothing depends on the order of a hash map.
+//! # Entries
 
 mod alarm;
 mod applied;

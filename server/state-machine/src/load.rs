@@ -12,10 +12,10 @@ use crate::planted::{Mutant, planted};
 use crate::rows::name_of;
 use crate::{Rev, RowChange, State, Table, ValueCacheLimits, rows, v2};
 
-/// The rows are not those of a state.
+/// The rows do not form a valid state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LoadError {
-    /// A key that no row of the table can have, or content that does not belong to it.
+    /// A row has an invalid key or value.
     #[error("row {key:?} of table {table:?} cannot be read: {reason}")]
     Malformed {
         /// The table.
@@ -25,7 +25,7 @@ pub enum LoadError {
         /// What is wrong with it.
         reason: &'static str,
     },
-    /// Rows have to come as they stand in the tables.
+    /// Rows must arrive in table order.
     #[error("row {key:?} of table {table:?} comes after a higher one")]
     OutOfOrder {
         /// The table.
@@ -33,7 +33,7 @@ pub enum LoadError {
         /// Key of the row.
         key: Bytes,
     },
-    /// A key is attached to a lease that is not there.
+    /// A key is attached to a lease that does not exist.
     #[error("key {key:?} is attached to lease {lease:x}, which does not exist")]
     LeaseMissing {
         /// The key.
@@ -53,7 +53,7 @@ pub struct Loading {
 }
 
 impl Loading {
-    /// Of a state that keeps no more values in memory. The default keeps all.
+    /// Creates a loader with the given value cache limits. The default caches all values.
     pub fn keeping(values: ValueCacheLimits) -> Self {
         Self {
             keys: IndexBuilder::keeping(values),
@@ -61,7 +61,7 @@ impl Loading {
         }
     }
 
-    /// Takes in a row. Those of the layer above (`server/`) are passed over.
+    /// Adds a row. Rows that belong to the server layer (`server/`) are skipped.
     ///
     /// # Errors
     /// See [`LoadError`]: the store holds something this version did not write.
@@ -71,13 +71,13 @@ impl Loading {
             Table::Rev => self.add_change(key, value),
             Table::Meta => {
                 self.has_meta = true;
-                // Its own copy: some of it stays, and rows are read many at a time.
+                // Copy the value: parts of it are retained, and would pin the buffer of a whole batch of rows.
                 self.state.load_meta(key, Bytes::copy_from_slice(&value))
             }
         }
     }
 
-    /// Takes in all rows at once, and [finishes](Self::finish).
+    /// Adds all rows and [finishes](Self::finish).
     ///
     /// # Errors
     /// See [`LoadError`].
@@ -91,10 +91,10 @@ impl Loading {
         self.finish()
     }
 
-    /// The state of all rows.
+    /// Returns the loaded state.
     ///
     /// # Errors
-    /// See [`LoadError`]: they contradict each other.
+    /// See [`LoadError`]: the rows are inconsistent.
     pub fn finish(self) -> Result<State, LoadError> {
         let Self {
             mut state, keys, ..

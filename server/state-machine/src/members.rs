@@ -25,7 +25,7 @@ impl Members {
         self.versions.get(&id).map(String::as_str)
     }
 
-    /// Takes over a membership; returns the rows of the members that are new, changed or gone.
+    /// Applies a Raft membership. Returns the rows of added, changed and removed members.
     pub fn set(&mut self, membership: &Membership) -> Vec<RowChange> {
         let mut changed = Vec::new();
         for id in self
@@ -58,7 +58,7 @@ impl Members {
         changed
     }
 
-    /// Takes over what a member says of itself. Nothing changes for one that is no member (any more).
+    /// Stores the attributes that a member publishes. Ignores IDs that are not current members.
     pub fn publish(&mut self, publish: &Publish) -> Option<RowChange> {
         let member = self.members.get_mut(&publish.member_id)?;
         let same_version = self.versions.get(&publish.member_id) == Some(&publish.version);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 macro_rules! mutants {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
-        /// A planted bug. What is broken, and what a client sees of it.
+        /// A deliberate bug. Each variant describes the defect and the symptom that a client sees.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         #[repr(u8)]
         pub enum Mutant {
@@ -18,17 +18,17 @@ macro_rules! mutants {
 
         #[cfg(feature = "planted")]
         impl Mutant {
-            /// All of them.
+            /// All mutants.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
 
-            /// How it is called.
+            /// Returns the mutant's name.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $name,)+
                 }
             }
 
-            /// What is broken, and what a client sees of it.
+            /// Returns a description of the defect and its symptom.
             pub fn about(self) -> &'static str {
                 match self {
                     $(Self::$variant => concat!($($doc),+).trim_ascii(),)+
@@ -158,10 +158,10 @@ mod chosen {
 
     use super::Mutant;
 
-    /// One more than the number of the bug in effect; 0 for none.
+    /// The active mutant's discriminant plus one, or 0 for none.
     static CHOSEN: AtomicU8 = AtomicU8::new(0);
 
-    /// Whether the bug is in effect.
+    /// Whether the mutant is active.
     pub fn planted(mutant: Mutant) -> bool {
         CHOSEN.load(Ordering::Relaxed) == mutant as u8 + 1
     }
@@ -173,7 +173,7 @@ mod chosen {
         taken.is_ok()
     }
 
-    /// Puts a bug into effect, in the whole process, in place of the one before.
+    /// Activates a mutant for the whole process, replacing the previous one.
     pub fn plant(mutant: Option<Mutant>) {
         let number = mutant.map_or(0, |mutant| mutant as u8 + 1);
         CHOSEN.store(number, Ordering::Relaxed);
@@ -183,7 +183,7 @@ mod chosen {
 #[cfg(feature = "planted")]
 pub use chosen::{plant, planted, planted_once};
 
-/// Whether the bug is in effect: never, in this build.
+/// Returns `false`: this build has no mutants.
 #[cfg(not(feature = "planted"))]
 #[inline(always)]
 pub const fn planted(_: Mutant) -> bool {
@@ -197,7 +197,7 @@ pub const fn planted_once(_: Mutant) -> bool {
     false
 }
 
-/// Deletes the keys of a lease before they are deleted in their order.
+/// If the mutant is active, deletes a lease's keys in hash order before the ordered deletion runs.
 #[allow(clippy::disallowed_types, reason = "that is the bug")]
 pub(crate) fn revoke_unordered(keys: &BTreeSet<Bytes>, delete: impl FnMut(Bytes)) {
     if planted(Mutant::UnorderedRevoke) {

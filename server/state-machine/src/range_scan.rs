@@ -14,17 +14,18 @@ use crate::index::Index;
 use crate::key_range::KeyRange;
 use crate::{Archive, State};
 
-/// Keys that are looked up in one go at most, where the index knows which they are.
+/// Maximum number of keys to look up at once through the directory index.
 const LOOKED_UP_MAX: usize = 4096;
 
-/// A range request under way. It reads at the revision it began with, whatever is applied between
-/// its steps, as long as compaction removes nothing visible at [`revision`](Self::revision).
+/// An incremental range read. It reads at a fixed revision regardless of entries applied between steps, provided that
+/// compaction removes nothing visible at [`revision`](Self::revision).
 #[derive(Debug)]
 pub struct RangeScan {
     request: RangeRequest,
     range: KeyRange,
     revision: i64,
-    /// The revision of the state when it began, if it reads the newest. While that lasts, deleted keys need no visit.
+    /// The store revision at the start, if the scan reads the newest revision. Until it changes, deleted keys can be
+    /// skipped.
     newest: Option<i64>,
     /// The last key seen by an earlier step.
     after: Option<Bytes>,
@@ -36,11 +37,11 @@ pub struct RangeScan {
     order: Order,
     picks: Vec<Pick>,
     copies: Arena,
-    /// The last pick worth keeping, once there are enough of them.
+    /// The cutoff for new picks, once there are enough.
     worst: Option<Pick>,
-    /// Whether there is more than the limit allows; known once the picks are those of the answer, in its order.
+    /// Whether the result exceeds the limit. Known once the picks are final and sorted.
     more: Option<bool>,
-    /// Picks whose values the archive has, once all keys are visited.
+    /// Indexes of the picks whose values must be read from the archive. Set once all keys are visited.
     missing: Option<vec::IntoIter<usize>>,
 }
 
@@ -48,18 +49,18 @@ pub struct RangeScan {
 struct Pick {
     key: Bytes,
     change: Change,
-    /// `None`: the archive has it.
+    /// `None` if the value is not cached.
     value: Option<Bytes>,
 }
 
-/// How much has to be remembered to answer.
+/// Which of the visited keys must be retained for the response.
 #[derive(Clone, Copy, Debug)]
 enum Keep {
     /// Only counting.
     Nothing,
     /// The first in key order; one more than the limit, which tells whether there is more.
     First(usize),
-    /// The first in the order asked for.
+    /// The first keys in the requested sort order.
     Best(usize),
     All,
 }
@@ -83,7 +84,7 @@ impl Order {
         self.target == SortTarget::Key && !self.descending
     }
 
-    /// Ties are in key order, so that every member answers the same.
+    /// Ties are broken by key, so that every member returns the same order.
     fn compare(self, a: (&[u8], &Change), b: (&[u8], &Change)) -> Ordering {
         let by_target = match self.target {
             SortTarget::Key | SortTarget::Value => a.0.cmp(b.0),
@@ -104,7 +105,7 @@ impl Order {
 }
 
 impl RangeScan {
-    /// Begins to read at `revision`; `is_newest` tells that nothing is above it.
+    /// Starts a scan at `revision`. `is_newest` means that no later revision exists.
     pub(crate) fn new(
         state: &State,
         request: &RangeRequest,
@@ -143,8 +144,7 @@ impl RangeScan {
         scan
     }
 
-    /// Takes what the index knows of all live keys of the range: how many there are, and which were
-    /// created first or last. Often nothing is left to visit then.
+    /// Gets the key count and the oldest or newest keys from the index, which often makes scanning unnecessary.
     fn look_up(&mut self, index: &Index) {
         if index.is_within(&self.range) {
             self.total = Some(index.len());
@@ -186,7 +186,7 @@ impl RangeScan {
 
     fn pick(&mut self, entry: &KeyEntry, (change, value): Visible<'_>) {
         let mut copy = |bytes: &[u8]| match self.keep {
-            // Most of these go again, and would keep the memory of others.
+            // Most of these picks are discarded, and would pin arena chunks.
             Keep::Best(_) => Bytes::copy_from_slice(bytes),
             _ => self.copies.of(bytes),
         };
@@ -199,7 +199,7 @@ impl RangeScan {
         self.picks.push(Pick { key, change, value });
     }
 
-    /// The revision it reads at: what compaction must leave in place until it is finished.
+    /// Returns the revision that the scan reads. Compaction must preserve it until the scan finishes.
     pub fn revision(&self) -> i64 {
         self.revision
     }
@@ -259,7 +259,7 @@ impl RangeScan {
         self.done = has_enough && self.total.is_some();
     }
 
-    /// Drops what cannot be in the answer, now and then, so that the work stays linear.
+    /// Periodically drops picks that cannot be in the response, so that the total work stays linear.
     fn prune(&mut self) {
         let Keep::Best(most) = self.keep else { return };
         if self.picks.len() < most.saturating_mul(2) {
@@ -287,7 +287,7 @@ impl RangeScan {
         self.missing.as_ref().is_none_or(|left| left.len() == 0)
     }
 
-    /// In the order in which the archive has them.
+    /// Returns the picks that lack a value, in archive order.
     fn find_missing(&mut self) -> Vec<usize> {
         if self.order.target != SortTarget::Value {
             self.arrange();
@@ -302,7 +302,7 @@ impl RangeScan {
         missing
     }
 
-    /// [Fetches](Self::fetch) what is left, and answers. The header is left to the caller.
+    /// [Fetches](Self::fetch) the remaining values and returns the response. The caller sets the header.
     pub fn finish(mut self, archive: &dyn Archive) -> RangeResponse {
         self.fetch(archive, usize::MAX);
         let more = self.arrange();
@@ -319,7 +319,7 @@ impl RangeScan {
         }
     }
 
-    /// Leaves the picks of the answer, in its order. True if there are more than the limit allows.
+    /// Sorts the picks and applies the limit. Returns true if the limit cut any off.
     fn arrange(&mut self) -> bool {
         if let Some(more) = self.more {
             return more;
@@ -362,7 +362,8 @@ impl Keep {
             return Keep::All;
         };
         let one_more = limit.saturating_add(1);
-        // Another target without an order sorts what the limit left in key order: a quirk clients see.
+        // A quirk that clients can observe: with a sort target but no sort order, the limit applies in key order before
+        // sorting.
         if order.is_natural() || (request.sort_order == SortOrder::None as i32 && !filters(request))
         {
             Keep::First(one_more)

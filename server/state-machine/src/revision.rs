@@ -19,8 +19,8 @@ pub(crate) struct Changes {
     pub rows: Vec<RowChange>,
 }
 
-/// The next revision. Everything written through it becomes part of it; if nothing is, the revision
-/// of the store stays. Whoever begins one has checked that it can be completed.
+/// A revision under construction. If nothing is written through it, the store revision does not change. The caller must have
+/// checked that all its operations will succeed.
 pub(crate) struct NextRevision<'a> {
     state: &'a mut State,
     changes: &'a mut Changes,
@@ -46,7 +46,7 @@ impl<'a> NextRevision<'a> {
         self.state
     }
 
-    /// What a read in the midst of it sees.
+    /// Returns the revision that a read between its operations sees.
     pub fn visible(&self) -> i64 {
         if self.events.is_empty() {
             self.main - 1
@@ -67,7 +67,7 @@ impl<'a> NextRevision<'a> {
         if lease_before != event.kv.lease {
             leases.detach(lease_before, &request.key);
             if event.kv.lease != 0 {
-                // Its own copy: the key outlives this row and the frame of the request.
+                // Copy the key, which outlives this row and the request's frame.
                 let key = Bytes::copy_from_slice(&request.key);
                 leases.attach(event.kv.lease, key);
             }
@@ -140,7 +140,7 @@ impl<'a> NextRevision<'a> {
     }
 
     fn push(&mut self, row: RowChange, event: Event, repeated: bool) {
-        // Most revisions have one, and stay in memory for long: room for four would be wasted.
+        // Most revisions have one event and stay in memory for long, so avoid `Vec`'s minimum capacity of four.
         self.events
             .reserve_exact(usize::from(self.events.is_empty()));
         self.events.push(event);
@@ -148,8 +148,8 @@ impl<'a> NextRevision<'a> {
         self.repeats |= repeated;
     }
 
-    /// The pair before an event is that of the revision before, also where this revision changed
-    /// the key twice. A creation has none, though the revision before had what this one deleted first.
+    /// Sets each event's previous pair to that of the preceding revision, even if this revision changed the key twice. A
+    /// creation has no previous pair, even if this revision deleted the key first.
     fn settle_previous(&mut self) {
         let mut before = BTreeMap::new();
         for event in &mut self.events {

@@ -46,7 +46,7 @@ pub(crate) const HISTORY: &[u8] = b"history";
 pub(crate) const HOLD: &[u8] = b"hold/";
 pub(crate) const LEASE: &[u8] = b"lease/";
 pub(crate) const MEMBER: &[u8] = b"member/";
-/// Rows of the layer above: not ours to judge.
+/// Prefix of the server layer's rows, which the state machine ignores.
 pub(crate) const SERVER: &[u8] = b"server/";
 
 impl Rev {
@@ -89,7 +89,7 @@ pub(crate) fn put(rev: Rev, mut kv: KeyValue) -> (RowChange, KeyValue) {
         kv.key = row.slice(at..at + kv.key.len());
     }
     if !kv.value.is_empty() {
-        // Of the fields, only the lease stands behind the value.
+        // Only the lease field is encoded after the value.
         let lease = KeyValue {
             lease: kv.lease,
             ..Default::default()
@@ -124,9 +124,9 @@ pub(crate) fn tombstone(rev: Rev, key: &[u8]) -> (RowChange, Bytes) {
     (change, row.slice(row.len() - key.len()..))
 }
 
-/// The key of what stands at `rev`.
+/// Returns the row key for `rev`.
 pub(crate) fn rev_key(rev: Rev, tombstone: bool) -> Bytes {
-    // No more, or `Bytes` would need another allocation.
+    // Exact capacity, or the conversion to `Bytes` would allocate again.
     let mut key = Vec::with_capacity(REV_KEY_LEN + usize::from(tombstone));
     key.extend_from_slice(&rev.row_key());
     if tombstone {
@@ -135,7 +135,7 @@ pub(crate) fn rev_key(rev: Rev, tombstone: bool) -> Bytes {
     key.into()
 }
 
-/// The removal of what stands at `rev`.
+/// Returns the deletion of the row at `rev`.
 pub(crate) fn removed_rev(rev: Rev, tombstone: bool) -> RowChange {
     RowChange {
         table: Table::Rev,
@@ -162,7 +162,7 @@ pub(crate) fn hold(number: u64, hold: Option<&StoredHold>) -> RowChange {
     meta(HOLD, number, hold.map(|hold| hold.encode_to_vec().into()))
 }
 
-/// The number in the key of a row, behind what all of its kind begin with.
+/// Decodes the number that follows the prefix in a row key.
 pub(crate) fn number_of(key: &[u8]) -> Option<u64> {
     key.try_into().ok().map(u64::from_be_bytes)
 }
@@ -207,7 +207,7 @@ pub(crate) fn alarm(member: u64, alarm: pb::AlarmType, raised: bool) -> RowChang
     }
 }
 
-/// Of a member whose data alone are corrupt.
+/// Returns the alarm row for a diverged member.
 pub(crate) fn differing(member: u64) -> RowChange {
     RowChange {
         value: Some(Bytes::from_static(&[1])),

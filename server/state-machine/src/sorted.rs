@@ -7,24 +7,24 @@
 
 use smallvec::SmallVec;
 
-/// Items of a block at most. Moving half of them takes less time than finding out where.
+/// Maximum number of items in a block. Shifting half of them costs less than the search.
 const BLOCK: usize = 256;
 
-/// Room that a block has to have for taking some of another's items.
+/// Minimum free capacity for a block to take items from a neighbour.
 const ROOM_MIN: usize = BLOCK / 8;
 
-/// Something that has a place among others by its key, which doesn't change.
+/// An item that is ordered by an immutable key.
 pub(crate) trait Item {
-    /// Whether the key lies elsewhere in memory.
+    /// Whether the key is behind a pointer.
     const IS_FAR: bool;
 
     fn key(&self) -> &[u8];
 }
 
-/// Items in order, each key once.
+/// Sorted items with unique keys.
 #[derive(Clone, Debug)]
 pub(crate) struct Sorted<T> {
-    /// None is empty.
+    /// No block is empty.
     blocks: Vec<Vec<T>>,
     /// One for each block, or none at all.
     marks: Vec<Mark>,
@@ -47,14 +47,14 @@ impl<T: Item + PartialEq> PartialEq for Sorted<T> {
     }
 }
 
-/// What is known of the keys of a block without looking at them.
+/// A summary of a block's keys that can be searched without dereferencing them.
 #[derive(Clone, Debug, Default)]
 struct Mark {
-    /// Above all keys of the blocks before, and, but in the first block, not above any here.
+    /// Greater than all keys of earlier blocks. Except in the first block, also a lower bound for this block's keys.
     from: SmallVec<[u8; 32]>,
-    /// All keys begin with so many bytes of `from`.
+    /// Length of the prefix of `from` that all keys share.
     shared: usize,
-    /// What comes next in each key.
+    /// The bytes of each key that follow the shared prefix.
     heads: Vec<u32>,
 }
 
@@ -107,7 +107,7 @@ impl Mark {
         found.map(|at| start + at).map_err(|at| start + at)
     }
 
-    /// Notes that `items` have a new one.
+    /// Updates the mark after an item was inserted at `at`.
     fn insert(&mut self, items: &[impl Item], at: usize) {
         let key = items[at].key();
         let shared = common(&self.from[..self.shared], key);
@@ -120,7 +120,7 @@ impl Mark {
     }
 }
 
-/// Where an item is, or where one would go. It holds until the next change.
+/// The position of an item, or an insertion point. Valid until the next mutation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Slot {
     block: usize,
@@ -130,7 +130,7 @@ pub(crate) struct Slot {
 impl Slot {
     pub const START: Self = Slot { block: 0, at: 0 };
 
-    /// Behind the item that is here.
+    /// Returns the slot after this one.
     pub fn behind(self) -> Self {
         Slot {
             at: self.at + 1,
@@ -140,7 +140,7 @@ impl Slot {
 }
 
 impl<T: Item> Sorted<T> {
-    /// Takes items that come in their order.
+    /// Builds the collection from sorted items.
     pub fn of(items: impl Iterator<Item = T>) -> Self {
         let mut items = items.peekable();
         let mut sorted = Self::default();
@@ -168,7 +168,7 @@ impl<T: Item> Sorted<T> {
         self.len == 0
     }
 
-    /// Behind all items.
+    /// Returns the slot past the last item.
     pub fn end(&self) -> Slot {
         match self.blocks.last() {
             Some(last) => Slot {
@@ -179,7 +179,7 @@ impl<T: Item> Sorted<T> {
         }
     }
 
-    /// The place of the item with this key, or else the one where it would go.
+    /// Returns the slot of the item with this key, or the insertion point as the error.
     pub fn search(&self, key: &[u8]) -> Result<Slot, Slot> {
         let behind = match T::IS_FAR {
             true => self.marks.partition_point(|mark| mark.from[..] <= *key),
@@ -213,11 +213,11 @@ impl<T: Item> Sorted<T> {
         self.blocks.last()?.last()
     }
 
-    /// Puts an item where [`search`](Self::search) found that it would go.
+    /// Inserts an item at the insertion point that [`search`](Self::search) returned.
     pub fn insert(&mut self, place: Slot, item: T) {
         self.len += 1;
         let Some(block) = self.blocks.get_mut(place.block) else {
-            // Room for more would be wasted on those that never have a second one.
+            // Many collections never get a second block, so reserve only one.
             self.blocks.reserve_exact(1);
             self.push_block(vec![item]);
             return;
@@ -232,14 +232,14 @@ impl<T: Item> Sorted<T> {
         self.insert_into_full(place, item);
     }
 
-    /// Marks a block anew whose items have changed.
+    /// Rebuilds the mark of a block whose items changed.
     fn mark(&mut self, number: usize) {
         if let Some(mark) = self.marks.get_mut(number) {
             *mark = Mark::of(&self.blocks[number]);
         }
     }
 
-    /// What is too much for a block goes to one beside it, or half of it to a new one.
+    /// Inserts into a full block by moving items to a neighbour or by splitting the block.
     fn insert_into_full(&mut self, Slot { block, at }: Slot, item: T) {
         let room = |block: usize| self.blocks.get(block).map_or(0, |it| BLOCK - it.len());
         let (before, behind) = (block.checked_sub(1).map_or(0, room), room(block + 1));
@@ -262,7 +262,7 @@ impl<T: Item> Sorted<T> {
             if T::IS_FAR {
                 self.marks.insert(block + 1, Mark::default());
             }
-            // Where items come in their order, or nearly so, blocks stay full.
+            // Split near the end, so that blocks stay full when items arrive mostly in order.
             let is_last = at > BLOCK - ROOM_MIN && block + 2 == self.blocks.len();
             if is_last { at } else { BLOCK / 2 }
         };
@@ -295,7 +295,7 @@ impl<T: Item> Sorted<T> {
         item
     }
 
-    /// Puts a block that has little left together with one beside it, if they fit well into one.
+    /// Merges a sparse block with a neighbour if together they fill at most half a block.
     fn join(&mut self, number: usize) {
         let len = self.blocks[number].len();
         let fits = |other: Option<&Vec<T>>| other.is_some_and(|b| b.len() + len <= BLOCK / 2);
@@ -325,7 +325,7 @@ impl<T: Item> Sorted<T> {
         self.blocks.iter().flatten()
     }
 
-    /// The items from one place up to another.
+    /// Iterates over the items in `from..to`.
     pub fn between(&self, from: Slot, to: Slot) -> impl DoubleEndedIterator<Item = &T> {
         let to = to.max(from);
         let blocks = self.blocks.get(from.block..=to.block).unwrap_or_default();
@@ -337,7 +337,7 @@ impl<T: Item> Sorted<T> {
         })
     }
 
-    /// All items from a place on.
+    /// Iterates over the items starting at `from`.
     pub fn iter_mut_from(&mut self, from: Slot) -> impl Iterator<Item = &mut T> {
         let blocks = self.blocks.get_mut(from.block..).unwrap_or_default();
         blocks
@@ -371,12 +371,12 @@ mod tests {
         }
     }
 
-    /// In the order of the numbers.
+    /// Keys that sort like their numbers.
     fn in_order<const IS_FAR: bool>(number: u32) -> Key<IS_FAR> {
         Key(format!("some/{number:07}").into())
     }
 
-    /// In an order of their own, of many lengths, some the beginning of others.
+    /// Keys in scrambled order and of varying length, some of them prefixes of others.
     fn mixed<const IS_FAR: bool>(number: u32) -> Key<IS_FAR> {
         let digits = [b"\0", b"a", b"/", b"\xff"];
         let digits = (0..7).map(|place| digits[(number >> (2 * place)) as usize % 4]);
@@ -388,7 +388,7 @@ mod tests {
         .concat())
     }
 
-    /// Both ends of each range, as a `BTreeSet` has them.
+    /// Compares each range with a `BTreeSet`, from both ends.
     fn check<const IS_FAR: bool>(
         sorted: &Sorted<Key<IS_FAR>>,
         set: &BTreeSet<Key<IS_FAR>>,
@@ -423,7 +423,7 @@ mod tests {
         let mut sorted = Sorted::of(set.iter().cloned());
         for phase in 0..12 {
             let grows = if phase % 3 == 2 { 0.1 } else { 0.9 };
-            // In their order, against it, or in none.
+            // Ascending, descending or random order.
             let start: u32 = rng.random_range(0..9_000);
             for n in 0..1000 {
                 let item = key(match phase % 4 {

@@ -37,9 +37,9 @@ use crate::{
 #[derive(Debug, PartialEq)]
 pub struct State {
     pub(crate) index: Index,
-    /// Of the last change. Never below `compact_revision`.
+    /// Revision of the last change. Never below `compact_revision`.
     pub(crate) revision: i64,
-    /// Below it nothing can be read; -1 until the first compaction.
+    /// The lowest readable revision; -1 until the first compaction.
     pub(crate) compact_revision: i64,
     pub(crate) leases: LeaseTable,
     pub(crate) alarms: Alarms,
@@ -58,7 +58,7 @@ impl Default for State {
 }
 
 impl State {
-    /// What a cluster begins with: revision 1, nothing in it.
+    /// Creates the empty state of a new cluster, at revision 1.
     pub fn new() -> Self {
         State {
             index: Index::default(),
@@ -75,8 +75,8 @@ impl State {
         }
     }
 
-    /// [Applies](Self::apply_reading) one committed command to a state that keeps all newest values in memory. Without an
-    /// archive, nobody awaits the answer.
+    /// [Applies](Self::apply_reading) one committed command to a state that caches all newest values. Without an archive,
+    /// the response is treated as not awaited.
     pub fn apply(
         &mut self,
         term: u64,
@@ -93,8 +93,8 @@ impl State {
 
     /// Applies one committed command, found in an entry of `term`. An error changes nothing.
     ///
-    /// What is not in memory is read from `archive`, which has all that was written by the entries before. Ranges inside a
-    /// transaction change nothing, and are only read if the answer is awaited here.
+    /// Uncached values are read from `archive`, which must contain the writes of all earlier entries. Ranges inside a
+    /// transaction have no side effects, so they run only if the response is awaited on this member.
     pub fn apply_reading(
         &mut self,
         term: u64,
@@ -113,7 +113,7 @@ impl State {
         }
         let answering = ResponseContext {
             archive,
-            // Every member remembers the answer.
+            // Every member stores the response to a retryable request.
             is_awaited: is_awaited || named.is_some(),
         };
         let outcome = self.run(term, command, answering, &mut changes);
@@ -127,10 +127,10 @@ impl State {
         self.applied(outcome, changes)
     }
 
-    /// What came of the call that this caller has named, if it took effect.
+    /// Returns the stored result of the call with the caller's retry ID, if the call took effect.
     ///
     /// # Errors
-    /// Another request had that name, or the answer was too long to be remembered.
+    /// A different request used the same ID, or the response was too large to store.
     pub fn recall(&self, caller: &Caller) -> Result<Option<Remembered>, ApplyError> {
         self.answers.recall(caller)
     }
@@ -196,8 +196,8 @@ impl State {
         }
     }
 
-    /// Takes over the membership that raft agreed on: who is a member, at which peer addresses, in
-    /// which role. Published names and client addresses stay.
+    /// Applies a committed Raft membership: the members, their peer addresses and their roles. Published names and client
+    /// addresses are kept.
     pub fn set_membership(&mut self, membership: &Membership) -> Applied {
         let mut changes = Changes {
             rows: self.members.set(membership),
@@ -483,7 +483,7 @@ impl State {
         self.compact_revision
     }
 
-    /// Begins to read a range, at the revision asked for or, where that is 0 or less, at the newest.
+    /// Starts a range read at the requested revision, or at the newest if that is 0 or less.
     ///
     /// # Errors
     /// The revision was compacted or is not reached yet, or the data is known to be corrupt.
@@ -508,14 +508,13 @@ impl State {
         ))
     }
 
-    /// Whether a transaction has to go through the log. One of ranges only does not; a nested one
-    /// counts as a write, whatever is in it.
+    /// Whether a transaction must go through the Raft log, which is true unless it contains only ranges. A nested
+    /// transaction always counts as a write.
     pub fn is_write_txn(txn: &TxnRequest) -> bool {
         txn::is_write(txn)
     }
 
-    /// Begins to read a transaction that [is no write](Self::is_write_txn), and whose conditions may be on values in
-    /// `archive`.
+    /// Starts a [read-only](Self::is_write_txn) transaction. Its conditions may read values from `archive`.
     ///
     /// # Errors
     /// A range of the branch taken asks for a revision that was compacted or is not reached yet, or
@@ -529,13 +528,13 @@ impl State {
         TxnScan::new(self, txn, archive)
     }
 
-    /// Begins to search for the changes of a range from revision `from` to `to`, both included.
-    /// What lies below the compact revision may be missing: refusing that is up to the caller.
+    /// Starts a scan for the changes to a range in revisions `from..=to`. Changes below the compact revision may be missing;
+    /// the caller must reject such requests.
     pub fn begin_history(&self, range: &KeyRange, from: i64, to: i64) -> HistoryScan {
         HistoryScan::new(range.clone(), from, to, self.compact_revision)
     }
 
-    /// Begins to hash what is readable up to `revision`, 0 meaning the newest.
+    /// Starts hashing the readable history up to `revision` (0 for the newest).
     ///
     /// # Errors
     /// The revision was compacted or is not reached yet.
@@ -584,12 +583,12 @@ impl State {
         self.alarms.raised()
     }
 
-    /// Whether the data of a member are known to differ from those that the others hold.
+    /// Whether the member is known to have diverged.
     pub fn differs(&self, member: u64) -> bool {
         self.alarms.differs(member)
     }
 
-    /// The alarms that keep a member from its work: all but those that concern another one alone.
+    /// Returns the alarms that restrict a member: all except the divergence alarms of other members.
     pub fn alarms_of(&self, member: u64) -> impl Iterator<Item = &(u64, AlarmType)> {
         let concerns = move |(about, alarm): &&(u64, AlarmType)| {
             *about == member || !self.alarms.is_of_member_alone(*about, *alarm)
@@ -607,13 +606,13 @@ impl State {
         &self.v2
     }
 
-    /// Bytes of the rows of keys, those of v2 among them, leases and guards that the state store has to keep: what counts against
-    /// the quota. Shrinks as compaction removes rows.
+    /// Returns the size that counts against the quota: the rows of v3 and v2 keys, leases and write guards. It shrinks as
+    /// compaction removes rows.
     pub fn size_bytes(&self) -> u64 {
         self.index.size().bytes + self.leases.bytes() + self.v2.bytes() + self.guards.bytes()
     }
 
-    /// What the rows of all changes of keys take.
+    /// Returns the total size of the rows of all key changes.
     pub fn changes_size(&self) -> Size {
         self.index.size()
     }

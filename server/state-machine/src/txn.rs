@@ -16,8 +16,8 @@ use crate::range_scan::RangeScan;
 use crate::revision::NextRevision;
 use crate::{ApplyError, Archive, State};
 
-/// Which branch each transaction of a tree takes, in the order they are met. Everything is decided
-/// before anything is done: a nested condition never sees what a sibling wrote.
+/// The branch that each transaction in a tree takes, in preorder. All conditions are evaluated before any operation runs, so
+/// a nested condition never sees a sibling's writes.
 pub(crate) struct Branches(Vec<bool>);
 
 impl Branches {
@@ -74,8 +74,8 @@ pub(crate) fn holds_for_each(
     any || holds_for(compare, None, archive)
 }
 
-/// Decides by the keys created first and last, where that is enough: a lock is free if there is no key
-/// under its name, however many have been there.
+/// Evaluates a condition from the oldest and newest keys alone, if possible. This tests whether a lock is free without
+/// visiting the deleted keys under its name.
 pub(crate) fn settled_by_creation(
     state: &State,
     compare: &Compare,
@@ -108,11 +108,11 @@ fn holds_for(compare: &Compare, pair: Option<Visible<'_>>, archive: &dyn Archive
     let number =
         |stored: Option<i64>, asked: Option<i64>| stored.unwrap_or(0).cmp(&asked.unwrap_or(0));
     let change = pair.map(|(change, _)| change);
-    // A value of another target than the one named counts as not given.
+    // An operand that does not match the compare target is treated as unset.
     let asked = compare.target_union.as_ref();
     let ordering = match CompareTarget::try_from(compare.target) {
         Ok(CompareTarget::Value) => {
-            // Nothing can be said of the value of a missing key, not even that it differs.
+            // Every value comparison on a missing key is false, even `!=`.
             let Some(pair) = pair else { return false };
             let asked = match asked {
                 Some(TargetUnion::Value(asked)) => &asked[..],
@@ -174,8 +174,8 @@ fn holds_for(compare: &Compare, pair: Option<Visible<'_>>, archive: &dyn Archive
     }
 }
 
-/// Whether it is more than ranges, so that it has to go through the log. A nested transaction
-/// counts as a write, whatever is in it.
+/// Whether the transaction contains anything but ranges and so must go through the Raft log. A nested transaction always
+/// counts as a write.
 pub(crate) fn is_write(txn: &TxnRequest) -> bool {
     let is_range = |op: &RequestOp| matches!(op.request, Some(Request::RequestRange(_)));
     !txn.success.iter().chain(&txn.failure).all(is_range)
@@ -193,7 +193,7 @@ pub(crate) fn may_grow(txn: &TxnRequest) -> bool {
         })
 }
 
-/// Refuses what could not be completed, before anything is done.
+/// Rejects a transaction that would fail partway, before any operation runs.
 pub(crate) fn check(
     state: &State,
     txn: &TxnRequest,
@@ -225,7 +225,7 @@ fn check_one<'a>(
     Ok(())
 }
 
-/// A revision below 0 is not "now" inside a transaction.
+/// Inside a transaction, a negative revision does not mean the newest.
 fn check_range(state: &State, range: &RangeRequest) -> Result<(), ApplyError> {
     if range.revision > state.revision {
         Err(ApplyError::FutureRevision)
@@ -241,8 +241,8 @@ pub(crate) fn keeps_something(put: &PutRequest) -> bool {
     put.ignore_value || put.ignore_lease
 }
 
-/// Whether `key` exists once the `earlier` operations are done. Usually none of them touches it:
-/// that would be a duplicate key, but for a delete without an upper end.
+/// Whether `key` exists after the `earlier` operations. They rarely touch it, because that is a duplicate key error except
+/// for a delete without an upper bound.
 fn exists_after(state: &State, earlier: &[&Request], key: &[u8]) -> bool {
     let decided = earlier.iter().rev().find_map(|request| match request {
         Request::RequestPut(put) => (put.key == key).then_some(true),
@@ -255,7 +255,7 @@ fn exists_after(state: &State, earlier: &[&Request], key: &[u8]) -> bool {
     decided.unwrap_or_else(|| state.exists(key))
 }
 
-/// Runs the branches of a checked transaction. Its ranges are read if the answer is awaited.
+/// Runs the chosen branches of a checked transaction. Ranges are read only if the response is awaited.
 pub(crate) fn run(
     next: &mut NextRevision<'_>,
     txn: &TxnRequest,
@@ -306,7 +306,7 @@ fn run_one(
     }
 }
 
-/// Whether the conditions of `txn` hold, and the operations that follow from it: none that could not be completed.
+/// Evaluates and checks `txn`. Returns whether its conditions hold, and the operations of the chosen branch.
 pub(crate) fn decide<'a>(
     state: &State,
     txn: &'a TxnRequest,
@@ -328,7 +328,7 @@ pub(crate) fn begin_range(state: &State, visible: i64, request: &RangeRequest) -
     RangeScan::new(state, request, revision, revision == visible)
 }
 
-/// A whole range at once, as an operation of a transaction answers it.
+/// Runs a transaction's range operation to completion.
 fn range_now(
     state: &State,
     visible: i64,

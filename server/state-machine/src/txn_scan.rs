@@ -6,13 +6,13 @@ use baton_proto::etcdserverpb::{ResponseOp, TxnRequest, TxnResponse};
 
 use crate::{ApplyError, Archive, RangeScan, State, txn};
 
-/// A transaction that [is no write](State::is_write_txn) under way. Its conditions are decided, and its ranges read at the
-/// revision it began with, whatever is applied between its steps.
+/// An incremental [read-only](State::is_write_txn) transaction. Its conditions are already evaluated, and its ranges read at
+/// the starting revision regardless of entries applied between steps.
 #[derive(Debug)]
 pub struct TxnScan {
     succeeded: bool,
     revision: i64,
-    /// One for each operation of the branch taken; `None` where it asks nothing.
+    /// One for each operation of the chosen branch; `None` for an empty operation.
     ranges: Vec<Option<RangeScan>>,
 }
 
@@ -36,7 +36,7 @@ impl TxnScan {
         })
     }
 
-    /// The lowest revision it reads at: what compaction must leave in place until it is finished.
+    /// Returns the lowest revision that the scan reads. Compaction must preserve it until the scan finishes.
     pub fn oldest(&self) -> i64 {
         let revisions = self.ranges.iter().flatten().map(RangeScan::revision);
         revisions.min().unwrap_or(self.revision)
@@ -44,7 +44,7 @@ impl TxnScan {
 
     /// Visits more keys, up to `max_keys` of each range. True once there is nothing left to visit.
     pub fn step(&mut self, state: &State, max_keys: usize) -> bool {
-        // Each of them, also if one before it isn't finished: after the next write it may have more to visit.
+        // Step every range, even after an unfinished one: the next write may give it more keys to visit.
         let ranges = self.ranges.iter_mut().flatten();
         let unfinished = ranges.map(|range| !range.step(state, max_keys));
         unfinished.filter(|more| *more).count() == 0
@@ -57,7 +57,7 @@ impl TxnScan {
         ranges.all(|range| range.fetch(archive, max))
     }
 
-    /// [Fetches](Self::fetch) what is left, and answers. The header is left to the caller.
+    /// [Fetches](Self::fetch) the remaining values and returns the response. The caller sets the header.
     pub fn finish(self, archive: &dyn Archive) -> TxnResponse {
         let responses = self.ranges.into_iter().map(|range| ResponseOp {
             response: range.map(|range| {

@@ -5,16 +5,16 @@
 
 use bytes::Bytes;
 
-/// How much of the newest values a state keeps in memory. It reads the others from the [`Archive`](crate::Archive).
+/// Limits for caching the newest values in memory. Other values are read from the [`Archive`](crate::Archive).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ValueCacheLimits {
-    /// Bytes of long values, more or less.
+    /// Approximate limit on the total size of long values, in bytes.
     pub long_bytes: u64,
-    /// Up to this length a value is short, and stays.
+    /// Values up to this length are short and are never evicted.
     pub short: usize,
 }
 
-/// All of them.
+/// Caches all values.
 impl Default for ValueCacheLimits {
     fn default() -> Self {
         Self {
@@ -24,18 +24,18 @@ impl Default for ValueCacheLimits {
     }
 }
 
-/// The values in memory.
+/// Accounting for the value cache.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Values {
     kept: ValueCacheLimits,
     long_bytes: u64,
-    /// The archive alone has some, or had.
+    /// Whether any value has ever been evicted or left uncached.
     some_are_gone: bool,
-    /// The key at which the hand is.
+    /// Position of the clock hand.
     pub hand: Bytes,
 }
 
-/// What is in memory says nothing of the state.
+/// The cache is not part of the replicated state, so equality ignores it.
 impl PartialEq for Values {
     fn eq(&self, _: &Self) -> bool {
         true
@@ -59,7 +59,7 @@ impl Values {
         self.long_bytes += self.counted(Some(value));
     }
 
-    /// Leaves a value to the archive, if it is long: then the index has to forget it.
+    /// Accounts for evicting a value if it is long. If this returns true, the index must drop the value.
     pub fn give_up(&mut self, value: &[u8]) -> bool {
         let bytes = self.counted(Some(value));
         self.long_bytes -= bytes;
@@ -67,12 +67,12 @@ impl Values {
         bytes > 0
     }
 
-    /// Notes that a value is gone, which was in memory unless it is `None`.
+    /// Accounts for a removed value. `None` means that it was not cached.
     pub fn remove(&mut self, value: Option<&[u8]>) {
         self.long_bytes -= self.counted(value);
     }
 
-    /// A value that comes from the archive, unless it has to stay there.
+    /// Admits a value loaded from the archive, or returns `None` if the cache has no room.
     pub fn take_in<'a>(&mut self, value: &'a [u8]) -> Option<&'a [u8]> {
         if self.long_bytes + self.counted(Some(value)) > self.kept.long_bytes {
             self.some_are_gone = true;
@@ -86,12 +86,12 @@ impl Values {
         !self.some_are_gone
     }
 
-    /// Bytes that have to go.
+    /// Bytes over the limit.
     pub fn excess(&self) -> u64 {
         self.long_bytes.saturating_sub(self.kept.long_bytes)
     }
 
-    /// How many keys the hand visits before an entry: few, as long as there is little too much.
+    /// Number of keys that the clock hand sweeps before each entry. It grows with the excess.
     pub fn visits(&self) -> usize {
         match self.excess() {
             0 => 0,
@@ -99,7 +99,7 @@ impl Values {
         }
     }
 
-    /// Up to this length values stay.
+    /// Maximum length of values that are never evicted.
     pub fn short(&self) -> usize {
         self.kept.short
     }
@@ -151,7 +151,7 @@ mod tests {
                 ..Command::default()
             };
             rows.extend(state.apply(1, &command, None).rows);
-            // The hand may need a few entries to come to a value that can go.
+            // The clock hand may need a few entries to reach an evictable value.
             assert!(long_bytes(&state) <= 1200, "after entry {number}");
         }
         assert!(long_bytes(&state) > 900, "there is room for some");

@@ -1,4 +1,4 @@
-//! //PLACE
+//! The permissions that each request requires.
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::request_op::Request;

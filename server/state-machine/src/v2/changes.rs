@@ -10,7 +10,7 @@ use crate::Effect;
 use crate::revision::Changes;
 
 impl Tree {
-    /// Makes a change, or tells why not.
+    /// Applies a change, or returns the reason for rejecting it.
     pub(crate) fn change(
         &mut self,
         change: &V2Change,
@@ -47,7 +47,7 @@ impl Tree {
         }
     }
 
-    /// Puts a new node in the place of a file, if there is one.
+    /// Creates a node, replacing any file at its path.
     fn set(&mut self, change: &V2Change, changes: &mut Changes) -> Result<Arc<V2Event>, Refusal> {
         let before = match self.find(&change.key) {
             Ok(node) if node.dir => return Err(self.refusal(code::NOT_A_FILE, &change.key)),
@@ -114,7 +114,7 @@ impl Tree {
         self.tell(event, Vec::new(), changes)
     }
 
-    /// There is no file among them.
+    /// Creates the missing parent directories. No ancestor may be a file.
     fn create_parents(&mut self, key: &[u8], index: u64, changes: &mut Changes) {
         if parent(key).is_some_and(|above| self.nodes.contains_key(above)) {
             return;
@@ -133,7 +133,7 @@ impl Tree {
         }
     }
 
-    /// Changes a node that stays the same one.
+    /// Updates a node in place.
     fn update(
         &mut self,
         change: &V2Change,
@@ -155,7 +155,7 @@ impl Tree {
         };
         let mut stored = node.clone();
         if before.dir {
-            // etcd tells of a new index and keeps the old one.
+            // etcd reports a new index but stores the old one.
             stored.modified_index = before.modified_index;
         }
         changes.rows.push(self.insert(stored));
@@ -186,7 +186,7 @@ impl Tree {
         Ok(self.take(node, change.action(), change.time, changes))
     }
 
-    /// Removes a node with all that is in it.
+    /// Removes a node and its descendants.
     fn take(
         &mut self,
         node: V2Node,
@@ -215,7 +215,7 @@ impl Tree {
         self.tell(event, removed, changes)
     }
 
-    /// Whether a file is as a change demands.
+    /// Checks a change's preconditions against the file.
     fn compare(&self, change: &V2Change) -> Result<(), Refusal> {
         let node = self.find(&change.key)?;
         if node.dir {

@@ -12,10 +12,10 @@ use crate::{RowChange, Table};
 
 /// How many events are kept.
 const KEPT: usize = 1000;
-/// What the index is before the first change: where a new etcd stands, which has told of itself by then.
+/// The index before the first change. It matches a new etcd, which has already published its own attributes.
 const BEGINNING: u64 = 3;
 
-/// Events with one index after the other.
+/// Events with consecutive indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct History(VecDeque<Arc<V2Event>>);
 
@@ -24,7 +24,7 @@ impl History {
         self.0.back().map_or(BEGINNING, |event| index_of(event))
     }
 
-    /// Adds an event. The rows are its own and, where it takes the place of another, that one's.
+    /// Appends an event. Returns its row and that of the evicted event, if any.
     pub(super) fn add(&mut self, event: Arc<V2Event>) -> (RowChange, Option<RowChange>) {
         let oldest = (self.0.len() == KEPT).then(|| self.0.pop_front()).flatten();
         let row = row_of(&event);
@@ -51,10 +51,10 @@ impl Tree {
     /// The events from `index` on.
     ///
     /// # Errors
-    /// Some of them are not kept any more.
+    /// Some of the events were evicted.
     pub fn since(&self, index: u64) -> Result<impl Iterator<Item = &Arc<V2Event>>, Refusal> {
         let History(events) = &self.history;
-        // The events before the beginning have places, too: nobody can ask for them.
+        // Indexes below `BEGINNING` count towards the window too, although they have no events.
         let oldest = (self.index() + 1).saturating_sub(KEPT as u64).max(1);
         if index < oldest {
             let cause = format!("the requested history has been cleared [{oldest}/{index}]");

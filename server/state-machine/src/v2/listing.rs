@@ -8,13 +8,13 @@ use bytes::Bytes;
 
 use super::{Refusal, Tree, behind, is_private, parents, with};
 
-/// A node and, if it is a directory, what is in it, read in steps. The tree may change between them: what has is read again,
-/// so that all of it is as of the last step.
+/// An incremental read of a node and, for a directory, its contents. Nodes that change between steps are reread, so the
+/// result is consistent as of the last step.
 #[derive(Debug)]
 pub struct Listing {
     key: Bytes,
     is_recursive: bool,
-    /// Of the tree at the last step.
+    /// The tree's index at the last step.
     index: u64,
     /// Where the next step begins.
     next: Bound<Bytes>,
@@ -22,7 +22,7 @@ pub struct Listing {
 }
 
 impl Listing {
-    /// With `is_recursive` everything below, else one level. What is hidden is left out.
+    /// Lists all descendants if `is_recursive`, otherwise one level. Hidden nodes are omitted.
     pub fn new(key: Bytes, is_recursive: bool) -> Self {
         Self {
             next: Bound::Included(with(&key, b'/').into()),
@@ -33,7 +33,7 @@ impl Listing {
         }
     }
 
-    /// Looks at `most` nodes more, and returns whether that was all.
+    /// Visits up to `most` more nodes. Returns true when the listing is complete.
     ///
     /// # Errors
     /// There is no such node, or not any more.
@@ -42,7 +42,7 @@ impl Listing {
         if self.index != 0 {
             match tree.since(self.index + 1) {
                 Ok(events) => events.for_each(|event| self.correct(tree, event)),
-                // More has changed than anybody remembers.
+                // The history no longer covers the changes, so start over.
                 Err(_) => *self = Self::new(self.key.clone(), self.is_recursive),
             }
         }
@@ -73,7 +73,7 @@ impl Listing {
         Ok(false)
     }
 
-    /// Reads again what an event has changed.
+    /// Rereads the nodes that an event changed.
     fn correct(&mut self, tree: &Tree, event: &V2Event) {
         let Some(node) = &event.node else {
             return;
@@ -85,7 +85,7 @@ impl Listing {
                 self.found.remove(&key);
             }
         }
-        // Directories above may have come with it.
+        // The event may have created parent directories.
         for path in parents(&node.key).chain([&node.key[..]]) {
             let below = path.strip_prefix(&self.key[..]);
             let is_shown =
@@ -97,7 +97,7 @@ impl Listing {
         }
     }
 
-    /// Of a path below the key, the first part whose content is left out: what is hidden, and what is too deep.
+    /// Returns the shortest prefix of a descendant's path whose contents are omitted because it is hidden or too deep.
     fn left_out<'a>(&self, path: &'a [u8]) -> Option<&'a [u8]> {
         let mut begin = self.key.len() + 1;
         loop {
@@ -111,7 +111,7 @@ impl Listing {
         }
     }
 
-    /// What was found, each with its depth, before what is in it and in the order of the paths.
+    /// Returns the nodes with their depths, in preorder and sorted by path.
     pub fn into_nodes(self) -> Vec<(usize, V2Node)> {
         let own = self.key.len();
         let found = self.found.into_values();

@@ -23,21 +23,21 @@ use crate::{RowChange, Table};
 use history::History;
 pub use listing::Listing;
 
-/// What the keys of its rows begin with.
+/// Key prefix of the v2 store's rows.
 pub(crate) const ROWS: &[u8] = b"v2/";
 const EVENT: &[u8] = b"v2/event/";
 const KEY: &[u8] = b"v2/key";
 
-/// The directory of what the API keeps for itself. Clients can't ask for it: a `.` is taken out of their paths.
+/// The directory for the v2 API's internal data. Clients cannot reach it, because path normalization removes `.`.
 pub const USERS: &[u8] = b"/.";
 
-/// Whether a path is of no client.
+/// Whether a path is internal.
 pub fn is_private(path: &[u8]) -> bool {
     let below = path.strip_prefix(USERS);
     below.is_some_and(|below| below.is_empty() || below[0] == b'/')
 }
 
-/// Errors by the numbers that clients know.
+/// etcd's v2 error codes.
 pub mod code {
     #![allow(missing_docs)]
     pub const KEY_NOT_FOUND: u16 = 100;
@@ -50,23 +50,23 @@ pub mod code {
     pub const HISTORY_CLEARED: u16 = 401;
 }
 
-/// Why nothing was changed or found.
+/// A v2 API error.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// One of [`code`], or of those that are given before the tree is asked.
+    /// One of [`code`], or a code for an error that is detected before the store is accessed.
     pub code: u16,
-    /// What is in the way. Keys and values are bytes.
+    /// The offending key or value, as raw bytes.
     pub cause: Bytes,
     /// The index of the tree.
     pub index: u64,
 }
 
-/// All keys, and what happened to them last.
+/// The v2 nodes and their recent events.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Tree {
     /// By their paths. The root is always there.
     nodes: BTreeMap<Bytes, V2Node>,
-    /// What expires: when, its created index, its path.
+    /// Nodes with a TTL, as (expiration, created index, path).
     expiring: BTreeSet<(u64, u64, Bytes)>,
     history: History,
     /// Bytes of the rows.
@@ -89,12 +89,12 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// Of the last change.
+    /// Returns the index of the last change.
     pub fn index(&self) -> u64 {
         self.history.index()
     }
 
-    /// What is at a path.
+    /// Returns the node at a path.
     pub fn get(&self, path: &[u8]) -> Option<&V2Node> {
         self.nodes.get(path)
     }
@@ -128,7 +128,7 @@ impl Tree {
         }
     }
 
-    /// The same of what has expired.
+    /// Counts the nodes that an expiry removes, capped at `most`.
     pub(crate) fn removed_by_expiry(&self, expire: &V2Expire, most: usize) -> usize {
         let due = self.expiring.iter();
         let due = due.take_while(|(expiration, ..)| *expiration <= expire.time);
@@ -139,7 +139,7 @@ impl Tree {
         removed.take(most).count()
     }
 
-    /// What is at a path, or what is missing.
+    /// Returns the node at a path, or an error that names the missing or non-directory component.
     fn find(&self, key: &[u8]) -> Result<&V2Node, Refusal> {
         if let Some(node) = self.nodes.get(key) {
             return Ok(node);
@@ -156,7 +156,7 @@ impl Tree {
         Err(self.refusal(code::KEY_NOT_FOUND, key))
     }
 
-    /// Everything in a directory and its directories.
+    /// Iterates over all descendants of a directory.
     fn below(&self, key: &[u8]) -> impl Iterator<Item = (&Bytes, &V2Node)> {
         let (first, end) = (with(key, b'/'), behind(key));
         self.nodes
@@ -196,7 +196,7 @@ impl Tree {
         })
     }
 
-    /// What is known of a node beside itself. Another may stand in its place.
+    /// Removes a node's size and expiry bookkeeping. Another node may already have replaced it.
     fn forget(&mut self, node: &V2Node) {
         self.bytes -= (KEY.len() + node.key.len() + node.encoded_len()) as u64;
         if let Some(expiration) = node.expiration {
@@ -211,7 +211,7 @@ impl Tree {
         }
     }
 
-    /// Takes in a row. Those of nodes come in the order of their paths.
+    /// Loads a row. Node rows must arrive in path order.
     pub(crate) fn restore(&mut self, key: &[u8], value: Bytes) -> Result<(), &'static str> {
         if let Some(index) = key.strip_prefix(EVENT) {
             self.bytes += (key.len() + value.len()) as u64;
@@ -280,7 +280,7 @@ fn parents(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     slashes.map(|(at, _)| &key[..at])
 }
 
-/// The first path that is behind all that are in the directory `key`.
+/// Returns the exclusive upper bound of the paths in directory `key`.
 fn behind(key: &[u8]) -> Vec<u8> {
     with(key, b'/' + 1)
 }
