@@ -1,7 +1,9 @@
 #![doc = include_str!("../README.md")]
 //!
 //! # Entries
-//! # Entries
+//! [`State::apply`] applies one committed entry and returns the response for the proposer, events for watchers, effects for the
+//! lessor and rows for the state store. The same entries must produce the same bytes on every member, so this crate uses no
+//! clock, file or randomness, and never depends on hash map order.
 
 mod alarm;
 mod applied;
