@@ -3,20 +3,20 @@
 use super::settings::Settings;
 use super::url::Url;
 
-/// Where this member listens, and where others are told to reach it.
+/// This member's listen and advertise URLs.
 #[derive(Clone, Debug)]
 pub struct Addresses {
-    /// Where other members connect to. Never empty.
+    /// URLs to listen on for peer traffic. Never empty.
     pub listen_peers: Vec<Url>,
-    /// Where clients connect to. Never empty.
+    /// URLs to listen on for client traffic. Never empty.
     pub listen_clients: Vec<Url>,
-    /// Where HTTP is served alone; if not empty, `listen_clients` serve gRPC alone.
+    /// URLs that serve only plain HTTP. If there are any, `listen_clients` serve only gRPC.
     pub listen_http: Vec<Url>,
-    /// Where metrics and health checks are served besides.
+    /// Additional URLs that serve metrics and health checks.
     pub listen_metrics: Vec<Url>,
-    /// Where other members are told to reach this one. Never empty.
+    /// URLs advertised to peers. Never empty.
     pub advertise_peers: Vec<Url>,
-    /// Where clients are told to reach this member. Never empty.
+    /// URLs advertised to clients. Never empty.
     pub advertise_clients: Vec<Url>,
 }
 

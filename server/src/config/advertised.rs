@@ -56,7 +56,7 @@ fn addresses<'a>(url: &Url, hosts: &'a Hosts) -> &'a [IpAddr] {
     found.map_or(&[], Vec::as_slice)
 }
 
-/// Names the first URL that only one side has.
+/// Fails with the first URL that is in only one of the lists.
 fn compare(
     name: &str,
     listed: &[Url],
@@ -105,7 +105,7 @@ async fn find(
     found.map_err(|_| format!("cannot resolve {host}: {why}"))
 }
 
-/// Whether two URLs lead to the same port of the same host, as far as the system knows it at this moment.
+/// Whether two URLs currently resolve to the same host and port.
 pub async fn is_same_place(one: &Url, other: &Url) -> bool {
     let (Some((a, a_port)), Some((b, b_port))) = (one.host_port(), other.host_port()) else {
         return one == other;
@@ -118,7 +118,7 @@ pub async fn is_same_place(one: &Url, other: &Url) -> bool {
     a.iter().any(|address| b.contains(address))
 }
 
-/// Asks the system, which knows addresses, `/etc/hosts` and DNS.
+/// Resolves `host` with the system resolver, which handles IP literals, `/etc/hosts` and DNS.
 pub(super) async fn look_up(host: &str) -> io::Result<Vec<IpAddr>> {
     let found = tokio::net::lookup_host((host, 0)).await?;
     Ok(found.map(|address| address.ip()).collect())
@@ -128,7 +128,7 @@ pub(super) async fn look_up(host: &str) -> io::Result<Vec<IpAddr>> {
 mod tests {
     use super::*;
 
-    /// Hosts of a network of our own; every other name is unknown.
+    /// A fake resolver that knows only a few hosts.
     async fn network(host: &str) -> io::Result<Vec<IpAddr>> {
         let addresses = match host {
             "n1" | "n1.example.org" | "10.0.0.1" => &["10.0.0.1"][..],

@@ -10,10 +10,10 @@ use crate::auth::{AuthOptions, Jwt, JwtOptions};
 
 const TOKEN_TTL_DEFAULT: Duration = Duration::from_secs(300);
 const PASSWORD_COST_DEFAULT: u32 = 10;
-/// What bcrypt has.
+/// The range of costs that bcrypt supports.
 const PASSWORD_COSTS: std::ops::RangeInclusive<u32> = 4..=31;
 
-/// As etcd does, takes the default for a cost that bcrypt does not have.
+/// Resolves the authentication settings. As in etcd, an out-of-range bcrypt cost falls back to the default.
 pub(super) fn resolve(
     settings: &Settings,
     warnings: &mut Vec<String>,
@@ -30,14 +30,14 @@ pub(super) fn resolve(
         jwt: jwt.map_err(|error| format!("--auth-token: {error}"))?,
         token_ttl: match settings.within("auth-token-ttl")? {
             0 => TOKEN_TTL_DEFAULT,
-            // A century is for ever, and clocks can count it.
+            // Cap at about 136 years, which is effectively forever and cannot overflow the clock.
             seconds => Duration::from_secs(seconds.min(u32::MAX.into())),
         },
         password_cost,
     })
 }
 
-/// Reads a kind of token and its options, and the files that they name.
+/// Parses the token type and options in `--auth-token`, and loads any key files.
 fn tokens(text: &str, warnings: &mut Vec<String>) -> Result<Option<Arc<Jwt>>, String> {
     let (kind, given) = text.split_once(',').unwrap_or((text, ""));
     let mut options = BTreeMap::new();
@@ -70,7 +70,7 @@ fn tokens(text: &str, warnings: &mut Vec<String>) -> Result<Option<Arc<Jwt>>, St
 }
 
 fn ttl(text: &str) -> Result<Duration, String> {
-    // Tokens end on a whole second.
+    // JWT expiry has a resolution of one second.
     let ttl = value::parse_duration(text).filter(|ttl| ttl.as_secs() > 0);
     ttl.ok_or_else(|| format!("ttl={text} has to be a time of a second or more, such as 5m"))
 }

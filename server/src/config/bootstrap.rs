@@ -7,42 +7,42 @@ use sha1::{Digest, Sha1};
 
 use super::url::Url;
 
-/// A member as `--initial-cluster` names it.
+/// A member listed in `--initial-cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootstrapMember {
-    /// Its id.
+    /// Member ID.
     pub id: u64,
-    /// Its name.
+    /// Member name.
     pub name: String,
-    /// Where other members reach it, sorted.
+    /// Peer URLs, sorted.
     pub peer_urls: Vec<String>,
 }
 
-/// What a member that has no data yet knows of its cluster.
+/// The initial cluster configuration of a member without data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bootstrap {
-    /// The cluster's id.
+    /// Cluster ID.
     pub cluster_id: u64,
-    /// This member's id.
+    /// This member's ID.
     pub member_id: u64,
-    /// All members, this one included, by id.
+    /// All members including this one, sorted by ID.
     pub members: Vec<BootstrapMember>,
 }
 
 impl Bootstrap {
-    /// The cluster of the member `name` that is written as `--initial-cluster` has it.
+    /// Builds the configuration for member `name` from a list in the syntax of `--initial-cluster`.
     ///
     /// # Errors
-    /// The members are not valid, or this one is not among them.
+    /// The member list is invalid or does not include this member.
     pub fn of(name: &str, initial_cluster: &str, token: &str) -> Result<Self, String> {
         bootstrap(name, &parse_initial_cluster(initial_cluster)?, token)
     }
 
-    /// The cluster that a backup becomes. Its id depends on the backup: members that have another one, or are left of the
-    /// cluster it was made of, are not taken for members of this.
+    /// Builds the configuration of a cluster restored from a backup. The cluster ID depends on the backup, which keeps out
+    /// members restored from a different backup and survivors of the original cluster.
     ///
     /// # Errors
-    /// The members are not valid, or this one is not among them.
+    /// The member list is invalid or does not include this member.
     pub fn restored(restored: &Restored) -> Result<Self, String> {
         let token = &restored.initial_cluster_token;
         let found = Self::of(&restored.name, &restored.initial_cluster, token)?;
@@ -57,10 +57,10 @@ impl Bootstrap {
     }
 }
 
-/// Id of a member: the same on every member that is given the same flags.
+/// Derives a member ID. Members with the same flags compute the same ID.
 ///
-/// `unique` is for a member that is added to a running cluster: a number that no other was added with, so that an id that was
-/// removed never comes back.
+/// For a member added to a running cluster, `unique` must be a number that no earlier addition used, so that a removed ID is
+/// never reused.
 pub fn member_id(peer_urls: &[String], cluster_token: &str, unique: Option<u64>) -> u64 {
     let mut sorted: Vec<&str> = peer_urls.iter().map(String::as_str).collect();
     sorted.sort_unstable();
@@ -75,7 +75,7 @@ pub fn member_id(peer_urls: &[String], cluster_token: &str, unique: Option<u64>)
     leading_u64(hash)
 }
 
-/// Id of a cluster from the ids of its first members.
+/// Derives the cluster ID from the IDs of the initial members.
 pub fn cluster_id(member_ids: &[u64]) -> u64 {
     let mut sorted = member_ids.to_vec();
     sorted.sort_unstable();
@@ -93,7 +93,7 @@ fn leading_u64(hash: Sha1) -> u64 {
         .fold(0, |id, &byte| id << 8 | u64::from(byte))
 }
 
-/// Reads `n1=url,n2=url`; a name given twice has several URLs.
+/// Parses `n1=url,n2=url`. A repeated name gives that member several URLs.
 pub(super) fn parse_initial_cluster(text: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
     let mut cluster: BTreeMap<String, Vec<Url>> = BTreeMap::new();
     for pair in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
@@ -112,7 +112,7 @@ pub(super) fn parse_initial_cluster(text: &str) -> Result<BTreeMap<String, Vec<U
     Ok(cluster)
 }
 
-/// Checks that `cluster` has this member and no address twice, and computes the ids.
+/// Checks that `cluster` includes this member and has no duplicate URLs, and computes the IDs.
 pub(super) fn bootstrap(
     name: &str,
     cluster: &BTreeMap<String, Vec<Url>>,

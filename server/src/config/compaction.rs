@@ -8,25 +8,25 @@ use super::{not_zero, value};
 const BATCH_DEFAULT: usize = 1000;
 const PAUSE_DEFAULT: Duration = Duration::from_millis(10);
 
-/// How much history is kept, and at what pace the rest goes.
+/// History retention and compaction pacing.
 #[derive(Clone, Copy, Debug)]
 pub struct Compaction {
-    /// What is thrown away by itself.
+    /// The automatic compaction policy.
     pub auto: AutoCompaction,
-    /// Keys visited, or changes removed, between two pauses.
+    /// Maximum number of keys visited or revisions removed per batch.
     pub batch: usize,
-    /// Length of these pauses.
+    /// Pause between batches.
     pub pause: Duration,
 }
 
-/// What history is thrown away by itself.
+/// Retention policy for automatic compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// None.
+    /// No automatic compaction.
     Off,
-    /// What is older than this.
+    /// Compacts history older than this duration.
     Periodic(Duration),
-    /// What lies more than this many revisions back.
+    /// Retains this many revisions.
     Revisions(i64),
 }
 

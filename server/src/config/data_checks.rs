@@ -5,16 +5,16 @@ use std::time::Duration;
 use super::settings::Settings;
 use super::{gates, not_zero};
 
-/// When members compare their data.
+/// Schedule of the corruption checks between members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DataChecks {
-    /// Whether the leader compares running hashes and full digests without being asked.
+    /// Whether the leader compares running hashes and full digests automatically.
     pub is_automatic: bool,
-    /// Before this member serves its first client.
+    /// Whether this member runs a check before it serves clients.
     pub at_start: bool,
-    /// Time between two comparisons that the leader begins by the clock.
+    /// Interval between the leader's periodic checks.
     pub interval: Option<Duration>,
-    /// Time between two looks whether history was compacted, upon which the leader begins one.
+    /// Interval at which the leader polls for a new compaction, which triggers a check.
     pub compaction_interval: Option<Duration>,
 }
 

@@ -8,42 +8,42 @@ use baton_client::{Credentials, Domain};
 use super::settings::Settings;
 use super::tls::{KeyPair, file, key_pair};
 
-/// Where the members of a new cluster are found.
+/// The source of a new cluster's member list.
 #[derive(Clone, Debug)]
 pub enum Discovery {
-    /// In the SRV records of a domain.
+    /// The SRV records of a DNS domain.
     Dns(Domain),
-    /// In another cluster.
+    /// A registry in another cluster.
     Registry(Registry),
 }
 
-/// Another cluster of etcd or Baton, where the members of a new one register.
+/// A discovery cluster, running etcd or Baton, with which the members of a new cluster register.
 #[derive(Clone, Debug)]
 pub struct Registry {
-    /// Where it is reached.
+    /// Client endpoints of the discovery cluster.
     pub endpoints: Vec<String>,
-    /// Sets the new cluster apart from others that register there.
+    /// Distinguishes the new cluster from others that use the same registry.
     pub token: String,
-    /// Time to connect to one endpoint.
+    /// Connection timeout per endpoint.
     pub dial_timeout: Duration,
-    /// Time for one request.
+    /// Timeout per request.
     pub request_timeout: Duration,
-    /// Silence after which it is pinged.
+    /// Idle time before a keepalive ping.
     pub keep_alive: Duration,
-    /// Time it has to answer a ping.
+    /// Timeout for the reply to a keepalive ping.
     pub keep_alive_timeout: Duration,
-    /// Who asks.
+    /// User name and password for the discovery cluster.
     pub credentials: Option<Credentials>,
-    /// Who this is, if it asks for certificates.
+    /// Client certificate and key.
     pub identity: Option<KeyPair>,
-    /// Whom to trust, if not the authorities of the operating system.
+    /// CA bundle. `None` uses the system trust store.
     pub authorities: Option<PathBuf>,
-    /// Take any certificate.
+    /// Whether to skip verification of the server certificate.
     pub trusts_anyone: bool,
 }
 
 impl Discovery {
-    /// `None` if the flags ask for none.
+    /// Returns `None` if discovery is not configured.
     pub(super) fn resolve(settings: &Settings) -> Result<Option<Self>, String> {
         let domain = settings.text("discovery-srv");
         let endpoints = settings.text("discovery-endpoints");

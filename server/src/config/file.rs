@@ -39,7 +39,7 @@ impl Entry {
 
 /// Returns the file's entries. As in etcd, keys match case-insensitively and durations are whole nanoseconds.
 pub(super) fn parse(text: &str) -> Result<Vec<Entry>, String> {
-    // An empty file, or one of comments only, is a valid one.
+    // A file that is empty or contains only comments is valid.
     let top: Option<BTreeMap<String, Value>> =
         serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
     let mut entries = Vec::new();
@@ -86,7 +86,7 @@ fn collect(
         },
         value => scalar(&value).ok_or_else(|| format!("{key} is not a value"))?,
     };
-    // As with the environment, an empty value is none.
+    // As with environment variables, an empty value counts as unset.
     if !text.is_empty() {
         entries.push(Entry {
             parents: parents.to_vec(),

@@ -6,32 +6,32 @@ use super::discovery::Discovery;
 use super::settings::Settings;
 use super::{ConfigError, Url, bootstrap, not_valid};
 
-/// What only counts for a member that has no data yet.
+/// Settings that apply only to a member without data.
 #[derive(Clone, Debug)]
 pub struct FirstStart {
-    /// The members of the cluster by name, with their peer URLs. Empty where they have to be found.
+    /// Peer URLs by member name. Empty if discovery is used.
     pub cluster: BTreeMap<String, Vec<Url>>,
-    /// Where they are found.
+    /// The discovery method, if any.
     pub discovery: Option<Discovery>,
-    /// Whether the member starts a cluster or joins one.
+    /// Whether the member bootstraps a cluster or joins one.
     pub cluster_state: InitialClusterState,
-    /// Part of the ids of a new cluster.
+    /// Cluster token, from which the IDs of a new cluster are derived.
     pub token: String,
-    /// What is wrong with these flags.
+    /// An error in these flags, which is reported only if the member has no data.
     pub refusal: Option<ConfigError>,
 }
 
-/// Whether a member without data starts a cluster or joins one.
+/// Whether a member without data bootstraps a cluster or joins one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InitialClusterState {
-    /// It starts one together with the members of `initial_cluster`.
+    /// Bootstrap a cluster with the members in `--initial-cluster`.
     New,
-    /// It was added to a running one.
+    /// Join a running cluster to which this member has been added.
     Existing,
 }
 
 impl FirstStart {
-    /// Of the member `name`, which others reach at `advertised`.
+    /// Resolves the settings for member `name`, whose peer URLs are `advertised`.
     pub(super) fn resolve(
         settings: &Settings,
         name: &str,

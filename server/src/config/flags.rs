@@ -18,22 +18,22 @@ use security::SECURITY;
 
 use super::value::Kind;
 
-/// What giving a flag does.
+/// The effect of setting a flag.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Effect {
-    /// It is obeyed.
+    /// The flag takes effect.
     Honored,
-    /// It is accepted, with a warning that says why nothing comes of it.
+    /// The flag is accepted, with a warning that gives this reason for ignoring it.
     Ignored(&'static str),
-    /// Any value but the default stops the start: ignoring it would break what it asks for.
+    /// Any non-default value fails startup, because the flag cannot safely be ignored.
     Refused(&'static str),
-    /// The same, but only at the first start: a member with data has its cluster.
+    /// Like `Refused`, but only at the first start. A member with data already knows its cluster.
     RefusedWithoutData(&'static str),
-    /// Another spelling of that flag.
+    /// A deprecated alias of the named flag.
     OldNameOf(&'static str),
 }
 
-/// One flag.
+/// The definition of a flag.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Flag {
     pub(super) name: &'static str,
@@ -45,7 +45,7 @@ pub(super) struct Flag {
 }
 
 impl Flag {
-    /// Flags of Baton that etcd does not have; they are not read from `ETCD_*`.
+    /// Whether the flag is specific to Baton, and therefore not read from `ETCD_*` variables.
     pub(super) fn is_own(&self) -> bool {
         OWN.iter().any(|own| own.name == self.name)
     }
@@ -70,7 +70,7 @@ const fn flag(
     }
 }
 
-/// Flags that decide what the process does, before any other is looked at.
+/// Flags that select the mode of operation and are evaluated before all others.
 pub(super) const COMMANDS: &[Flag] = &[
     flag(
         "version",
@@ -88,7 +88,7 @@ pub(super) const COMMANDS: &[Flag] = &[
     ),
 ];
 
-/// What Baton has and etcd has not.
+/// Flags that etcd does not have.
 pub(super) const OWN: &[Flag] = &[
     flag(
         "rpc-threads",
@@ -118,7 +118,7 @@ pub(super) const OWN: &[Flag] = &[
         Honored,
         "DNS server (IP:PORT) to query for SRV records instead of the servers in /etc/resolv.conf.",
     ),
-    // etcd has it in its config file alone.
+    // etcd supports this setting only in its config file.
     flag(
         "client-cert-allowed-cn",
         "",
@@ -166,7 +166,7 @@ pub(super) const UNSAFE: &[Flag] = &[
     ),
 ];
 
-/// The flags by the headings they have in `--help`.
+/// The flags, grouped by their `--help` heading.
 const SECTIONS: &[(&str, &[Flag])] = &[
     ("General", COMMANDS),
     ("Member", MEMBER),
@@ -179,7 +179,7 @@ const SECTIONS: &[(&str, &[Flag])] = &[
     ("Unsafe", UNSAFE),
 ];
 
-/// Every flag.
+/// Returns all flags, including legacy ones.
 pub(super) fn all() -> impl Iterator<Item = &'static Flag> {
     SECTIONS
         .iter()
@@ -187,13 +187,13 @@ pub(super) fn all() -> impl Iterator<Item = &'static Flag> {
         .chain(LEGACY)
 }
 
-/// The flag of that name.
+/// Looks up a flag by name.
 pub(super) fn find(name: &str) -> Option<&'static Flag> {
     all().find(|flag| flag.name == name)
 }
 
-/// The known name that takes the fewest edits to reach, if it is close enough to be meant; else the
-/// shortest one of which it is a part.
+/// Suggests a flag for an unknown name: the closest by edit distance if it is close enough, otherwise the shortest that contains
+/// `name`.
 pub(super) fn nearest(name: &str) -> Option<&'static str> {
     let slip = all()
         .map(|flag| (strsim::osa_distance(name, flag.name), flag.name))
@@ -210,10 +210,10 @@ pub(super) fn nearest(name: &str) -> Option<&'static str> {
     slip.or_else(part).map(|(_, known)| known)
 }
 
-/// Shorter parts of a name say nothing.
+/// Minimum length of a name for substring suggestions.
 const PART_LEN_MIN: usize = 4;
 
-/// How to call the program, in short.
+/// The short usage text.
 pub(super) const USAGE: &str = "\
 Usage:
 
@@ -233,7 +233,7 @@ Usage:
     Start with the settings in a YAML file, ignoring all other flags and environment variables.
 ";
 
-/// The flags that do something, by section, and the names of those that are only accepted.
+/// Returns the `--help` text: the effective flags by section, followed by the names of the ignored ones.
 pub(super) fn help() -> String {
     let mut text = format!(
         "{USAGE}\nEvery flag can also be set with an environment variable, such as ETCD_DATA_DIR or \

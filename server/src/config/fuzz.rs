@@ -9,19 +9,19 @@ use super::bootstrap::parse_initial_cluster;
 use super::value::{parse_duration, parse_int};
 use super::{Action, ConfigError, Url, load_with};
 
-/// Arguments, one a line.
+/// Loads `text` as command-line arguments, one per line.
 pub fn arguments(text: &str) {
     let args: Vec<_> = text.lines().map(str::to_owned).collect();
     check(load_with(&args, &[], &|_| Ok(String::new())));
 }
 
-/// The config file.
+/// Loads `text` as the config file.
 pub fn file(text: &str) {
     let args = ["--config-file=it".to_owned()];
     check(load_with(&args, &[], &|_| Ok(text.to_owned())));
 }
 
-/// A refusal says why, and what is accepted can be used.
+/// Checks that an error has a message, and that an accepted configuration is usable.
 fn check(loaded: Result<Action, ConfigError>) {
     match loaded {
         Err(refusal) => assert!(!refusal.message.is_empty()),
@@ -45,7 +45,7 @@ fn check(loaded: Result<Action, ConfigError>) {
     }
 }
 
-/// Values are read again as they are written.
+/// Checks that parsed values round-trip through their text form.
 pub fn values(text: &str) {
     if let Ok(urls) = Url::parse_list(text) {
         let written: Vec<_> = urls.iter().map(Url::as_str).collect();

@@ -17,28 +17,28 @@ const FEATURE_GATES: &[(&str, bool)] = &[
     ("TxnModeWriteWithSharedBuffer", true),
 ];
 
-/// Gates that are obeyed.
+/// The gates that have an effect.
 const OBEYED: [&str; 2] = ["CompactHashCheck", "InitialCorruptCheck"];
 
-/// Those that etcd no longer calls alpha.
+/// The gates that are beta in etcd. All others are alpha.
 const BETA: [&str; 3] = [
     "AllBeta",
     "FastLeaseKeepAlive",
     "TxnModeWriteWithSharedBuffer",
 ];
 
-/// A feature that etcd has a gate for.
+/// One of etcd's feature gates.
 #[derive(Clone, Debug)]
 pub struct Feature {
     /// The name of the gate.
     pub name: &'static str,
-    /// How far etcd trusts it: `ALPHA` or `BETA`.
+    /// The gate's maturity in etcd: `ALPHA` or `BETA`.
     pub stage: &'static str,
-    /// Whether this server has it, whatever was asked for.
+    /// The effective value. A gate that has no effect always reports its default.
     pub is_on: bool,
 }
 
-/// All features with a gate.
+/// Returns all gates with their effective values, given the value of `--feature-gates`.
 pub(super) fn features(text: &str) -> Vec<Feature> {
     let features = FEATURE_GATES.iter().map(|(name, default)| Feature {
         name,
@@ -51,7 +51,7 @@ pub(super) fn features(text: &str) -> Vec<Feature> {
     features.collect()
 }
 
-/// Whether a gate is opened.
+/// Whether `text` enables `gate`. The last occurrence wins.
 pub(super) fn is_on(text: &str, gate: &str) -> bool {
     let pairs = list(text);
     let given = pairs.iter().filter_map(|pair| pair.split_once('='));
@@ -59,7 +59,7 @@ pub(super) fn is_on(text: &str, gate: &str) -> bool {
     given.next_back().and_then(|(_, on)| value::parse_bool(on)) == Some(true)
 }
 
-/// Refuses unknown gates; returns a warning for each one that is set to something else than it is.
+/// Rejects unknown gates. Returns a warning for each gate that has a non-default value but no effect.
 pub(super) fn check(text: &str) -> Result<Vec<String>, String> {
     let mut warnings = Vec::new();
     for pair in list(text) {

@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use super::list;
 use super::settings::Settings;
 
-/// What is logged, how, and where to.
+/// Settings of the server log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Log {
-    /// The least level that is logged.
+    /// Minimum level to log.
     pub level: LogLevel,
-    /// How a line looks. If it isn't said, people at a terminal get text, and programs JSON.
+    /// Output format. `None` selects text on a terminal and JSON otherwise.
     pub format: Option<LogFormat>,
-    /// Where lines go. Never empty.
+    /// Log destinations. Never empty.
     pub outputs: Vec<LogOutput>,
 }
 
@@ -36,36 +36,36 @@ impl Default for Log {
     }
 }
 
-/// Levels, least first.
+/// Log levels, in ascending order of severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
-    /// Of use to developers.
+    /// Diagnostics for developers.
     Debug,
-    /// What happens in normal operation.
+    /// Events of normal operation.
     Info,
-    /// Something an operator may want to change.
+    /// Conditions that may need an operator's attention.
     Warn,
-    /// Something failed.
+    /// Failures.
     Error,
 }
 
-/// How a line looks.
+/// The format of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogFormat {
     /// One JSON object.
     Json,
-    /// Words for people.
+    /// Human-readable text.
     Text,
 }
 
-/// Where lines go.
+/// A log destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogOutput {
     /// Standard error.
     Stderr,
     /// Standard output.
     Stdout,
-    /// The end of a file.
+    /// A file, opened for appending.
     File(PathBuf),
 }
 
@@ -92,7 +92,7 @@ fn log_format(text: &str) -> Result<Option<LogFormat>, String> {
     }
 }
 
-/// Under systemd, the journal is what standard error is connected to.
+/// Parses `--log-outputs`. `systemd/journal` maps to standard error, which systemd connects to the journal.
 fn log_outputs(text: &str) -> Vec<LogOutput> {
     let outputs: Vec<_> = list(text)
         .iter()

@@ -43,41 +43,41 @@ use crate::auth::AuthOptions;
 
 use settings::{Request, Settings};
 
-/// The version of etcd whose API this server offers, as clients are told.
+/// The etcd version that this server reports to clients.
 pub const ETCD_VERSION: &str = "3.7.1";
 /// Baton's own version.
 pub const BATON_VERSION: &str = env!("CARGO_PKG_VERSION");
 
 const ELECTION_TIMEOUT_MS_MAX: u64 = 50_000;
 const QUOTA_BYTES_DEFAULT: u64 = 2 << 30;
-/// The store's keys are in memory, on every member.
+/// Largest recommended quota. Every member keeps all keys in memory.
 const QUOTA_BYTES_ADVISED: u64 = 8 << 30;
-/// Values up to this length always stay in memory: what else there is of their keys takes more.
+/// Values up to this length always stay in memory, because they are smaller than the per-key overhead.
 const SHORT_VALUE_BYTES: usize = 64;
 const PROGRESS_INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Everything a member is told at its start.
+/// A member's validated startup configuration.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Name of this member, unique in its cluster.
     pub name: String,
-    /// Where everything this member keeps is kept.
+    /// The data directory.
     pub data_dir: PathBuf,
-    /// Where the log is, if not there.
+    /// The WAL directory, if it is not the default inside `data_dir`.
     pub wal_dir: Option<PathBuf>,
 
-    /// Where it listens, and where others reach it.
+    /// Listen and advertise URLs.
     pub addresses: Addresses,
-    /// TLS for clients and monitoring, if any of them is to speak it.
+    /// TLS settings for client and metrics listeners, if any of them uses TLS.
     pub client_tls: Option<Tls>,
-    /// TLS between members.
+    /// TLS settings for peer connections.
     pub peer_tls: Option<Tls>,
-    /// What only counts without data.
+    /// Settings that apply only to a member without data.
     pub first_start: FirstStart,
-    /// What this member looks at before it changes the members.
+    /// Checks applied to membership changes.
     pub member_rules: MemberRules,
-    /// The other members are lost for good: it goes on without them.
+    /// Whether to form a single-member cluster from this member's data, after a permanent loss of quorum.
     pub force_new_cluster: bool,
     /// Number of revisions to skip with `force_new_cluster`.
     pub force_new_cluster_bump: u64,
@@ -88,84 +88,84 @@ pub struct Config {
     /// Whether a hold outlives its client's connection until the time that was promised.
     pub keep_holds_on_disconnect: bool,
 
-    /// Time between two heartbeats of the leader.
+    /// Interval between the leader's heartbeats.
     pub heartbeat_interval: Duration,
-    /// Time without a heartbeat after which a member stands for election; at least five heartbeats.
+    /// Time without a heartbeat before a follower starts an election. At least five heartbeat intervals.
     pub election_timeout: Duration,
-    /// Applied entries between two snapshots.
+    /// Number of applied entries between snapshots.
     pub snapshot_count: u64,
-    /// Entries kept behind a snapshot for members that are a little late.
+    /// Number of entries retained after a snapshot, so that slow followers can catch up from the log.
     pub snapshot_catchup_entries: u64,
 
-    /// Bytes of state after which writes are refused; `None` is no limit.
+    /// Storage quota in bytes, above which writes are rejected. `None` means unlimited.
     pub quota_backend_bytes: Option<u64>,
-    /// Operations in one transaction.
+    /// Maximum number of operations in a transaction.
     pub max_txn_ops: usize,
-    /// Bytes of one request.
+    /// Maximum size of a request in bytes.
     pub max_request_bytes: usize,
-    /// Calls in flight on one connection.
+    /// Maximum number of concurrent streams per client connection.
     pub max_concurrent_streams: u32,
-    /// Idle time after which a client is pinged; `None` is never.
+    /// Idle time before a keepalive ping to a client. `None` disables pings.
     pub grpc_keepalive_interval: Option<Duration>,
-    /// Time a pinged client has to answer.
+    /// Timeout for the reply to a keepalive ping.
     pub grpc_keepalive_timeout: Duration,
-    /// Several processes may listen on one port.
+    /// Whether to set `SO_REUSEPORT`, so that several processes can share a port.
     pub socket_reuse_port: bool,
 
-    /// When members compare their data.
+    /// Schedule of the corruption checks.
     pub data_checks: DataChecks,
-    /// How much history is kept.
+    /// History retention and compaction pacing.
     pub compaction: Compaction,
-    /// Time between two progress notifications of an idle watch.
+    /// Interval between progress notifications on an idle watch.
     pub watch_progress_notify_interval: Duration,
-    /// Changes that take longer to apply are logged.
+    /// Duration above which applying a request is logged as slow.
     pub warning_apply_duration: Duration,
-    /// Calls that take longer are logged; `None` is none.
+    /// Duration above which a unary call is logged as slow. `None` disables the warning.
     pub warning_unary_request_duration: Option<Duration>,
 
-    /// Origins that browsers may send requests from; `*` is any.
+    /// Allowed CORS origins. `*` allows all.
     pub cors: Vec<String>,
-    /// Host names that HTTP requests may carry; `*` is any.
+    /// Allowed values of the HTTP `Host` header. `*` allows all.
     pub host_whitelist: Vec<String>,
-    /// Whether RPCs are served over plain HTTP, too.
+    /// Whether the JSON gateway is served.
     pub enable_gateway: bool,
-    /// Whether there is a page for browsers. It needs the gateway.
+    /// Whether the web UI is served. Requires the gateway.
     pub enable_ui: bool,
     /// Whether etcd's v2 API is served.
     pub enable_v2: bool,
-    /// How users are known.
+    /// Authentication settings.
     pub auth: AuthOptions,
-    /// Whether the time every call takes is measured as well.
+    /// Whether RPC latency histograms are recorded.
     pub extensive_metrics: bool,
-    /// The features that etcd has gates for.
+    /// etcd's feature gates with their effective values.
     pub features: Vec<Feature>,
-    /// What is logged, how, and where to.
+    /// Settings of the server log.
     pub log: Log,
 
-    /// The most threads that serve clients. At least one.
+    /// Maximum number of threads that serve clients. At least one.
     pub rpc_threads: usize,
-    /// The values that are kept in memory.
+    /// Limits of the in-memory value cache.
     pub values: ValueCacheLimits,
-    /// What was given but does nothing, in sentences for the log.
+    /// Configuration warnings, such as ignored settings, to be logged at startup.
     pub warnings: Vec<String>,
 }
 
-/// What a leader looks at before it changes who the members are.
+/// The leader's checks on membership changes.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberRules {
-    /// Refuses what could cost the cluster its majority.
+    /// Whether to reject changes that could cause a loss of quorum.
     pub is_strict: bool,
-    /// How many members may be without a vote at a time.
+    /// Maximum number of learners.
     pub learners_max: usize,
 }
 
-/// Why there is no [`Config`].
+/// A failure to load a [`Config`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ConfigError {
-    /// What is wrong and, where it is not plain, what to do.
+    /// The problem, and its remedy if that is not obvious.
     pub message: String,
-    /// The command line could not even be read: the usage is shown and the exit code is 2, not 1.
+    /// Whether the command line is malformed, in which case the usage is printed and the exit code is 2 instead of 1.
     pub is_usage: bool,
 }
 
@@ -185,27 +185,27 @@ impl ConfigError {
     }
 }
 
-/// What the command line asks for.
+/// The action that the command line requests.
 #[derive(Debug)]
 pub enum Action {
-    /// Print this and leave.
+    /// Print this text and exit.
     Print(String),
-    /// Print this version, and how the program was built, and leave.
+    /// Print this version text and the build information, and exit.
     Version(String),
     /// Start a member.
     Serve(Box<Config>),
 }
 
-/// Short text on how to call the program.
+/// Returns the short usage text.
 pub fn usage() -> &'static str {
     flags::USAGE
 }
 
-/// Reads the command line (without the program's name) and the environment, or the config file
-/// that one of them names.
+/// Loads the configuration from the command line (without the program name) and the environment, or from the config file that
+/// either of them specifies.
 ///
 /// # Errors
-/// What was given is not a valid configuration.
+/// The configuration is invalid.
 pub fn load(args: &[String], env: &[(String, String)]) -> Result<Action, ConfigError> {
     load_with(args, env, &|path| std::fs::read_to_string(path))
 }
@@ -230,7 +230,7 @@ fn not_valid(message: String) -> ConfigError {
     ))
 }
 
-/// The first line is what tools read; it names the etcd that this server stands in for.
+/// Returns the `--version` text. Tools parse the first line, which gives the compatible etcd version.
 fn version() -> String {
     format!(
         "etcd Version: {ETCD_VERSION}\nBaton Version: {BATON_VERSION}\nOS/Arch: {}/{}\n",
@@ -240,11 +240,10 @@ fn version() -> String {
 }
 
 impl Config {
-    /// The cluster this member starts when it has no data.
+    /// Returns the cluster that this member bootstraps if it has no data.
     ///
     /// # Errors
-    /// `--initial-cluster` is not valid, does not name this member, or names an address twice; or the members are to be
-    /// found in another way.
+    /// `--initial-cluster` is invalid, omits this member or has a duplicate URL; or discovery is configured instead.
     pub fn bootstrap(&self) -> Result<Bootstrap, ConfigError> {
         let first_start = &self.first_start;
         if let Some(refusal) = &first_start.refusal {
@@ -258,7 +257,7 @@ impl Config {
     /// are looked up where the names differ.
     ///
     /// # Errors
-    /// The addresses differ, or a host could not be found within half a minute.
+    /// The URLs differ, or a host cannot be resolved within 30 seconds.
     pub async fn check_advertised(&self) -> Result<(), ConfigError> {
         let listed = self.first_start.cluster.get(&self.name);
         let listed = listed.map_or(&[][..], Vec::as_slice);
@@ -268,13 +267,13 @@ impl Config {
             .map_err(ConfigError::fatal)
     }
 
-    /// Where the other members are told to reach this one.
+    /// Returns the URLs advertised to peers.
     pub fn advertised_peer_urls(&self) -> Vec<String> {
         let urls = self.addresses.advertise_peers.iter();
         urls.map(Url::to_string).collect()
     }
 
-    /// Whether these peer URLs lead to this member, though they may be spelled in another way.
+    /// Whether `urls` match this member's advertised peer URLs, resolving host names if they differ.
     pub async fn is_reached_at(&self, urls: &[String]) -> bool {
         let urls = urls.iter().map(|url| Url::parse(url));
         let Ok(urls) = urls.collect::<Result<Vec<_>, _>>() else {
@@ -351,7 +350,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         keep_holds_on_disconnect: settings.is_on("keep-holds-on-disconnect"),
         heartbeat_interval,
         election_timeout,
-        // To etcd 0 means the default.
+        // As in etcd, 0 selects the default.
         snapshot_count: match settings.within("snapshot-count")? {
             0 => 10_000,
             count => count,
@@ -388,7 +387,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
     })
 }
 
-/// Between two heartbeats, and without one before an election.
+/// Returns the validated heartbeat interval and election timeout.
 fn timeouts(settings: &Settings) -> Result<(Duration, Duration), String> {
     let heartbeat_ms = settings.number("heartbeat-interval");
     let election_ms = settings.number("election-timeout");
@@ -419,7 +418,7 @@ fn timeouts(settings: &Settings) -> Result<(Duration, Duration), String> {
     Ok((millis(heartbeat_ms), millis(election_ms)))
 }
 
-/// Bytes of state after which writes are refused; `None` is no limit.
+/// Returns the storage quota in bytes, or `None` for unlimited.
 fn quota(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<u64>, String> {
     let given = settings.number("quota-backend-bytes");
     let bytes = match u64::try_from(given) {

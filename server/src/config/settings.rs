@@ -11,29 +11,29 @@ use super::flags::{self, Effect, Flag};
 use super::value::{self, Kind};
 use super::{ConfigError, file};
 
-/// Values given, by flag name; every one fits its flag's kind.
+/// Explicitly set values by flag name. Each is valid for its flag's kind.
 #[derive(Debug, Default)]
 pub(super) struct Settings {
     given: BTreeMap<&'static str, String>,
-    /// Sentences for the log, once there is one.
+    /// Warnings to log once logging is initialized.
     pub(super) warnings: Vec<String>,
-    /// Why a member without data must not start.
+    /// An error that prevents startup only if the member has no data.
     pub(super) first_start_refusal: Option<ConfigError>,
 }
 
-/// What the command line asks for.
+/// The action that the command line requests.
 #[derive(Debug)]
 pub(super) enum Request {
     /// Print all flags.
     Help,
     /// Print the version.
     Version,
-    /// Start with these.
+    /// Start a member with these settings.
     Start(Settings),
 }
 
 impl Settings {
-    /// The value in force for a flag: given, or its default.
+    /// Returns a flag's value, or its default if it is not set.
     ///
     /// # Panics
     /// If there is no such flag.
@@ -48,7 +48,7 @@ impl Settings {
         }
     }
 
-    /// The same without spaces around it.
+    /// Returns a flag's value without surrounding whitespace.
     pub(super) fn text(&self, name: &str) -> &str {
         self.get(name).trim()
     }
@@ -66,7 +66,7 @@ impl Settings {
         value::parse_number(kind, self.text(name)).unwrap_or_default()
     }
 
-    /// A number, if `N` has it.
+    /// Returns a numeric flag's value, or an error if it does not fit in `N`.
     pub(super) fn within<N: TryFrom<i128>>(&self, name: &str) -> Result<N, String> {
         let number = self.number(name);
         N::try_from(number).map_err(|_| format!("--{name}={number} is out of range"))
@@ -80,12 +80,12 @@ impl Settings {
         self.within(name)
     }
 
-    /// Whether a flag was given at all.
+    /// Whether a flag was set explicitly.
     pub(super) fn is_given(&self, name: &str) -> bool {
         self.given.contains_key(name)
     }
 
-    /// Moves values given under old names to the current ones. Setting both is an error, in etcd's words.
+    /// Moves values set under deprecated names to the current ones. Setting both fails with etcd's error message.
     fn rename(&mut self) -> Result<(), ConfigError> {
         self.check_gates()?;
         for flag in flags::LEGACY {
@@ -125,7 +125,7 @@ impl Settings {
         Ok(())
     }
 
-    /// Warns of values that do nothing, and refuses those that must not be ignored.
+    /// Warns about settings that have no effect, and rejects those that cannot safely be ignored.
     fn weigh(&mut self) -> Result<(), ConfigError> {
         let refusal = |name, text, why| {
             ConfigError::fatal(format!("--{name}={text} is not supported: {why}"))
@@ -235,7 +235,7 @@ enum Parsed {
     Settings(Settings),
 }
 
-/// Go's syntax: `-f v`, `--f v`, `--f=v`; for a bool `--f` or `--f=true`. The last one wins.
+/// Parses Go's flag syntax: `-f v`, `--f v` or `--f=v`, and `--f` or `--f=true` for booleans. The last occurrence wins.
 fn read_args(args: &[String]) -> Result<Parsed, ConfigError> {
     let mut settings = Settings::default();
     let mut args = args.iter();
@@ -308,7 +308,7 @@ fn config_file_of(env: &[(String, String)]) -> Option<&str> {
     })
 }
 
-/// Fills in from the environment what the command line did not give.
+/// Reads flags from the environment. Setting a flag both there and on the command line is an error.
 fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), ConfigError> {
     let mut known = vec![
         "ETCD_CONFIG_FILE".to_owned(),

@@ -8,82 +8,82 @@ use tokio_rustls::rustls::{ALL_VERSIONS, CipherSuite, SupportedProtocolVersion};
 use super::settings::Settings;
 use super::{Addresses, FirstStart, Url, list};
 
-/// What one kind of listener is told about TLS: those for clients and monitoring, or those for other members.
+/// TLS settings for one class of listeners: client and metrics, or peer.
 #[derive(Clone, Debug)]
 pub struct Tls {
-    /// `client` or `peer`, for the log.
+    /// `client` or `peer`, as a label for logs and metrics.
     pub endpoint: &'static str,
-    /// What the listeners show. `None`: they are not encrypted, but connections to other members may be.
+    /// The listeners' certificate and key. If `None`, the listeners are plaintext, but outgoing peer connections may use TLS.
     pub identity: Option<KeyPair>,
-    /// How members connect to others; `None` for clients.
+    /// Settings for outgoing peer connections. `None` for client listeners.
     pub dialing: Option<Dialing>,
-    /// `identity` is made if its files are missing.
+    /// If set, a self-signed `identity` is generated when its files are missing.
     pub self_signed: Option<SelfSigned>,
-    /// Certificates of the authorities that are trusted; `None` are those that the operating system trusts.
+    /// The trusted CA bundle. `None` uses the system trust store.
     pub authorities: Option<PathBuf>,
-    /// Certificates are asked for, whatever `authorities` is, and say who connects.
+    /// Whether a client certificate is required even without `authorities`, and its common name identifies the client.
     pub identifies_clients: bool,
-    /// Lists of revoked certificates.
+    /// The certificate revocation list (CRL) file.
     pub revocations: Option<PathBuf>,
-    /// Which of the verified certificates are let in.
+    /// Restricts which verified certificates are accepted.
     pub allowed: Allowed,
-    /// Whether a certificate is only good for the addresses and hosts that it names.
+    /// Whether the source address of a connection must match the subject alternative names in its certificate.
     pub checks_address: bool,
-    /// The versions of TLS that are spoken.
+    /// The enabled TLS versions.
     pub versions: &'static [&'static SupportedProtocolVersion],
-    /// The only cipher suites for TLS 1.2, unless it is empty.
+    /// The enabled TLS 1.2 cipher suites. Empty enables all supported suites.
     pub cipher_suites: Vec<CipherSuite>,
 }
 
-/// How members connect to others.
+/// TLS settings for outgoing peer connections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dialing {
-    /// What they show.
+    /// The client certificate and key to present.
     pub identity: Option<KeyPair>,
-    /// They do not verify whom they reach.
+    /// Whether to skip verification of the peer's certificate.
     pub trusts_anyone: bool,
 }
 
-/// Files of a certificate and its private key.
+/// Paths of a certificate and its private key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyPair {
-    /// The certificate, and those between it and its authority.
+    /// The certificate, followed by any intermediates.
     pub certificate: PathBuf,
     /// The private key.
     pub key: PathBuf,
 }
 
 impl KeyPair {
-    /// Whether both files are there.
+    /// Whether both files exist.
     pub fn exists(&self) -> bool {
         self.certificate.exists() && self.key.exists()
     }
 }
 
-/// A certificate that a member makes for itself.
+/// Parameters of a generated self-signed certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SelfSigned {
-    /// Names and addresses it is for.
+    /// Host names and IP addresses for the subject alternative names.
     pub hosts: Vec<String>,
-    /// How long it is valid.
+    /// Validity period in years.
     pub years: u16,
 }
 
-/// Which certificates are let in.
+/// An allowlist for verified certificates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Allowed {
-    /// All that an authority vouches for.
+    /// Any certificate issued by a trusted CA.
     All,
-    /// With one of these common names.
+    /// Certificates with one of these common names.
     CommonNames(Vec<String>),
-    /// For one of these host names or addresses.
+    /// Certificates valid for one of these host names or IP addresses.
     Hosts(Vec<String>),
 }
 
 const ONLY_TLS12: &[&SupportedProtocolVersion] = &[&TLS12];
 const ONLY_TLS13: &[&SupportedProtocolVersion] = &[&TLS13];
 
-/// What Go offers and this server does not, for they are weak.
+/// Weak cipher suites that Go supports and this server does not.
 const WEAK_CIPHER_SUITES: &[&str] = &[
     "TLS_RSA_WITH_RC4_128_SHA",
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
@@ -103,7 +103,7 @@ const WEAK_CIPHER_SUITES: &[&str] = &[
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
-/// What is the same for clients and members.
+/// TLS settings shared by client and peer connections.
 pub(super) struct Common {
     versions: &'static [&'static SupportedProtocolVersion],
     cipher_suites: Vec<CipherSuite>,
@@ -111,7 +111,7 @@ pub(super) struct Common {
 }
 
 impl Common {
-    /// etcd checks these with http URLs, too.
+    /// Validates the settings even if no URL uses TLS, as etcd does.
     pub(super) fn resolve(settings: &Settings, warnings: &mut Vec<String>) -> Result<Self, String> {
         let [min, max] = ["tls-min-version", "tls-max-version"].map(|flag| settings.text(flag));
         let suites = list(settings.text("cipher-suites"));
@@ -179,7 +179,7 @@ fn cipher_suite(name: &str) -> Option<CipherSuite> {
 }
 
 impl Tls {
-    /// Of the listeners for clients and monitoring; `None` if none of them is encrypted.
+    /// Resolves the settings for client and metrics listeners. Returns `None` if none of them uses TLS.
     pub(super) fn of_clients(
         settings: &Settings,
         common: &Common,
@@ -242,7 +242,7 @@ impl Tls {
         Ok(Some(tls))
     }
 
-    /// Of the listeners for other members, and of the connections to them; `None` if nothing speaks for encryption.
+    /// Resolves the settings for incoming and outgoing peer connections. Returns `None` if no flag or peer URL calls for TLS.
     pub(super) fn of_peers(
         settings: &Settings,
         common: &Common,
@@ -321,12 +321,12 @@ impl Tls {
         Ok(Some(tls))
     }
 
-    /// Whether only those with a certificate are let in.
+    /// Whether a client certificate is required.
     pub fn asks_for_certificates(&self) -> bool {
         self.authorities.is_some() || self.identifies_clients
     }
 
-    /// All files that it names.
+    /// Returns the paths of all configured files.
     pub fn files(&self) -> impl Iterator<Item = &Path> {
         let dialing = self.dialing.as_ref().and_then(|it| it.identity.as_ref());
         let pairs = self.identity.iter().chain(dialing);
@@ -416,7 +416,7 @@ fn allowed(settings: &Settings, names: &str, hosts: &str) -> Result<Allowed, Str
     }
 }
 
-/// Who gives certificates may think that every listener is encrypted.
+/// Warns about plaintext listeners, because an operator who configures certificates may assume that all are encrypted.
 fn warn_of_open_doors(
     listen: &[Url],
     has_identity: bool,

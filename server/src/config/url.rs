@@ -3,21 +3,21 @@
 use std::fmt;
 use std::net::IpAddr;
 
-/// How a listener or an advertised address is reached.
+/// The scheme of a listen or advertise URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scheme {
-    /// TCP, in the clear.
+    /// Plaintext TCP.
     Http,
-    /// TCP under TLS.
+    /// TLS over TCP.
     Https,
-    /// A socket in the file system.
+    /// A plaintext Unix socket.
     Unix,
-    /// The same under TLS.
+    /// TLS over a Unix socket.
     Unixs,
 }
 
-/// `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`, spelled as it was given: other
-/// members and clients compare the text.
+/// `http://host:port`, `https://host:port`, `unix://path` or `unixs://path`. The original spelling is preserved, because peers
+/// and clients compare URLs as text.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Url {
     text: String,
@@ -25,10 +25,10 @@ pub struct Url {
 }
 
 impl Url {
-    /// Reads one address.
+    /// Parses a URL.
     ///
     /// # Errors
-    /// A sentence naming what is wrong with it.
+    /// The URL is malformed; the message says how.
     pub fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let unknown = || format!("URL scheme must be http, https, unix, or unixs: {text}");
@@ -59,10 +59,10 @@ impl Url {
         })
     }
 
-    /// Reads a comma-separated list and sorts it, as etcd does.
+    /// Parses a comma-separated list and sorts it, as etcd does.
     ///
     /// # Errors
-    /// As [`parse`](Self::parse), for the first bad one.
+    /// Returns the [`parse`](Self::parse) error of the first invalid URL.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, String> {
         if text.trim().is_empty() {
             return Ok(Vec::new());
@@ -75,10 +75,10 @@ impl Url {
         Ok(urls)
     }
 
-    /// Reads the addresses at which a member is to be reached by others, and sorts them.
+    /// Parses and sorts a member's peer URLs.
     ///
     /// # Errors
-    /// There are none, or one is not an address for that.
+    /// The list is empty or contains an invalid URL.
     pub fn parse_peers(texts: &[String]) -> Result<Vec<Self>, String> {
         let urls = texts.iter().map(|text| Self::parse(text));
         let mut urls = urls.collect::<Result<Vec<_>, _>>()?;
@@ -94,23 +94,23 @@ impl Url {
         self.scheme
     }
 
-    /// Whether what is said there is encrypted.
+    /// Whether the scheme uses TLS.
     pub fn is_encrypted(&self) -> bool {
         matches!(self.scheme, Scheme::Https | Scheme::Unixs)
     }
 
-    /// The address as it was given.
+    /// Returns the URL in its original spelling.
     pub fn as_str(&self) -> &str {
         &self.text
     }
 
-    /// What follows `://`: `host:port`, or the path of a socket.
+    /// Returns the part after `://`: `host:port`, or a socket path.
     pub fn address(&self) -> &str {
         let start = self.text.find("://").map_or(0, |at| at + 3);
         &self.text[start..]
     }
 
-    /// Host (without brackets) and port; `None` for a socket in the file system.
+    /// Returns the host (without brackets) and port, or `None` for a Unix socket.
     pub fn host_port(&self) -> Option<(&str, u16)> {
         match self.scheme {
             Scheme::Http | Scheme::Https => split_host_port(self.address()),
@@ -118,7 +118,7 @@ impl Url {
         }
     }
 
-    /// Whether only this machine reaches it, as far as that can be told without looking names up.
+    /// Whether the host is `localhost` or a loopback address. Does not resolve names.
     pub fn is_loopback(&self) -> bool {
         self.host_port().is_some_and(|(host, _)| {
             let address = host.parse::<IpAddr>();
@@ -126,7 +126,7 @@ impl Url {
         })
     }
 
-    /// Whether a listener can be bound to it: names other than localhost would have to be resolved.
+    /// Whether a listener can bind to this URL. Host names other than `localhost` would need resolving and are not allowed.
     pub fn can_bind(&self) -> bool {
         match self.host_port() {
             None => true,

@@ -15,13 +15,13 @@ use x509_parser::time::ASN1Time;
 use crate::config;
 
 const SECONDS_PER_DAY: f64 = 86_400.0;
-/// Who is warned so many days before the end has time to renew a certificate.
+/// Number of days before expiry at which warnings start, leaving time to renew the certificate.
 const WARNING_DAYS: f64 = 30.0;
 
-/// Tells a file from one that took its place, whether it was written, renamed or linked; `None` if there is none.
+/// A fingerprint that changes when a file is rewritten, replaced or re-linked. `None` if the file is missing.
 pub(super) type FileId = Option<(PathBuf, [u64; 2], [i64; 2])>;
 
-/// Of all files that `settings` name.
+/// Returns the fingerprints of all files in `settings`.
 pub(super) fn identify(settings: &config::Tls) -> Vec<FileId> {
     let identity = |path: &Path| {
         let path = fs::canonicalize(path).ok()?;
@@ -32,7 +32,7 @@ pub(super) fn identify(settings: &config::Tls) -> Vec<FileId> {
     settings.files().map(identity).collect()
 }
 
-/// From when to when a certificate is valid, in unix seconds.
+/// A certificate's validity period, in Unix seconds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Validity {
     begin: i64,
@@ -48,12 +48,12 @@ impl Validity {
         }
     }
 
-    /// Negative after the end.
+    /// Returns the days until expiry, which are negative once expired.
     pub(super) fn days_left(&self) -> f64 {
         (self.end - ASN1Time::now().timestamp()) as f64 / SECONDS_PER_DAY
     }
 
-    /// Certificates that last for days are renewed later than those that last for years.
+    /// Whether to warn about expiry. For short-lived certificates, the threshold is a quarter of their lifetime.
     pub(super) fn ends_soon(&self) -> bool {
         let days = (self.end - self.begin) as f64 / SECONDS_PER_DAY;
         self.days_left() < WARNING_DAYS.min(days / 4.0)
@@ -73,7 +73,7 @@ pub(super) fn parse<'a>(
     }
 }
 
-/// The certificates in a file, at least one, and how long each is valid.
+/// Reads the certificates in a PEM file, which must have at least one, and their validity periods.
 pub(super) fn certificates(
     path: &Path,
 ) -> Result<(Vec<CertificateDer<'static>>, Vec<Validity>), String> {
@@ -91,18 +91,18 @@ pub(super) fn certificates(
     Ok((found, validities))
 }
 
-/// The private key in a file. What is wrong with it is told without quoting it.
+/// Reads a private key. Errors never include the file's contents.
 pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     PrivateKeyDer::from_pem_slice(&read(path)?)
         .map_err(|_| format!("{} has no private key in PEM", path.display()))
 }
 
-/// Serial numbers of revoked certificates. As in etcd whoever issued the list is not compared.
+/// Serial numbers of revoked certificates. As in etcd, the CRL's issuer is not checked.
 #[derive(Debug, Default)]
 pub(super) struct Revoked(BTreeSet<Vec<u8>>);
 
 impl Revoked {
-    /// From lists in PEM, or one in DER.
+    /// Reads any number of CRLs in PEM, or a single one in DER.
     pub(super) fn read(path: &Path) -> Result<Self, String> {
         let unusable = || format!("{} is not a revocation list", path.display());
         let bytes = read(path)?;

@@ -10,20 +10,20 @@ use tokio::time::Instant;
 use tokio_rustls::rustls::{AlertDescription, Error};
 
 tokio::task_local! {
-    /// Why the handshake under way is refused. The TLS library has a few fixed reasons, and tells the other side those.
+    /// Detailed reason for rejecting the current handshake. rustls has only a few fixed reasons, which it sends as alerts.
     static REFUSAL: Cell<Option<String>>;
 }
 
-/// Says why the handshake under way is refused.
+/// Records the reason for rejecting the current handshake.
 pub(super) fn refuse(why: String) {
     let _ = REFUSAL.try_with(|refusal| refusal.set(Some(why)));
 }
 
-/// Makes a handshake in the runtime `elsewhere`, if there is one: keys take their time. The stream stays registered with the
-/// runtime it was opened in.
+/// Runs a handshake, on the runtime `elsewhere` if given, because public-key operations are slow. The stream stays registered
+/// with its original runtime.
 ///
 /// # Errors
-/// Either side refuses the other, or does not speak TLS.
+/// Either side rejects the other, or the remote side does not speak TLS.
 pub(super) async fn make<T: Send + 'static>(
     elsewhere: Option<&Handle>,
     handshake: impl Future<Output = io::Result<T>> + Send + 'static,
@@ -39,7 +39,7 @@ pub(super) async fn make<T: Send + 'static>(
     match elsewhere {
         None => explained.await,
         Some(runtime) => {
-            // Dropped, it ends the handshake.
+            // Dropping the set aborts the handshake.
             let mut tasks = JoinSet::new();
             tasks.spawn_on(explained, runtime);
             let made = tasks.join_next().await;
@@ -80,7 +80,7 @@ impl RejectionLogLimit {
     }
 }
 
-/// Refusals of the other side in the words of Go, which people who know etcd look for.
+/// TLS alerts with Go's texts, which etcd operators search for.
 const ALERTS: &[(AlertDescription, &str)] = &[
     (AlertDescription::HandshakeFailure, "handshake failure"),
     (AlertDescription::BadCertificate, "bad certificate"),
@@ -109,7 +109,7 @@ const ALERTS: &[(AlertDescription, &str)] = &[
     ),
 ];
 
-/// What an error says, in plain words if either side refused the other.
+/// Rewrites the message of a rejected handshake to explain the cause. Returns other messages unchanged.
 pub fn explain(error: String) -> String {
     if error == Error::NoCertificatesPresented.to_string() {
         return "client certificate authentication failed: the other side shows no certificate. Some clients show none whose \

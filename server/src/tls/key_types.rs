@@ -6,12 +6,12 @@ use x509_parser::oid_registry::{OID_EC_P256, OID_NIST_EC_P384, OID_NIST_EC_P521,
 use x509_parser::prelude::X509Certificate;
 use x509_parser::public_key::PublicKey;
 
-/// Lengths of RSA keys that this member can have itself.
+/// Supported RSA key sizes for this member's own key.
 pub(super) const OWN_RSA_BITS: RangeInclusive<usize> = 2048..=4096;
-/// Lengths of RSA keys that others can have.
+/// Supported RSA key sizes for verifying other certificates.
 pub(super) const RSA_BITS: RangeInclusive<usize> = 2048..=8192;
 
-/// Why the key of a certificate can't be used, if that lies in its kind.
+/// Returns an explanation if the certificate's key type or size is unsupported.
 pub(super) fn refusal(
     certificate: &X509Certificate<'_>,
     rsa_bits: &RangeInclusive<usize>,

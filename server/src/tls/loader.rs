@@ -21,11 +21,11 @@ use crate::config::{self, Dialing, KeyPair};
 /// The rustls configurations built from one version of the files.
 #[derive(Debug)]
 pub(super) struct LoadedConfig {
-    /// `None` where no listener is encrypted, and until the member has made its own certificate.
+    /// `None` if no listener uses TLS, or the self-signed certificate has not been generated yet.
     pub(super) server: Option<Arc<ServerConfig>>,
-    /// For connections to other members.
+    /// Configuration for outgoing peer connections.
     pub(super) client: Option<Arc<ClientConfig>>,
-    /// By file.
+    /// Validity period of each certificate file.
     pub(super) validities: BTreeMap<PathBuf, Validity>,
     /// Errors of the files whose previous contents remain in use.
     pub(super) refusals: Vec<String>,
@@ -93,7 +93,7 @@ fn provider(settings: &config::Tls) -> CryptoProvider {
     let mut provider = ring::default_provider();
     let wanted = &settings.cipher_suites;
     if !wanted.is_empty() {
-        // As in Go, those of TLS 1.3 are always offered.
+        // As in Go, TLS 1.3 suites are always enabled.
         provider.cipher_suites.retain(|suite| {
             matches!(suite, SupportedCipherSuite::Tls13(_)) || wanted.contains(&suite.suite())
         });
@@ -115,7 +115,7 @@ impl Loader<'_> {
     fn or_before<T>(&mut self, now: Result<T, String>, before: Option<T>) -> Result<T, String> {
         match (now, before) {
             (Err(why), Some(before)) => {
-                // Listeners and connections to members may show the same.
+                // Listeners and outgoing peer connections may share a file, so report each error once.
                 if !self.refusals.contains(&why) {
                     self.refusals.push(why);
                 }
@@ -166,7 +166,7 @@ impl Loader<'_> {
         self.parts.server = Some((Arc::clone(&shown), validity));
         let mut config = builder.with_cert_resolver(shown);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        // Sessions end with these files: tickets are encrypted by a key of their own.
+        // Each load gets a new ticket key, so sessions cannot be resumed across a reload.
         config.ticketer = ring::Ticketer::new().map_err(|error| error.to_string())?;
         Ok(Arc::new(config))
     }
@@ -200,7 +200,7 @@ impl Loader<'_> {
         Ok(Arc::new(config))
     }
 
-    /// A chain is valid until its first certificate ends.
+    /// Loads a certificate chain and its key. The chain's validity is that of the certificate that expires first.
     fn shown(
         &self,
         pair: &KeyPair,
@@ -248,11 +248,11 @@ impl Loader<'_> {
     }
 }
 
-/// Authorities are there until the last one ends: the others are left over from a change.
+/// Loads a CA bundle. Its validity is that of the CA that expires last, since the others are left over from a rotation.
 fn authorities_in(path: &Path) -> Result<(Authorities, Option<Validity>), String> {
     let (certificates, validities) = files::certificates(path)?;
     let unusable = |why: &str| format!("cannot use {}: {why}", path.display());
-    // With one that can be used there may be others: a file can have the authorities of a whole company.
+    // One usable CA is enough, because a company-wide bundle may include CAs with unsupported keys.
     let refusals = certificates.iter().map(|certificate| {
         let certificate = files::parse(certificate).ok()?;
         key_types::refusal(&certificate, &key_types::RSA_BITS)
@@ -265,7 +265,7 @@ fn authorities_in(path: &Path) -> Result<(Authorities, Option<Validity>), String
     Ok((authorities, validities.into_iter().max_by_key(|it| it.end)))
 }
 
-/// Why `own`, the certificate of `pair`, can't be shown.
+/// Explains why `own`, the certificate of `pair`, cannot be used.
 fn unusable(pair: &KeyPair, own: &CertificateDer<'_>, error: &rustls::Error) -> String {
     let (certificate, key) = (pair.certificate.display(), pair.key.display());
     let why = match files::parse(own) {

@@ -37,11 +37,11 @@ use handshake::RejectionLogLimit;
 pub use handshake::explain;
 use loader::LoadedConfig;
 
-/// How often the files are looked at.
+/// Interval between checks for changed files.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// When the log last said of a file that its certificates end soon. Listeners and members may share it.
+/// Time of the last expiry warning for each file. Global, because client and peer TLS may share a file.
 static WARNED: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new());
 
 fn may_warn_of(file: &Path) -> bool {
@@ -55,14 +55,14 @@ fn may_warn_of(file: &Path) -> bool {
     may_warn
 }
 
-/// TLS for one kind of listener, and between members.
+/// Reloadable TLS state for either client or peer connections.
 #[derive(Debug)]
 pub struct Tls {
     settings: config::Tls,
     loaded: RwLock<Arc<LoadedConfig>>,
     last_check: Mutex<LastCheck>,
     refusals: Mutex<RejectionLogLimit>,
-    /// Where handshakes are made, if not where the connection is.
+    /// The runtime for handshakes. `None` runs them on the connection's runtime.
     handshakes: Option<Handle>,
 }
 
@@ -70,20 +70,20 @@ pub struct Tls {
 #[derive(Debug)]
 struct LastCheck {
     files: Vec<FileId>,
-    /// They could be used.
+    /// Whether all files loaded successfully.
     is_usable: bool,
 }
 
 impl Tls {
-    /// Reads the files.
+    /// Loads the TLS files.
     ///
     /// # Errors
-    /// One of them cannot be used.
+    /// A file is unreadable or invalid.
     pub fn load(settings: &config::Tls) -> Result<Arc<Self>, String> {
         Self::load_with(settings, None)
     }
 
-    /// The same for connections in a runtime that has no time for handshakes: they are made in another.
+    /// Like [`Tls::load`], but runs handshakes on `handshakes`, so that they do not stall the connections' runtime.
     ///
     /// # Errors
     /// As for [`Tls::load`].
@@ -95,7 +95,7 @@ impl Tls {
     }
 
     fn load_with(settings: &config::Tls, handshakes: Option<Handle>) -> Result<Arc<Self>, String> {
-        // First, so that a change in the middle is found later.
+        // Take the fingerprints first, so that the next check detects a change made during loading.
         let files = files::identify(settings);
         let is_there = |pair: &&KeyPair| settings.self_signed.is_none() || pair.exists();
         let identity = settings.identity.as_ref().filter(is_there);
@@ -112,10 +112,10 @@ impl Tls {
         }))
     }
 
-    /// Makes this member's own certificate if it is to have one and has none. The data directory has to exist.
+    /// Generates the self-signed certificate if one is configured and missing. The data directory must exist.
     ///
     /// # Errors
-    /// It cannot be written, or not be read.
+    /// The certificate cannot be generated, written or loaded.
     pub fn make_certificate(&self) -> Result<(), String> {
         let (Some(wanted), Some(pair)) = (&self.settings.self_signed, &self.settings.identity)
         else {
@@ -128,13 +128,13 @@ impl Tls {
         Ok(())
     }
 
-    /// Reads the files anew whenever they change.
+    /// Polls the files and reloads them when they change.
     pub async fn watch(self: Arc<Self>) -> Infallible {
         let mut tick = tokio::time::interval(CHECK_INTERVAL);
         loop {
             tick.tick().await;
             let tls = Arc::clone(&self);
-            // A file system may take its time.
+            // File system calls may block.
             #[allow(
                 clippy::disallowed_methods,
                 reason = "there are no files in simulation"
@@ -212,11 +212,11 @@ impl Tls {
         self.refusals.lock().admit()
     }
 
-    /// Shakes hands with whoever connects from `address`. Returns the common name in its certificate if certificates tell who
-    /// connects.
+    /// Performs the server handshake with a client at `address`. Also returns the common name of the client's certificate if
+    /// client certificate authentication is enabled.
     ///
     /// # Errors
-    /// It does not speak TLS, or is not let in.
+    /// The client does not speak TLS or is rejected.
     pub async fn accept<S>(
         &self,
         stream: S,
@@ -239,10 +239,10 @@ impl Tls {
         Ok((stream, self.settings.identifies_clients.then_some(name)))
     }
 
-    /// Shakes hands with the member that answers at `host`.
+    /// Performs the client handshake with the peer at `host`.
     ///
     /// # Errors
-    /// It is not trusted, or does not trust this one.
+    /// Either side rejects the other's certificate.
     pub async fn connect<S>(&self, stream: S, host: &str) -> io::Result<client::TlsStream<S>>
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -255,7 +255,8 @@ impl Tls {
     }
 }
 
-/// The common name in a certificate. It was judged in a handshake, but a session that is resumed may be older than its end.
+/// Returns a certificate's common name. Rechecks the validity period, because a resumed session skips verification and may
+/// outlive the certificate.
 fn name_in(certificate: &CertificateDer<'_>) -> Result<String, String> {
     let certificate = files::parse(certificate)?;
     if !certificate.validity().is_valid() {

@@ -9,8 +9,8 @@ use x509_parser::extensions::GeneralName;
 use super::files;
 use super::policy::is_for;
 
-/// Checks that `address` is one that the certificate names, or of a host that it names. One that names neither is good
-/// everywhere.
+/// Checks that `address` matches an IP or DNS subject alternative name of the certificate. A certificate with neither is accepted
+/// from any address.
 pub(super) async fn check(certificate: &CertificateDer<'_>, address: IpAddr) -> Result<(), String> {
     let address = address.to_canonical();
     let (hosts, has_addresses) = names(certificate)?;
@@ -23,7 +23,7 @@ pub(super) async fn check(certificate: &CertificateDer<'_>, address: IpAddr) -> 
             return Ok(());
         }
     }
-    // Only this finds names that a wildcard stands for.
+    // Wildcard names can be matched only by a reverse lookup.
     if !hosts.is_empty()
         && name_of(address)
             .await
@@ -37,7 +37,7 @@ pub(super) async fn check(certificate: &CertificateDer<'_>, address: IpAddr) -> 
     ))
 }
 
-/// The hosts that a certificate names, and whether it names addresses, too.
+/// Returns the certificate's DNS names, and whether it also lists IP addresses.
 fn names(certificate: &CertificateDer<'_>) -> Result<(Vec<String>, bool), String> {
     let certificate = files::parse(certificate)?;
     let names = certificate.subject_alternative_name();
@@ -62,7 +62,7 @@ async fn name_of(address: IpAddr) -> io::Result<String> {
     looked_up.await?.map_err(io::Error::other)
 }
 
-/// A wildcard stands for any number of labels, as in etcd.
+/// Whether `name` matches one of `hosts`. As in etcd, a wildcard matches any number of labels.
 fn is_one_of(name: &str, hosts: &[String]) -> bool {
     let name = name.trim_end_matches('.');
     hosts.iter().any(|host| match host.strip_prefix('*') {

@@ -64,14 +64,14 @@ fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>,
     files::parse(certificate).map_err(|_| CertificateError::BadEncoding)
 }
 
-/// Empty if it has none.
+/// Returns the subject's common name, or an empty string if it has none.
 pub(super) fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> &'a str {
     let names = certificate.subject().iter_common_name();
     let name = names.last().and_then(|name| name.as_str().ok());
     name.unwrap_or_default()
 }
 
-/// Whether a certificate names this host or address.
+/// Whether the certificate is valid for a host name or IP address.
 pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
     let parsed = ParsedCertificate::try_from(certificate);
     match (parsed, ServerName::try_from(host)) {

@@ -13,14 +13,14 @@ use x509_parser::time::ASN1Time;
 use crate::config::{KeyPair, SelfSigned};
 
 const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-/// Dates end with the year 9999.
+/// Keeps the expiry within the year 9999, the maximum for X.509 dates.
 const YEARS_MAX: u16 = 7000;
 
-/// Makes a certificate and its key.
+/// Generates a certificate and key and writes them to the files of `pair`.
 pub(super) fn make(pair: &KeyPair, wanted: &SelfSigned) -> Result<(), String> {
     let (certificate, key) =
         generate(wanted).map_err(|error| format!("cannot make a certificate: {error}"))?;
-    // The certificate last: with it, the pair is there.
+    // Write the certificate last, so that its presence implies a complete pair.
     for (path, text) in [(&pair.key, key), (&pair.certificate, certificate)] {
         write(path, &text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
     }
@@ -46,7 +46,7 @@ fn generate(wanted: &SelfSigned) -> Result<(String, String), rcgen::Error> {
     Ok((certificate.pem(), key.serialize_pem()))
 }
 
-/// For the owner alone to read, and there only once it is whole.
+/// Atomically writes a file that only its owner can read.
 fn write(path: &Path, text: &str) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("."));
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;

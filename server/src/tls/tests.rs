@@ -14,7 +14,7 @@ use super::*;
 use crate::config::{Action, Config};
 use crate::telemetry::metrics::{Facts, Metrics};
 
-/// A member's configuration by its flags.
+/// Loads a configuration from flags.
 pub(super) fn configured(flags: &[String]) -> Config {
     match config::load(flags, &[]).unwrap() {
         Action::Serve(config) => *config,
@@ -26,7 +26,7 @@ pub(super) fn flag(name: &str, path: impl Into<PathBuf>) -> String {
     format!("--{name}={}", path.into().display())
 }
 
-/// Of a server that shows `identity` and asks for certificates of `authority`, with more flags.
+/// Returns a server that presents `identity` and requires client certificates from `authority`. `more` adds flags.
 pub(crate) fn server(authority: &Authority, identity: &Identity, more: &[String]) -> Arc<Tls> {
     let own = [
         "--listen-client-urls=https://127.0.0.1:1".to_owned(),
@@ -40,7 +40,7 @@ pub(crate) fn server(authority: &Authority, identity: &Identity, more: &[String]
     Tls::load(&config.client_tls.unwrap()).unwrap()
 }
 
-/// Of somebody who shows `identity` and trusts `authority`.
+/// Returns a client that presents `identity` and trusts `authority`.
 pub(crate) fn caller(authority: &Authority, identity: &Identity) -> Arc<Tls> {
     let config = configured(&[
         flag("peer-cert-file", &identity.certificate),
@@ -50,12 +50,12 @@ pub(crate) fn caller(authority: &Authority, identity: &Identity) -> Arc<Tls> {
     Tls::load(&config.peer_tls.unwrap()).unwrap()
 }
 
-/// Whom the server takes the caller for, or why it does not let it in.
+/// Returns the client's name as authenticated by the server, or the reason for rejection.
 async fn call(caller: &Tls, server: &Tls) -> Result<Option<String>, String> {
     call_from(caller, server, None).await.map(|(name, _)| name)
 }
 
-/// The same from an address, with the caller's end of the connection.
+/// Like [`call`], but connects from `address` and also returns the client's stream.
 async fn call_from(
     caller: &Tls,
     server: &Tls,
@@ -65,7 +65,7 @@ async fn call_from(
     Ok((answered?, called?))
 }
 
-/// What becomes of a call on the caller's side, and on the server's.
+/// Runs a handshake and returns the client's and the server's results.
 pub(super) async fn both_ends(
     caller: &Tls,
     server: &Tls,
@@ -77,7 +77,7 @@ pub(super) async fn both_ends(
     let (near, far) = duplex(1 << 16);
     let calling = async {
         let mut stream = caller.connect(near, "127.0.0.1").await?;
-        // With TLS 1.3 only the first answer tells whether the server agrees.
+        // In TLS 1.3, the client learns of a rejection only at its first read.
         stream.read_u8().await?;
         Ok::<_, io::Error>(stream)
     };
@@ -132,13 +132,13 @@ async fn a_revoked_certificate_does_not_resume_its_session() {
     assert!(refusal.contains("is revoked"), "{refusal}");
 }
 
-/// A file that `openssl` made, with what our own authority can't make.
+/// Returns the path of a fixture generated with `openssl`, for certificates that the test CA cannot issue.
 pub(super) fn made_by_openssl(name: &str) -> PathBuf {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     directory.join("src/tls/testdata").join(name)
 }
 
-/// Connects with a certificate to whoever answers.
+/// Returns a connector that presents a certificate and trusts any server.
 pub(super) fn showing(
     certificate: &str,
     key: &str,
@@ -334,7 +334,7 @@ async fn a_member_is_let_in_from_the_addresses_in_its_certificate() {
     }
 }
 
-/// Whose certificate the server shows.
+/// Returns the subject of the server's certificate.
 async fn shown(server: &Tls, authority: &Authority) -> String {
     let caller = caller(authority, &authority.certify("alice", &[]).unwrap());
     let (_, stream) = call_from(&caller, server, None).await.unwrap();
@@ -410,7 +410,7 @@ async fn the_log_warns_of_each_file_once_a_day_whoever_uses_it() {
     assert!(may_warn_of(first));
 }
 
-/// How Kubernetes renews the files of a secret: they are links into a directory that is itself a link.
+/// Mimics a Kubernetes secret update: the files are symlinks into a directory that is itself a symlink.
 #[tokio::test]
 async fn files_that_links_lead_to_are_followed_when_the_links_change() {
     let authority = Authority::new().unwrap();
@@ -432,7 +432,7 @@ async fn files_that_links_lead_to_are_followed_when_the_links_change() {
         flag("key-file", path("tls.key")),
     ];
     let placeholder = authority.certify("unused", &[]).unwrap();
-    // The last of a flag given twice counts.
+    // The last occurrence of a repeated flag wins.
     let server = server(&authority, &placeholder, &flags);
     assert_eq!(shown(&server, &authority).await, "CN=first");
     publish("second");

@@ -4,7 +4,7 @@ use super::Effect::{Honored, Ignored};
 use super::{Flag, flag};
 use crate::config::value::Kind::{Bool, Duration, OneOf, Text, Uint};
 
-/// From every etcd release that has the flag.
+/// The values of `--v2-deprecation` across all etcd releases.
 const V2_STAGES: &[&str] = &[
     "not-yet",
     "write-only",
