@@ -222,7 +222,7 @@ impl Queue {
             false => claims.fold(Txn::new(), Txn::then),
         };
         let (once, response) = inner.lanes.run_and_tell(inner.session(), txn, true).await?;
-        let Once::Done(revision) = once else {
+        let Once::Done(revision @ 1..) = once else {
             return Err(malformed("a claim without conditions was not done"));
         };
         let Some(response) = response else {

@@ -68,10 +68,13 @@ impl Inner {
             .await?;
         let revision = revision(response.header.as_ref());
         for (index, job) in grouped.into_iter().enumerate() {
-            if let Some((id, member)) =
-                job.set_successor(&self.keys, pairs(&response, index), revision)
+            let group = job.group().unwrap_or_default().to_owned();
+            let next = job.set_successor(&self.keys, pairs(&response, index), revision);
+            // A key that does not round-trip would never be deleted, and its job would succeed itself forever.
+            if let Some((id, member)) = next
+                && (JobId::parse(id).is_none() || self.keys.member(&group, id) != member.key)
             {
-                JobId::parse(id).ok_or_else(|| self.foreign_key(&member.key))?;
+                return Err(self.foreign_key(&member.key));
             }
         }
         Ok(())

@@ -113,6 +113,8 @@ impl Keys {
 
     /// Returns the entry key of a job that is delayed until `due`.
     pub fn later(&self, due: u64, id: &str) -> Bytes {
+        // The latest due time that fits the key's 14 digits, in the year 5138.
+        let due = due.min(99_999_999_999_999);
         self.key(Dir::Later, &format!("{due:014}-{}", id::to_segment(id)))
     }
 
@@ -124,7 +126,8 @@ impl Keys {
         Some((due.parse().ok()?, id))
     }
 
-    pub(super) fn member(&self, group: &str, id: &str) -> Bytes {
+    /// Returns the key that lists a job in its group.
+    pub fn member(&self, group: &str, id: &str) -> Bytes {
         self.key(Dir::Group, &format!("{group}/{}", id::to_segment(id)))
     }
 

@@ -14,8 +14,6 @@ use super::response;
 use crate::name::check_segment;
 use crate::txn::{get, if_created, nested, over, put, when};
 
-/// The latest due time that fits the 14 digits of a key, in the year 5138.
-const DUE_MAX: u64 = 99_999_999_999_999;
 
 /// A job to push.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +93,7 @@ impl NewJob {
             return put(&keys.key(Dir::Job, id), payload, 0);
         }
         let entry = match (self.due, &metadata.group) {
-            (Some(due), _) => put(&keys.later(due.min(DUE_MAX), id), metadata.encode(), 0),
+            (Some(due), _) => put(&keys.later(due, id), metadata.encode(), 0),
             (None, Some(group)) if is_blocked => put(&keys.member(group, id), metadata.encode(), 0),
             (None, _) => enqueue(keys, id, metadata),
         };

@@ -232,9 +232,9 @@ impl Stream {
     /// Returns the socket for writing, after applying any change of the ACK timeout.
     fn out(&mut self) -> io::Result<Pin<&mut Registration>> {
         let millis = self.silence.millis_max();
-        let should_log = std::mem::replace(&mut self.silence_millis, millis) != millis;
+        let has_changed = std::mem::replace(&mut self.silence_millis, millis) != millis;
         let socket = self.socket()?;
-        if should_log && let Either::Left(socket) = socket {
+        if has_changed && let Either::Left(socket) = socket {
             // If the connection is already broken, the write reports the error.
             let _ = sockopt::set_tcp_user_timeout(socket, millis);
         }
