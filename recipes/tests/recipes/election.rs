@@ -33,8 +33,11 @@ on_both! {
             true => Fate::LoseAnswer,
             false => Fate::Pass,
         });
-        let campaign = session.election("e").campaign("b").timeout(Duration::from_millis(100));
-        assert!(matches!(campaign.await, Err(Error::TimedOut(_))));
+        // Drop the campaign only once its key exists, or the key could appear after the next check.
+        tokio::select! {
+            _ = session.election("e").campaign("b").into_future() => panic!("the campaign ended"),
+            _ = server.counted("e/", 2) => {}
+        }
         server.counted("e/", 1).await;
         leadership.resign().await.unwrap();
         assert!(session.election("e").leader().await.unwrap().is_none());

@@ -133,7 +133,6 @@ impl Finish {
     }
 
     /// The group that the job leaves, if any.
-    /// Returns the name of the job's group, if it has one.
     pub fn group(&self) -> Option<&str> {
         let leaves = !matches!(self.disposition, Disposition::Retry(..));
         self.job.metadata.group.as_deref().filter(|_| leaves)

@@ -14,7 +14,6 @@ use super::response;
 use crate::name::check_segment;
 use crate::txn::{get, if_created, nested, over, put, when};
 
-
 /// A job to push.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NewJob {
