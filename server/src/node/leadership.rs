@@ -12,10 +12,10 @@ use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, Leadership, ProposeError};
 use crate::storage::FAILED_DISK_HELP;
 
-/// Leases a new leader takes in at a time: no heartbeat is sent meanwhile.
+/// Number of leases that a new leader loads between yields. No heartbeat is sent during a batch.
 const LEASES_AT_ONCE: usize = 4096;
 
-/// Turns what consensus knows into [`Leadership`], and starts and stops the lessor with it.
+/// Derives [`Leadership`] from Raft's state, and starts and stops the lessor accordingly.
 pub(super) async fn watch(
     core: Core,
     lessor: Arc<Lessor>,
@@ -49,7 +49,7 @@ pub(super) async fn watch(
             Some((term, at)) if term == view.term => (term, at),
             _ => (view.term, Instant::now()),
         });
-        // A leader that cannot reach a majority, and one that has not been heard of, is none.
+        // Report no leader if this member leads without reaching quorum, or if the leader has gone silent.
         let silence = match elected {
             Some((_, at)) => view.quorum_silence.unwrap_or_else(|| at.elapsed()),
             None => raft.silence(),
@@ -84,7 +84,7 @@ pub(super) async fn watch(
             biased;
             () = &mut on_change => true,
             () = changed.notified() => false,
-            // An error means that nobody is left who applies anything.
+            // An error means that the apply loop has ended.
             changed = applied.changed(), if awaits_first_entry => changed.is_err(),
             _ = tick.tick() => false,
         };
@@ -97,7 +97,7 @@ pub(super) async fn watch(
     }
 }
 
-/// Lets the lessor lead with all leases there are.
+/// Loads all leases into the lessor and activates it.
 async fn lead(core: &Core, lessor: &Lessor, term: u64) {
     lessor.prepare(term);
     let mut next = Some(i64::MIN);
@@ -134,8 +134,8 @@ pub(super) async fn run_lessor(core: Core, lessor: Arc<Lessor>) {
                         () = lessor.outdated(&lease_ids) => {}
                     }
                 };
-                // Never a second time while the first may still take effect: the lease may have been
-                // granted again by then.
+                // Never retry while the first proposal may still be applied: the lease ID may have been granted again by
+                // then.
                 core.propose_until_known(INTERNAL_CALLER, expire, superseded)
                     .await
                     .map(|_| ())

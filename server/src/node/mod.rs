@@ -50,69 +50,69 @@ use crate::watch::ring::RingLimits;
 use crate::watch::{History, Ring, WatchHub};
 use recovery::Recovered;
 
-/// How long a stopping member waits for proposals that are under way.
+/// How long a stopping member waits for in-flight proposals.
 const DRAIN_TIME: Duration = Duration::from_millis(500);
-/// How long it may take to leave the next start less to replay: more than that would take longer.
+/// How long shutdown waits for the state store to settle. Beyond that, replaying at the next start is faster.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// Pause between two looks for such proposals.
+/// Polling interval for in-flight proposals.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
-/// Looks without one after which there will be no more.
+/// Number of consecutive empty polls after which the proposals count as drained.
 const QUIET_LOOKS: u32 = 4;
 
-/// How long a follower may take to become the leader when it is asked to.
+/// Timeout for one leadership transfer.
 const HANDOVER_TIME: Duration = Duration::from_millis(400);
-/// How many followers are asked.
+/// Maximum number of leadership transfer attempts.
 const HANDOVERS_MAX: usize = 2;
 
-/// What is left to a member that was removed.
+/// Advice for the operator of a removed member.
 pub const REMOVED_MEMBER_HELP: &str = "this member was removed from the cluster for good. To let this machine take part again, \
      add it as a new member with `batonctl member add NAME --peer-urls=URL`, and start it with an empty data directory";
 
-/// What a member is told at its start.
+/// A member's startup options.
 #[derive(Clone, Debug)]
 pub struct NodeOptions {
     /// Ids and limits.
     pub identity: Identity,
     /// Name of this member.
     pub name: String,
-    /// Where clients reach it.
+    /// Advertised client URLs.
     pub client_urls: Vec<String>,
-    /// Its own version, published to the others.
+    /// This member's version, which it publishes to the cluster.
     pub version: String,
     /// The members and their peer URLs, as far as they are known before the log is read.
     pub members: BTreeMap<u64, Vec<String>>,
-    /// It came to a running cluster, and must not begin one of its own.
+    /// Whether the member joined a running cluster, and so must not bootstrap its own.
     pub has_joined: bool,
     /// Changes that take longer to apply are logged.
     pub warning_apply_duration: Duration,
-    /// The values that are kept in memory.
+    /// Limits of the value cache.
     pub values: ValueCacheLimits,
-    /// Times and sizes of consensus.
+    /// Raft timeouts and size limits.
     pub raft: RaftOptions,
-    /// How users are known.
+    /// Token and password settings.
     pub auth: AuthOptions,
     /// Where the state of a diverged member is saved before it is replaced. `None` in simulation.
     pub salvage_dir: Option<PathBuf>,
 }
 
-/// What a member stands on: the seams.
+/// A member's dependencies, which simulation replaces.
 pub struct Parts {
-    /// The durable log.
+    /// The WAL.
     pub log: Log,
     /// The applied state on disk.
     pub store: Arc<dyn StateStore>,
-    /// What was read of it already.
+    /// The state, if it was already loaded from `store`.
     pub loaded: Option<io::Result<State>>,
-    /// The way to other members.
+    /// The peer network.
     pub net: Arc<dyn PeerNet>,
     /// Drives the flusher: a thread of its own, in simulation a task.
     pub drive: Box<dyn FnOnce(flusher::Work) + Send>,
-    /// Where work runs that would hold up the core.
+    /// Runtime for work that would stall the core.
     pub background: Handle,
-    /// Where entries are applied that take long; in simulation there is none.
+    /// Thread for applying heavy entries. `None` in simulation.
     pub apply_thread: Option<ApplyThread>,
-    /// The store failed, or consensus did: the process must end.
+    /// Called when the state store or Raft fails. Must terminate the process.
     pub fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
 
@@ -247,27 +247,27 @@ impl Node {
         Ok(node)
     }
 
-    /// What services hold.
+    /// Returns the cluster handle that services use.
     pub fn core(&self) -> &Core {
         &self.core
     }
 
-    /// What it knows of users beyond the state.
+    /// Returns the member-local authentication state.
     pub fn auth(&self) -> &Arc<Auth> {
         &self.auth
     }
 
-    /// The leader's clock for leases.
+    /// Returns the lessor, which tracks lease deadlines on the leader.
     pub fn lessor(&self) -> &Arc<Lessor> {
         &self.lessor
     }
 
-    /// Who waits for changes of the keys of etcd's v2 API.
+    /// Returns the watchers of the v2 store.
     pub fn v2_watchers(&self) -> &Arc<v2::Watchers> {
         &self.v2_watchers
     }
 
-    /// Takes the streams other members open.
+    /// Returns the acceptor for inbound peer streams.
     pub fn acceptor(&self) -> &Acceptor {
         &self.acceptor
     }
@@ -320,10 +320,10 @@ impl Node {
         }
     }
 
-    /// Hands leadership over if this member has it and another can take it.
+    /// Transfers leadership if this member is the leader and has a successor.
     pub async fn hand_over(&self) {
         let core = &self.core;
-        // A successor may be leaving too, without having said so yet; then the next one is asked.
+        // The successor may be shutting down too without having announced it. In that case, try the next one.
         for _ in 0..HANDOVERS_MAX {
             let Some(to) = core.successor().filter(|_| core.is_leader()) else {
                 break;
@@ -337,12 +337,13 @@ impl Node {
         }
     }
 
-    /// Stops every part. Let a leader [hand over](Self::hand_over) first, or the others elect nobody until they miss it.
+    /// Stops all components. A leader should [hand over](Self::hand_over) first, or the cluster has no leader until the
+    /// followers detect its absence.
     pub async fn stop(self) {
         let core = &self.core;
-        // What clients still wait for here is decided by the new leader in a moment.
+        // The new leader will shortly resolve the proposals that clients are waiting for.
         let decided = async {
-            // A call may make its next proposal in a moment.
+            // A call may be between two proposals, so one empty poll is not enough.
             let mut quiet_for = 0;
             while quiet_for < QUIET_LOOKS {
                 tokio::time::sleep(LOOK_INTERVAL).await;
@@ -351,13 +352,13 @@ impl Node {
                     _ => 0,
                 };
             }
-            // Reads are answered in the order in which they came.
+            // Read barriers complete in order, so this one drains all earlier reads.
             let _ = core.read_barrier().await;
         };
         let _ = tokio::time::timeout(DRAIN_TIME, decided).await;
         core.end_proposals();
         core.shared.raft.shutdown().await;
-        // What is queued for the state store becomes durable, so that a restart has little to replay.
+        // Flush the queued rows, so that a restart has little to replay.
         let _ = core.shared.flusher.snapshot().await;
         let settled = core.shared.flusher.settle();
         if !matches!(tokio::time::timeout(SETTLE_TIME, settled).await, Ok(Ok(()))) {
@@ -370,7 +371,7 @@ impl Node {
         }
     }
 
-    /// Ends every part at once, as a crash would. What was not synced may be lost.
+    /// Stops all components immediately, as a crash would. Unsynced data may be lost.
     pub async fn kill(self) {
         for task in &self.tasks {
             task.abort();
@@ -380,7 +381,7 @@ impl Node {
     }
 }
 
-/// Applies entries to the recovered state, from the one behind it on.
+/// Builds the apply loop, which resumes after the last entry in the recovered state.
 fn apply_loop(
     options: &NodeOptions,
     recovered: Recovered,
@@ -448,7 +449,7 @@ fn apply_loop(
     })
 }
 
-/// What services hold, through what it is told who leads, and the work of reading.
+/// Builds the [`Core`]. Also returns the sender for leadership changes and the future that serves read barriers.
 fn core(
     identity: Identity,
     auth: Arc<Auth>,
@@ -505,7 +506,7 @@ fn core(
     (Core { shared }, told, run_rounds)
 }
 
-/// Tells the parts that act on changes of the state.
+/// Returns the callback that dispatches the effects of applied entries to the components.
 fn effects(
     state: Arc<RwLock<State>>,
     members: Arc<Mutex<StoredMembership>>,

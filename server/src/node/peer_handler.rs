@@ -26,26 +26,26 @@ use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Tra
 use crate::raft::{self, NotChanged, Proposed, ReadRequester};
 use crate::storage::LOST_MEMBER_HELP;
 
-/// How long whoever asks for the members waits for a majority. It does not wait for an answer for much longer.
+/// How long a membership query waits for quorum. The caller's own timeout is not much longer.
 const BARRIER_TIME: Duration = Duration::from_secs(1);
 
-/// Takes streams for the member `core` is.
+/// Accepts inbound peer streams for a member.
 #[derive(Clone)]
 pub struct Acceptor {
     core: Core,
     lessor: Arc<Lessor>,
     runtime: Handle,
-    /// For what would hold up the core.
+    /// Runtime for work that would stall the core.
     background: Handle,
     seeds: Arc<AtomicU64>,
     members: Arc<Mutex<BTreeMap<u64, Arc<Member>>>>,
 }
 
-/// Another member in one start of its process.
+/// One incarnation of a peer.
 struct Member {
     id: u64,
     start: u64,
-    /// Streams before this one propose nothing any more. Read-locked while something is proposed.
+    /// Streams with a lower serial number may no longer propose. Read-locked while a proposal is submitted.
     settled: RwLock<u64>,
 }
 
@@ -62,9 +62,9 @@ impl Acceptor {
         }
     }
 
-    /// As the network wants it.
+    /// Converts the acceptor into the network's callback.
     pub fn into_accept(self) -> Accept {
-        // A member that is refused comes again and again.
+        // A rejected member keeps retrying, so throttle the log.
         let told = LogThrottle::default();
         Arc::new(move |hello, stream| {
             let accepted = self.accept(hello, stream);
@@ -88,9 +88,10 @@ impl Acceptor {
     /// Begins to serve a stream.
     ///
     /// # Errors
-    /// If it is meant for another cluster or member, speaks another protocol, or comes from a member that was removed.
+    /// The stream is addressed to another cluster or member, uses an unsupported protocol version, or comes from a removed
+    /// member.
     pub fn accept(&self, hello: Hello, stream: PeerStream) -> io::Result<()> {
-        // Whatever is noted with a time has it from this member's clock. Simulated callers have others.
+        // Timestamps must come from this member's clock. In simulation, callers have their own.
         let _context = self.runtime.enter();
         if (hello.cluster_id, hello.from, hello.to) == (0, 0, 0) {
             self.runtime
@@ -173,7 +174,8 @@ impl Acceptor {
         Ok(())
     }
 
-    /// Whoever comes to a cluster of one hears of it only when that one knows it.
+    /// Whether this is a single-member cluster that has never known `from`. A joining member is always added before it
+    /// dials, so `from` must belong to an earlier cluster.
     fn is_from_an_earlier_life(&self, from: u64) -> bool {
         let current = self.core.shared.membership.lock();
         let nodes = current.membership.as_ref().map(|current| &current.nodes);
@@ -185,8 +187,8 @@ impl Acceptor {
         })
     }
 
-    /// Stops a member that waits for a new cluster to be formed, and has been replaced in the one that there is: by `successor`,
-    /// which others look for here.
+    /// Stops this member if it is still waiting to bootstrap, but the running cluster has replaced it with `successor`,
+    /// which peers are dialing at this address.
     fn stop_if_succeeded(&self, successor: u64) {
         let Shared { raft, peers, .. } = &*self.core.shared;
         let state = self.core.state().try_read();
@@ -220,15 +222,15 @@ impl Acceptor {
         member
     }
 
-    /// Tells who the members are, to somebody who knows nothing yet.
+    /// Serves membership queries from a member that does not know its cluster yet.
     async fn introduce_members(self, mut stream: PeerStream) {
         while let Some(Frame {
             kind: Some(frame::Kind::Call(call)),
         }) = stream.rx.next().await
         {
             let answer = match call.question {
-                // As of now, for whoever was added a moment ago looks for itself. Without a majority, as known here: nothing,
-                // where the cluster is just being formed.
+                // Read linearizably, because a newly added member looks for itself. Without quorum, fall back to the local
+                // membership, which is empty while the cluster is forming.
                 Some(call::Question::Members(_)) => {
                     let is_formed = !self.core.state().read().members().is_empty();
                     let may_be_old = is_formed && {
@@ -265,7 +267,7 @@ impl Acceptor {
             let tx = stream.tx.clone();
             let member = Arc::clone(&member);
             let seed = self.seed();
-            // Each on its own: a vote waits for the disk, a proposal for a majority.
+            // One task per call, because a vote waits for the disk and a proposal for quorum.
             self.runtime.spawn(raft::seeded(
                 seed,
                 this.answer_call(call, tx, member, serial),
@@ -286,7 +288,7 @@ impl Acceptor {
             term,
         };
         let answer = match &call.question {
-            // Most are proposals. What takes more room than they do is boxed.
+            // Most calls are proposals, so larger futures are boxed.
             Some(call::Question::Propose(_)) => self.propose(call, &member, serial).await,
             Some(call::Question::ReadIndex(read)) => {
                 Box::pin(self.read_index(asker(read.term))).await
@@ -321,7 +323,7 @@ impl Acceptor {
             Some(call::Question::ChangeMembers(request)) => {
                 match Box::pin(pausable(self.change_members(request))).await {
                     Some(answer) => answer,
-                    // Another member leads by now, which tells the caller that the outcome is not known.
+                    // Leadership has changed, from which the caller infers that the outcome is unknown.
                     None => return,
                 }
             }
@@ -364,8 +366,8 @@ impl Acceptor {
             let _ = tx.send(proposed);
         };
         reach(Point::ForwardReceive).await;
-        // The proposer waited for its own store. The leader's own proposals, the ends of leases among them, wait for this one,
-        // and would wait as long as others pass them.
+        // The proposer only waited for its own store's backpressure. Wait for this member's too, or forwarded proposals
+        // would starve the leader's own, including lease expiries.
         self.core.room_to_propose().await;
         let raft = &self.core.shared.raft;
         let settled = member.settled.read().await;
@@ -390,7 +392,7 @@ impl Acceptor {
         }
     }
 
-    /// `None` where the outcome is not known.
+    /// Returns `None` if the outcome is unknown.
     async fn change_members(&self, request: &ChangeMembersRequest) -> Option<reply::Answer> {
         let change = request.change.as_ref().and_then(|c| c.kind.as_ref());
         let Some(change) = change else {

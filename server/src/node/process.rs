@@ -36,14 +36,13 @@ use crate::telemetry::logging::{self, Logging};
 use crate::telemetry::metrics::{Calls, Metrics, UPKEEP_INTERVAL, record_features};
 use crate::tls::Tls;
 
-/// How often memory that was freed is given back.
+/// Interval for returning freed memory to the OS.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The command line could not be read.
+/// Exit code for an invalid command line.
 const EXIT_USAGE: u8 = 2;
 
-/// What the program `batond` does, from its arguments to its exit code. `built` is how it was built, in the last lines of its
-/// version.
+/// Runs `batond` and returns its exit code. `built` describes the build, and is printed at the end of the version output.
 pub fn main(built: &str) -> ExitCode {
     let args: Result<Vec<String>, _> = std::env::args_os()
         .skip(1)
@@ -67,7 +66,7 @@ pub fn main(built: &str) -> ExitCode {
             is_usage: true,
         }) => refuse_usage(&message),
         Err(refusal) => {
-            // Nothing says how to log yet: as by default.
+            // The log configuration is not available, so use the defaults.
             match logging::start(&config::Log::default()) {
                 Ok(logging) => fail(&logging, &refusal),
                 Err(error) => refuse_usage(&format!("{refusal} (and cannot log: {error})")),
@@ -94,7 +93,7 @@ fn fail(logging: &Logging, error: &dyn Error) -> ExitCode {
     ExitCode::FAILURE
 }
 
-/// `batond inspect <data-dir> [--entries]`; fails if something in it cannot be read.
+/// Runs `batond inspect <data-dir> [--entries]`. Fails if any of the data is unreadable.
 fn inspect(args: &[String]) -> ExitCode {
     let (flags, dirs): (Vec<&str>, Vec<&str>) = args
         .iter()
@@ -140,7 +139,7 @@ fn serve(config: &Config) -> ExitCode {
         Err(error) => return fail(&logging, &error),
     };
     let result = runtime.block_on(run(config, &logging));
-    // What still waits on something waits in vain.
+    // Do not wait for the remaining tasks, which can no longer finish.
     runtime.shutdown_background();
     match result {
         Ok(Exit::Stop) => {
@@ -231,7 +230,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     let clients = bind_clients(config)?;
     let monitors = bind(&config.addresses.listen_metrics, config.socket_reuse_port)?;
 
-    // A start may wait for other members for as long as it takes.
+    // Startup may wait for peers indefinitely, so a signal must be able to interrupt it.
     let mut member = tokio::select! {
         started = boot::start(config, threads.runtimes().next(), fatal(logging)) => started?,
         _ = stop_asked.wait_for(|asked| *asked) => return Ok(Exit::Stop),
@@ -347,14 +346,14 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
         Exit::Stop => notify_supervisor("STOPPING=1"),
         Exit::Restart => clients.begin_shutdown(),
     }
-    // Clients are served until another member leads and can take their requests. What they have begun is finished.
+    // Keep serving clients until a new leader can take their requests, then let in-flight requests finish.
     member.node.hand_over().await;
     clients.begin_shutdown();
     member.stop().await;
     clients.stop().await;
     monitors.stop().await;
     threads.stop();
-    // Other members keep their streams open for good: nothing to wait for.
+    // Peers never close their streams, so there is nothing to drain.
     drop(peers);
     Ok(exit.unless(&stop_asked))
 }
@@ -382,7 +381,7 @@ async fn end(
     }
 }
 
-/// Whatever the member can no longer keep its promises for.
+/// Returns the handler for unrecoverable errors, which logs the error and exits.
 fn fatal(logging: &Logging) -> Arc<dyn Fn(String) + Send + Sync> {
     let logging = logging.clone();
     Arc::new(move |error| {
@@ -394,7 +393,7 @@ fn fatal(logging: &Logging) -> Arc<dyn Fn(String) + Send + Sync> {
 
 /// Becomes true at the first SIGTERM or SIGINT; the second ends the process at once.
 ///
-/// On a thread of its own, so that it works even if the core hangs.
+/// Runs outside the core thread, so that it works even if the core hangs.
 fn listen_to_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bool> {
     let (asked, stop_asked) = watch::channel(false);
     let logging = logging.clone();
@@ -425,7 +424,7 @@ fn listen_to_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bo
     stop_asked
 }
 
-/// With listeners for HTTP of its own, the others are for gRPC alone.
+/// Binds the client listeners. If there are dedicated HTTP listeners, the others serve only gRPC.
 fn bind_clients(config: &Config) -> io::Result<Vec<(Listener, Protocols)>> {
     let clients = bind(&config.addresses.listen_clients, config.socket_reuse_port)?;
     let pages = bind(&config.addresses.listen_http, config.socket_reuse_port)?;
@@ -461,7 +460,7 @@ fn log_listener(listener: &Listener, protocols: Protocols) -> io::Result<()> {
     Ok(())
 }
 
-/// Tells the service manager, if there is one.
+/// Sends an `sd_notify` message to the service manager, if there is one.
 fn notify_supervisor(state: &str) {
     let Some(path) = std::env::var_os("NOTIFY_SOCKET") else {
         return;
@@ -473,7 +472,7 @@ fn notify_supervisor(state: &str) {
     }
 }
 
-/// A path that begins with `@` is a name outside of the file system.
+/// A path that starts with `@` names an abstract socket.
 fn send_to(socket: &UnixDatagram, path: &[u8], bytes: &[u8]) -> io::Result<usize> {
     use std::os::linux::net::SocketAddrExt;
     use std::os::unix::ffi::OsStrExt;
@@ -494,10 +493,10 @@ async fn upkeep(metrics: Metrics) -> Infallible {
     }
 }
 
-/// Has memory that was freed go back to the system.
+/// Periodically returns freed memory to the OS by starting a short-lived thread.
 ///
-/// The allocator does that when much is allocated, and when a thread ends. A member that has read a million keys at its start, or
-/// has nothing more to do, would keep all that it ever took.
+/// The allocator releases memory only under heavy allocation or when a thread exits. Otherwise a member that loaded a
+/// million keys at startup, or went idle, would stay at its peak usage.
 async fn give_back_memory() -> Infallible {
     loop {
         tokio::time::sleep(MEMORY_INTERVAL).await;

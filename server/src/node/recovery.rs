@@ -16,20 +16,20 @@ use crate::storage::salvage::Salvage;
 use crate::storage::wal::{Log, LogId};
 use crate::storage::{self, LOST_STATE_HELP, StateStore};
 
-/// Rows that are read ahead: about a megabyte.
+/// Number of rows to read ahead: about a megabyte.
 const ROWS_AT_A_TIME: usize = 4096;
 
-/// The applied state, and where it stands.
+/// The applied state and its log position.
 pub(super) struct Recovered {
     pub state: State,
-    /// The last entry in it.
+    /// The last applied entry.
     pub applied: Option<log::LogId>,
-    /// As of that entry.
+    /// The membership as of that entry.
     pub membership: StoredMembership,
 }
 
-/// Reads the applied state, unless it was `loaded` before; where it cannot be read or the log does not reach back to it, it is
-/// replaced.
+/// Loads the applied state, unless it is already `loaded`. Replaces a state that is unreadable or older than the start of
+/// the log.
 pub(super) async fn recover(
     options: &NodeOptions,
     peers: &Peers,
@@ -41,7 +41,7 @@ pub(super) async fn recover(
     match open(options, peers, log, store, loaded).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(%error, "the applied state cannot be read; rebuilding it");
-            // What is there may be the last copy: it goes only when something can take its place.
+            // The existing state may be the last copy, so discard it only once a replacement is available.
             if log.state().purged.is_some() {
                 refill(options, peers, log, store).await?;
             } else {
@@ -57,7 +57,7 @@ pub(super) async fn recover(
     }
 }
 
-/// Fetches the state from another member where the log no longer reaches back to it.
+/// Loads the state, first fetching it from a peer if the log has purged entries that the state lacks.
 async fn open(
     options: &NodeOptions,
     peers: &Peers,
@@ -173,9 +173,9 @@ async fn fetch_recent(
     }
 }
 
-/// Where the state came from another member, entries that never were committed may stand in the log where the state has
-/// others. Consensus takes a log that contradicts the state for damaged, so they go, and with them all before them: among
-/// those are entries that this member acknowledged, so the state that replaces them has to be durable by now.
+/// Discards the log if it conflicts with a state fetched from a peer. The log may have uncommitted entries at indexes where
+/// the state has different ones, which Raft would treat as corruption. The discarded entries include some that this member
+/// acknowledged, so the new state must already be durable.
 async fn void_conflicting_tail(log: &Log, applied: log::LogId) -> io::Result<()> {
     let applied = LogId {
         term: applied.term,
@@ -216,7 +216,7 @@ fn invalid(error: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }
 
-/// Reads the applied state back from its store: the next rows while the last ones are taken in.
+/// Loads the applied state from the store, reading the next batch of rows while processing the current one.
 pub(crate) async fn load(store: &dyn StateStore, values: ValueCacheLimits) -> io::Result<State> {
     let view = store.snapshot();
     let mut loading = Loading::keeping(values);

@@ -6,7 +6,7 @@ use super::BootError;
 use super::registry;
 use crate::config::{Bootstrap, Config, Discovery, Url, is_same_place};
 
-/// The cluster that a member without data is to start or to join, from flags, from DNS or from another cluster.
+/// Resolves the cluster that a member without data bootstraps or joins, from flags, DNS or a discovery registry.
 pub(super) async fn bootstrap(config: &Config) -> Result<Bootstrap, BootError> {
     let first_start = &config.first_start;
     if let Some(refusal) = &first_start.refusal {
@@ -29,7 +29,7 @@ pub(super) async fn bootstrap(config: &Config) -> Result<Bootstrap, BootError> {
     Ok(found)
 }
 
-/// As the SRV records of a domain name them.
+/// Resolves the members from a domain's SRV records.
 async fn by_dns(config: &Config, domain: &Domain) -> Result<Bootstrap, String> {
     let urls = domain.urls("etcd-server").await;
     let urls = urls.map_err(|error| format!("--discovery-srv={}: {error}", domain.name))?;
@@ -47,7 +47,7 @@ async fn by_dns(config: &Config, domain: &Domain) -> Result<Bootstrap, String> {
             own_records.push(url.clone());
             members.push(format!("{}={url}", config.name));
         } else {
-            // Every member tells its name when it starts.
+            // The URL is a placeholder name: each member publishes its real name at startup.
             members.push(format!("{url}={url}"));
         }
     }
@@ -82,7 +82,8 @@ async fn by_dns(config: &Config, domain: &Domain) -> Result<Bootstrap, String> {
     Bootstrap::of(&config.name, &found, &config.first_start.token)
 }
 
-/// Whoever can answer for DNS could name hosts of its own, which have certificates of public authorities.
+/// Rejects TLS hosts outside the domain if public CAs are trusted. An attacker who controls DNS could otherwise list their
+/// own hosts, which have valid public certificates.
 fn check_host(config: &Config, domain: &Domain, url: &Url) -> Result<(), String> {
     let trusts_public = config.peer_tls.as_ref().is_some_and(|tls| {
         tls.authorities.is_none() && !tls.dialing.as_ref().is_some_and(|it| it.trusts_anyone)

@@ -36,45 +36,45 @@ use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
 use first_start::Membership;
 
-/// What is refused by name, above the time an election may take.
+/// Base request timeout, to which the time for an election is added.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
 
-/// Why a member does not start. Each says what to do.
+/// A startup failure. Each message includes the remedy.
 #[derive(Debug, thiserror::Error)]
 pub enum BootError {
-    /// The configuration contradicts itself.
+    /// The configuration is inconsistent.
     #[error(transparent)]
     Config(#[from] config::ConfigError),
     /// The members of the cluster were not found.
     #[error("cannot find the members of the cluster: {0}")]
     NotFound(String),
-    /// Certificates, keys or revocation lists for members cannot be used.
+    /// The peer certificates, keys or revocation lists are unusable.
     #[error("TLS between members: {0}")]
     Tls(String),
-    /// The data directory is another's, or cannot be used.
+    /// The data directory belongs to another member or is unusable.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// A backup waits in the data directory, and cannot be used.
+    /// A backup staged in the data directory cannot be restored.
     #[error(transparent)]
     Restore(#[from] RestoreError),
-    /// The log is damaged or gone.
+    /// The WAL is damaged or missing.
     #[error("cannot open the log in {path}: {source}")]
     Log {
-        /// Its directory.
+        /// The WAL directory.
         path: String,
-        /// What is wrong.
+        /// The cause.
         source: OpenError,
     },
-    /// The applied state cannot be opened, and that is not because it is damaged.
+    /// The state store cannot be opened, for a reason other than damage.
     #[error("cannot open the applied state: {0}")]
     State(#[source] StateError),
-    /// The applied state is damaged, and neither log nor another member can replace it.
+    /// The state store is damaged and cannot be rebuilt from the WAL or a peer.
     #[error(
         "{0}, and the log no longer reaches back to its beginning. Nothing was changed. {help}",
         help = LOST_STATE_HELP
     )]
     CannotRebuild(#[source] StateError),
-    /// Only the log is left of the member's data, and not all of that.
+    /// The data directory is lost, and the remaining WAL has been partly purged.
     #[error(
         "the log is there, but not the data directory, and the log no longer reaches back to its beginning. {help}",
         help = LOST_STATE_HELP
@@ -90,10 +90,10 @@ pub enum BootError {
         cluster: u64,
         /// Name of this member.
         name: String,
-        /// Where it is reached.
+        /// Its peer URLs.
         urls: String,
     },
-    /// The others know this member, which has no data.
+    /// The data directory is empty, but peers know that this member has already served.
     #[error(
         "data directory {path} is empty, but member {member:x} has already served in this cluster. It may have voted \
          and acknowledged writes that it no longer knows of, so it must not go on under its id. {help}",
@@ -105,28 +105,28 @@ pub enum BootError {
         /// This member.
         member: u64,
     },
-    /// The peer port is taken.
+    /// The peer port cannot be bound.
     #[error(transparent)]
     Listen(io::Error),
-    /// Log and state do not fit, or the state could not be rebuilt.
+    /// The WAL and the state store are inconsistent, or the state could not be rebuilt.
     #[error("cannot start: {0}")]
     Start(#[source] io::Error),
 }
 
-/// A member that runs, and the lock on its data.
+/// A running member and the lock on its data directory.
 pub struct Member {
     /// The member.
     pub node: Node,
-    /// How it was started.
+    /// The options that the member was started with.
     pub options: NodeOptions,
-    /// Bound, so that other members already queue up.
+    /// Already bound, so that peer connections queue up until they are served.
     peer_listeners: Vec<Listener>,
     peer_tls: Option<Arc<Tls>>,
     _data_dir: Arc<DataDir>,
 }
 
 impl Member {
-    /// Lets other members in, in the runtime of the core. The port also answers plain HTTP.
+    /// Starts accepting peer connections on the core runtime. The port also serves plain HTTP.
     ///
     /// # Errors
     /// A listener cannot be registered with the runtime.
@@ -154,10 +154,10 @@ impl Member {
     }
 }
 
-/// Starts the member that `config` describes, in the runtime of the core.
+/// Starts the member that `config` describes, on the core runtime.
 ///
-/// Handshakes with other members are made in the runtime `background`, and whatever else would hold up the core. `fatal` is
-/// called when the member can no longer keep its promises; the process must end then.
+/// Peer TLS handshakes and other work that would stall the core run on `background`. `fatal` is called on an unrecoverable
+/// error and must terminate the process.
 ///
 /// # Errors
 /// See [`BootError`].
@@ -172,7 +172,7 @@ pub async fn start(
     let net = GrpcNet::new(config.election_timeout, peer_tls.clone());
     let wal_dir = config.wal_dir.as_deref();
     restore::take_in(&config.data_dir, wal_dir).await?;
-    // Before anything is written, so that a start that is refused leaves nothing behind.
+    // Resolve before writing anything, so that a rejected start leaves no files behind.
     let first = match storage::read_identity(&config.data_dir)? {
         None => Some(first_start::resolve(config, &net, peer_tls.as_ref()).await?),
         Some(_) => None,
@@ -203,7 +203,7 @@ pub async fn start(
         tls.make_certificate().map_err(BootError::Tls)?;
         tokio::spawn(Arc::clone(tls).watch());
     }
-    // Only now, so that members of a new cluster that start together do not wait for each other above.
+    // Bind only now, so that members that bootstrap together do not wait for each other's responses above.
     let listen = &config.addresses.listen_peers;
     let peer_listeners = bind(listen, false).map_err(BootError::Listen)?;
 
@@ -215,7 +215,7 @@ pub async fn start(
         }),
         ..LogOptions::default()
     };
-    // Beside the log, for reading them back takes a while where there is much.
+    // Load the state concurrently with the WAL, because both are slow when large.
     let state = found.map(|_| read_state(data_dir.path().to_owned(), config.values, background));
     let log = Log::open(data_dir.log_disk(), options, Driver::Thread);
     let state = match state {
@@ -231,7 +231,7 @@ pub async fn start(
         source,
     })?;
     if found.is_some() && !has_joined && log.state().last.is_none() {
-        // The first start was cut short before it formed a cluster, so the flags still count.
+        // The first start was interrupted before a cluster formed, so the flags still apply.
         let membership = first_start::of_new_cluster(&discovery::bootstrap(config).await?);
         data_dir.check(membership.identity)?;
         members = membership.members;
@@ -258,7 +258,7 @@ pub async fn start(
     if found.is_none() && !config.force_new_cluster {
         refuse_data_of_another(&*store, identity.member_id).map_err(BootError::Start)?;
     }
-    // The log exists before the directory is anyone's: a claimed directory without one has lost it.
+    // Claim the directory only after the WAL exists, so that a claimed directory without a WAL implies data loss.
     match has_joined {
         true => data_dir.claim_joined(identity)?,
         false => data_dir.claim(identity)?,
@@ -286,7 +286,7 @@ pub async fn start(
     let node = Node::start(options.clone(), parts)
         .await
         .map_err(BootError::Start)?;
-    // A member only starts with a state that is complete, or that its log completes.
+    // Safe to remove: the member started, so its state is complete or the WAL completes it.
     if let Err(error) = data_dir.remove_quarantined_state() {
         tracing::warn!(%error, "cannot remove the damaged state");
     }
@@ -301,7 +301,8 @@ pub async fn start(
     })
 }
 
-/// Whose data it is was lost, and the flags make it somebody who was never a member: it would wait for others for ever.
+/// Fails if the data directory lost its identity and the flags yield an ID that is not in the stored membership. Such a
+/// member would wait for its peers forever.
 fn refuse_data_of_another(store: &dyn StateStore, member: u64) -> io::Result<()> {
     let (_, stored) = storage::read_position(|key| store.get(Table::Meta, key))?;
     let nodes = stored.membership.unwrap_or_default().nodes;
@@ -319,7 +320,7 @@ fn refuse_data_of_another(store: &dyn StateStore, member: u64) -> io::Result<()>
     )))
 }
 
-/// What a member is told at its start, of the members with these peer URLs. All its chance comes from `seed`.
+/// Builds a member's options from its configuration and the members' peer URLs. All its randomness derives from `seed`.
 pub fn options(
     config: &Config,
     identity: storage::Identity,
@@ -355,8 +356,8 @@ pub fn options(
     }
 }
 
-/// The other members as they were known last, for one that has to ask them for its state. Where they were not written down
-/// yet, the flags of the first start tell.
+/// Returns the last known members, from which a lost state can be fetched. Falls back to the bootstrap flags if no member
+/// list was saved.
 fn known_members(
     config: &Config,
     data_dir: &DataDir,
@@ -368,13 +369,13 @@ fn known_members(
         Err(error) => tracing::warn!(%error, "cannot read the list of members"),
     }
     match config.bootstrap().as_ref().map(first_start::of_new_cluster) {
-        // The id of a restored cluster is not made of the flags alone.
+        // Compare only the member ID: a restored cluster's ID does not derive from the flags alone.
         Ok(membership) if membership.identity.member_id == found.member_id => membership.members,
         Ok(_) | Err(_) => BTreeMap::new(),
     }
 }
 
-/// Writes down who the members are whenever that changes.
+/// Saves the member list whenever it changes.
 #[allow(clippy::disallowed_methods, reason = "the disk may take its time")]
 async fn remember_members(data_dir: Arc<DataDir>, core: Core) {
     let mut members = core.peer_urls();
@@ -391,10 +392,10 @@ async fn remember_members(data_dir: Arc<DataDir>, core: Core) {
     }
 }
 
-/// The state store, and what was read of it already.
+/// The state store, and the state if it was already loaded.
 type Opened = (FjallStore, Option<io::Result<State>>);
 
-/// Opens the state of a member that has served, and reads it.
+/// Opens and loads the state store of a member that has run before.
 #[allow(clippy::disallowed_methods, reason = "reading blocks")]
 fn read_state(
     data_dir: PathBuf,
@@ -409,8 +410,8 @@ fn read_state(
     })
 }
 
-/// A damaged state is set aside if it can be rebuilt, from the log or from another member. Otherwise it
-/// stays as it is: it may be the last copy.
+/// Quarantines a damaged state store if it can be rebuilt from the WAL or a peer. Otherwise leaves it untouched, because it
+/// may be the last copy.
 fn usable(
     opened: Result<Opened, StateError>,
     data_dir: &DataDir,
@@ -431,7 +432,7 @@ fn usable(
     }
 }
 
-/// The state store's writes block, so they have a thread.
+/// Runs the flusher on a dedicated thread, because state store writes block.
 #[allow(clippy::disallowed_methods, reason = "the real driver of the flusher")]
 fn drive_flusher(work: crate::storage::flusher::Work, fatal: &(dyn Fn(String) + Send + Sync)) {
     let runtime = tokio::runtime::Builder::new_current_thread()

@@ -13,12 +13,12 @@ use baton_client::{Client, Error, Get, Identity, Options, Put, Tls, Watch};
 
 use crate::config::{Bootstrap, Config, Registry, member_id};
 
-/// Servers hang up on clients that ping more often.
+/// Minimum keepalive interval. Servers disconnect clients that ping more often.
 const KEEP_ALIVE_MIN: Duration = Duration::from_secs(10);
-/// Pause before a request is made again that found no server.
+/// Delay before retrying a request that reached no server.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Registers this member and waits until all are there.
+/// Registers this member and waits until all members have registered.
 pub(super) async fn join(config: &Config, registry: &Registry) -> Result<Bootstrap, String> {
     let client = client(registry).map_err(|error| error.to_string())?;
     let token = &registry.token;

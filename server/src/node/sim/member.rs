@@ -22,17 +22,17 @@ use crate::raft::seeded;
 use crate::storage::wal::{Driver, Log, LogOptions};
 use crate::storage::{Identity, MemStore, SimDisk};
 
-/// The cluster of all simulated members.
+/// Cluster ID of all simulated members.
 pub const CLUSTER_ID: u64 = 0xba70;
-/// Length of a segment of the log: small, so that runs of seconds come to the end of some.
+/// WAL segment size. Small, so that runs of a few seconds rotate segments.
 const SEGMENT_BYTES: u64 = 64 << 10;
 /// How long a sync takes, in microseconds.
 const SYNC_US: Range<u64> = 50..4000;
 
-/// A runtime whose time stands still while anything has something to do.
+/// Creates a runtime whose clock advances only when all tasks are idle.
 ///
 /// # Panics
-/// The system refuses even what such a runtime needs.
+/// If the runtime cannot be built.
 pub fn runtime(seed: u64) -> Runtime {
     Builder::new_current_thread()
         .enable_time()
@@ -42,10 +42,10 @@ pub fn runtime(seed: u64) -> Runtime {
         .expect("a runtime without input and output needs nothing of the system")
 }
 
-/// The disks of a member, which outlive its processes. Clones are the same disks.
+/// A member's disks, which survive restarts. Clones share the same disks.
 #[derive(Clone)]
 pub struct Disks {
-    /// What the log lies on.
+    /// The WAL's disk.
     pub log: SimDisk,
     /// The applied state.
     pub state: MemStore,
@@ -73,12 +73,12 @@ impl Disks {
         }
     }
 
-    /// From now on every sync of the log takes so much longer.
+    /// Adds `by` to the latency of every WAL sync.
     pub fn slow_down(&self, by: Duration) {
         self.faults.send_modify(|faults| faults.slower_by = by);
     }
 
-    /// Nothing is synced or stored any more, or all of it again.
+    /// Stops or resumes all syncs and state store writes.
     pub fn hang(&self, hangs: bool) {
         self.faults.send_modify(|faults| faults.hangs = hangs);
     }
@@ -88,34 +88,34 @@ impl Disks {
         self.faults.send_modify(|t| t.flusher_hangs = hangs);
     }
 
-    /// How many syncs of the log took longer for either.
+    /// Returns the number of WAL syncs that a slowdown or hang delayed.
     pub fn held_up(&self) -> u64 {
         self.held_up.load(Ordering::Relaxed)
     }
 
-    /// How often the log was synced.
+    /// Returns the number of WAL syncs.
     pub fn syncs(&self) -> u64 {
         self.syncs.load(Ordering::Relaxed)
     }
 
-    /// What could be lost if the power failed: changes on the log's disk, and batches of rows.
+    /// Counts what a power failure could lose: unsynced changes to the WAL's disk, and unsynced row batches.
     pub fn unsynced(&self) -> usize {
         self.log.unsynced() + self.state.unsynced()
     }
 
-    /// The power fails. Of the unsynced batches of rows, `kept` gets their number and says how many are left.
+    /// Simulates a power failure. `kept` maps the number of unsynced row batches to the number that survive.
     pub fn lose_power(&self, kept: impl FnOnce(usize) -> usize) {
         self.log.crash();
         self.state.crash(kept(self.state.unsynced()));
     }
 
-    /// Everything on them is removed, for good.
+    /// Erases both disks.
     pub fn wipe(&self) {
         self.log.wipe();
         self.state.wipe();
     }
 
-    /// The process ends, and has no effect any more. What it wrote stays.
+    /// Simulates a process exit: completed writes are kept, and later ones have no effect.
     pub fn abandon(&self) {
         self.log.abandon();
         self.state.abandon();
@@ -131,12 +131,12 @@ impl Disks {
         self.drive(std::future::ready(()), |t| t.hangs).await;
     }
 
-    /// Does `work`, except while it `hangs`.
+    /// Polls `work`, pausing while `hangs` is true.
     async fn drive(self, work: impl Future<Output = ()>, hangs: fn(&DiskFaults) -> bool) {
         let mut work = std::pin::pin!(work);
         let mut faults = self.faults.subscribe();
         loop {
-            // The sender is `self`.
+            // Cannot fail: `self` owns the sender.
             let _ = faults.wait_for(|faults| !hangs(faults)).await;
             tokio::select! {
                 biased;
@@ -147,7 +147,7 @@ impl Disks {
     }
 }
 
-/// What member `id` of as many as `members` is told at its start.
+/// Returns the options for member `id` in a cluster of `members`.
 pub fn options(config: &Config, id: u64, members: u64, seed: u64) -> NodeOptions {
     let url = |id| format!("http://m{id}:2380");
     let identity = Identity {
@@ -158,7 +158,7 @@ pub fn options(config: &Config, id: u64, members: u64, seed: u64) -> NodeOptions
     NodeOptions {
         name: format!("m{id}"),
         client_urls: vec![url(id)],
-        // Little is written, and some of it has to be read back.
+        // A tiny cache, so that even small workloads read values back from the store.
         values: ValueCacheLimits {
             long_bytes: 2 << 10,
             short: 0,
@@ -167,8 +167,8 @@ pub fn options(config: &Config, id: u64, members: u64, seed: u64) -> NodeOptions
     }
 }
 
-/// Starts a member in the runtime that this is called in. All chance is drawn from the seed of its options; `fatal` is told
-/// why it cannot go on.
+/// Starts a member on the current runtime. All randomness derives from the seed in `options`. `fatal` receives unrecoverable
+/// errors.
 ///
 /// # Errors
 /// Its log or its state cannot be read.

@@ -32,16 +32,16 @@ use crate::peer::{self, Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 
 pub use member::{CLUSTER_ID, Disks, options, runtime, start};
 
-/// A stream over a link that stays cut this long breaks.
+/// A stream breaks after its link has been cut for this long.
 const STALL_MAX: Duration = Duration::from_secs(3);
-/// How long a lost frame is late: until it is sent again.
+/// Range of the retransmission delay for a lost frame.
 const RETRANSMISSION: (Duration, Duration) =
     (Duration::from_millis(200), Duration::from_millis(800));
-/// How much later than others of its stream a late frame may arrive.
+/// Maximum extra delay of a reordered frame.
 const LATE_MAX: Duration = Duration::from_secs(2);
-/// Questions remembered for each pair of members, to be asked again.
+/// Number of requests kept per pair of members for replay.
 const REMEMBERED: usize = 64;
-/// Set in the number of a question that is asked again, so that its reply is nobody's.
+/// Flag in the ID of a replayed request, so that its reply matches no pending call.
 const ASKED_AGAIN: u64 = 1 << 63;
 
 /// The network all members of a simulated cluster share.
@@ -49,37 +49,37 @@ const ASKED_AGAIN: u64 = 1 << 63;
 pub struct SimNet {
     runtime: Handle,
     inner: Arc<Mutex<Inner>>,
-    /// Told whenever links or members may have changed.
+    /// Notified whenever links or members may have changed.
     changed: watch::Sender<()>,
 }
 
-/// What befalls single frames; each is a chance between 0 and 1.
+/// Per-frame fault probabilities, each between 0 and 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Mishaps {
-    /// A frame is lost and sent again, and its stream waits for it.
+    /// A frame is lost and retransmitted, which stalls its stream.
     pub lost: f64,
     /// The stream breaks before the frame arrives.
     pub broken: f64,
-    /// A question or its reply overtakes nothing and is overtaken.
+    /// A request or reply is delayed, and later frames overtake it.
     pub late: f64,
-    /// A question or reply that may come twice does.
+    /// A request or reply that is safe to repeat is duplicated.
     pub twice: f64,
-    /// A question that was asked before comes again.
+    /// An earlier request is replayed.
     pub replayed: f64,
 }
 
-/// How often something happened to frames.
+/// Counters of network events.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Counts {
-    /// Frames that arrived, repeated ones included.
+    /// Frames delivered, including duplicates.
     pub delivered: u64,
-    /// Snapshots that arrived whole.
+    /// Snapshots delivered completely.
     pub snapshots: u64,
-    /// Frames that found their link cut.
+    /// Frames stalled by a cut link.
     pub stalled: u64,
     /// Connections refused or timed out because of a cut.
     pub refused: u64,
-    /// Frames that were sent again, see [`Mishaps::lost`].
+    /// Retransmitted frames; see [`Mishaps::lost`].
     pub lost: u64,
     /// See [`Mishaps::broken`].
     pub broken: u64,
@@ -89,7 +89,7 @@ pub struct Counts {
     pub twice: u64,
     /// See [`Mishaps::replayed`].
     pub replayed: u64,
-    /// Snapshots that came again, see [`SimNet::replay_snapshot`].
+    /// Replayed snapshots; see [`SimNet::replay_snapshot`].
     pub stale_snapshots: u64,
     /// Frames that took longer on a slow link, see [`SimNet::set_rate`].
     pub slowed: u64,
@@ -99,24 +99,24 @@ pub struct Counts {
 
 struct Inner {
     rng: SmallRng,
-    /// Shortest and longest time of a frame on its way.
+    /// Minimum and maximum frame latency.
     delay: (Duration, Duration),
-    /// Bytes a second of members whose link is slow.
+    /// Bandwidth limits in bytes per second, by member.
     rates: BTreeMap<u64, u64>,
-    /// How often rates were set.
+    /// Number of changes to `rates`.
     rates_set: u64,
     mishaps: Mishaps,
     members: BTreeMap<u64, Endpoint>,
-    /// The machines of members that have other ids than these.
+    /// Machine IDs of the members whose own ID differs from their machine's.
     machines: BTreeMap<u64, u64>,
     /// Directed links that are cut.
     cut: BTreeSet<(u64, u64)>,
-    /// Members that nobody connects to. They connect to others.
+    /// Members that accept no inbound connections but can still dial out.
     unreachable: BTreeSet<u64>,
     starts: u64,
-    /// Starts of members that lost power: nobody is told that they are gone.
+    /// Incarnations that lost power. Their peers are not notified.
     silent: BTreeSet<u64>,
-    /// How often the connections of a member were reset.
+    /// Number of connection resets per member.
     resets: BTreeMap<u64, u64>,
     started: Instant,
     trace: DefaultHasher,
@@ -128,9 +128,9 @@ struct Inner {
 
 #[derive(Clone)]
 struct Endpoint {
-    /// Which start of the member this is: streams of an earlier one are dead.
+    /// The member's incarnation. Streams of earlier incarnations are dead.
     start: u64,
-    /// Missing while the member is still starting: it can call, but is not answering yet.
+    /// `None` during startup, when the member can dial out but does not accept streams yet.
     accept: Option<Accept>,
 }
 
@@ -144,7 +144,7 @@ enum Delivery {
 }
 
 impl SimNet {
-    /// A whole network. Must be called in the runtime of the simulation.
+    /// Creates a fault-free network. Must be called on the simulation's runtime.
     pub fn new(seed: u64, delay: (Duration, Duration)) -> Self {
         Self {
             runtime: Handle::current(),
@@ -171,8 +171,7 @@ impl SimNet {
         }
     }
 
-    /// The member lives on this machine. Whatever is done to a member by its number is done to the machine of that number, on
-    /// which the first member has the same id.
+    /// Places a member on a machine. Fault injection addresses machines, and a machine has the ID of its first member.
     pub fn house(&self, member_id: u64, machine: u64) {
         self.inner.lock().machines.insert(member_id, machine);
     }
@@ -182,7 +181,7 @@ impl SimNet {
         inner.machines.get(&member_id).copied().unwrap_or(member_id)
     }
 
-    /// The member starts: it can reach others from now on.
+    /// Starts a new incarnation of the member, which can dial out from now on.
     pub fn join(&self, member_id: u64) {
         let machine = self.machine(member_id);
         let mut inner = self.inner.lock();
@@ -194,7 +193,7 @@ impl SimNet {
         inner.members.insert(machine, endpoint);
     }
 
-    /// The member can be reached from now on.
+    /// Makes the member accept inbound streams.
     pub fn serve(&self, member_id: u64, accept: Accept) {
         let machine = self.machine(member_id);
         if let Some(endpoint) = self.inner.lock().members.get_mut(&machine) {
@@ -202,14 +201,13 @@ impl SimNet {
         }
     }
 
-    /// The member's process ended: its streams break and nothing it still sends arrives.
+    /// Simulates a process exit: the member's streams break and its outgoing frames are dropped.
     pub fn leave(&self, member_id: u64) {
         self.inner.lock().members.remove(&member_id);
         self.changed.send_replace(());
     }
 
-    /// The member's machine lost power: as [`leave`](Self::leave), but nobody is told. Others wait for it as long as for
-    /// one behind a cut.
+    /// Simulates a power failure: like [`leave`](Self::leave), but peers are not notified and time out as in a partition.
     pub fn vanish(&self, member_id: u64) {
         {
             let mut inner = self.inner.lock();
@@ -240,24 +238,24 @@ impl SimNet {
         self.changed.send_replace(());
     }
 
-    /// Cuts just these directed links, of members that run and of others.
+    /// Cuts exactly these directed links, whether or not their members are running.
     pub fn cut_links(&self, links: BTreeSet<(u64, u64)>) {
         self.inner.lock().cut = links;
         self.changed.send_replace(());
     }
 
-    /// Cuts the connections that others made to these members, and heals those of all others.
+    /// Cuts inbound connections to these members, and heals those to all other members.
     pub fn cut_addresses(&self, members: BTreeSet<u64>) {
         self.inner.lock().unreachable = members;
         self.changed.send_replace(());
     }
 
-    /// Shortest and longest time of a frame on its way, from now on.
+    /// Sets the minimum and maximum frame latency.
     pub fn set_delay(&self, delay: (Duration, Duration)) {
         self.inner.lock().delay = delay;
     }
 
-    /// Bytes a second that a member can send and receive; `None` for no limit.
+    /// Sets a member's bandwidth in bytes per second, or `None` for no limit.
     pub fn set_rate(&self, member_id: u64, bytes: Option<u64>) {
         {
             let mut inner = self.inner.lock();
@@ -270,12 +268,12 @@ impl SimNet {
         self.changed.send_replace(());
     }
 
-    /// What befalls single frames from now on.
+    /// Sets the per-frame fault probabilities.
     pub fn set_mishaps(&self, mishaps: Mishaps) {
         self.inner.lock().mishaps = mishaps;
     }
 
-    /// The last snapshot that was sent to the member arrives again, from whoever sent it. False if there is none, or the
+    /// Redelivers the last snapshot sent to the member, from its original sender. Returns false if there is none or the
     /// member is down.
     pub fn replay_snapshot(&self, member_id: u64) -> bool {
         let (accept, hello, frames) = {
@@ -301,7 +299,7 @@ impl SimNet {
         accepted
     }
 
-    /// Adds something that happened to the trace.
+    /// Adds an event to the trace.
     pub fn note(&self, what: impl Hash) {
         let _guard = self.runtime.enter();
         let mut inner = self.inner.lock();
@@ -314,17 +312,17 @@ impl SimNet {
         self.inner.lock().trace.finish()
     }
 
-    /// Snapshots that arrived whole.
+    /// Returns the number of completely delivered snapshots.
     pub fn snapshots(&self) -> u64 {
         self.counts().snapshots
     }
 
-    /// How often what happened.
+    /// Returns the event counters.
     pub fn counts(&self) -> Counts {
         self.inner.lock().counts
     }
 
-    /// A number drawn from the seed, within `range`.
+    /// Returns a seeded random number in `range`.
     pub fn draw(&self, range: std::ops::Range<u64>) -> u64 {
         self.inner.lock().rng.random_range(range)
     }
@@ -335,7 +333,7 @@ impl SimNet {
         inner.rng.random_range(shortest..=longest)
     }
 
-    /// When a frame that is sent now arrives.
+    /// Returns the arrival time of a frame sent now.
     fn arrival(&self, from: u64, to: u64, frame: &Frame, last: Instant) -> Instant {
         let mut at = Instant::now() + self.delay();
         let mut inner = self.inner.lock();
@@ -353,7 +351,7 @@ impl SimNet {
         at
     }
 
-    /// Lets frames that are under way on a link that is not slow any more go as fast as others.
+    /// Speeds up in-flight frames after their link's bandwidth limit is lifted.
     fn hasten(&self, from: u64, to: u64, under_way: &mut VecDeque<(Instant, Frame)>) {
         let inner = self.inner.lock();
         if [from, to].iter().any(|m| inner.rates.contains_key(m)) {
@@ -396,7 +394,7 @@ impl SimNet {
             && mishaps.replayed > 0.0
         {
             let asked = inner.asked.entry((from, to)).or_default();
-            // A renewal of long ago would prolong a lease that nobody wants any more.
+            // A replayed renewal would extend an abandoned lease.
             let is_renewal = matches!(call.question, Some(call::Question::LeaseRenew(_)));
             if is_repeatable(call) && !is_renewal {
                 asked.push_back(call.clone());
@@ -426,7 +424,7 @@ impl SimNet {
         self.inner.lock().members.get(&member_id).map(|m| m.start)
     }
 
-    /// Whether frames of a stream that was opened to `acceptor` are held up.
+    /// Whether frames are stalled on a stream that was opened to `acceptor`.
     fn is_cut(&self, from: u64, to: u64, acceptor: u64) -> bool {
         let inner = self.inner.lock();
         inner.cut.contains(&(from, to)) || inner.unreachable.contains(&acceptor)
@@ -442,7 +440,7 @@ impl SimNet {
         (at, from, to, frame.encode_to_vec()).hash(&mut inner.trace);
     }
 
-    /// Returns when a stream between these ends cannot go on.
+    /// Resolves when a stream between these endpoints breaks.
     async fn broken(&self, from: Incarnation, to: Incarnation) {
         let mut changed = self.changed.subscribe();
         let resets = |inner: &Inner| {
@@ -464,12 +462,12 @@ impl SimNet {
                     return;
                 }
             }
-            // The sender is `self`.
+            // Cannot fail: `self` owns the sender.
             let _ = changed.changed().await;
         }
     }
 
-    /// Whether one of the ends is gone and the other was not told.
+    /// Whether either endpoint lost power without the other being notified.
     fn is_silent(&self, from: Incarnation, to: Incarnation) -> bool {
         let inner = self.inner.lock();
         [from, to]
@@ -477,7 +475,7 @@ impl SimNet {
             .any(|end| inner.silent.contains(&end.start))
     }
 
-    /// Waits until frames get from one member to another; false if that takes too long.
+    /// Waits for the link to heal. Returns false after [`STALL_MAX`].
     async fn whole(&self, from: u64, to: u64, acceptor: u64) -> bool {
         let mut changed = self.changed.subscribe();
         if !self.is_cut(from, to, acceptor) {
@@ -526,7 +524,7 @@ impl SimNet {
     ) {
         let (from, to) = (from.member, to.member);
         let (_, acceptor) = self.ends(&hello);
-        // Frames overlap on their way: each arrives at its own time, but never before the last.
+        // Frames are pipelined: each has its own latency, but none overtakes its predecessor.
         let mut under_way = VecDeque::<(Instant, Frame)>::new();
         let mut last = Instant::now();
         let mut snapshot = Vec::new();
@@ -544,7 +542,7 @@ impl SimNet {
             let sent = tokio::select! {
                 biased;
                 sent = input.recv(), if open && under_way.len() < FRAMES_BUFFERED => Some(sent),
-                // The sender is `self`.
+                // Cannot fail: `self` owns the sender.
                 _ = changed.changed() => {
                     let set = self.inner.lock().rates_set;
                     if set != rates_set {
@@ -615,7 +613,7 @@ impl SimNet {
         output: &mpsc::Sender<Frame>,
     ) {
         let net = self.clone();
-        // A stream that broke meanwhile takes the frame with it.
+        // The frame is dropped if the stream breaks in the meantime.
         let output = output.downgrade();
         self.runtime.spawn(async move {
             tokio::time::sleep(by).await;
@@ -686,8 +684,8 @@ impl Inner {
     }
 }
 
-/// Whether a question may be asked twice, or again much later: it changes nothing, or says of which term it is and is refused
-/// in another. A proposal is neither; that it comes once is left to the stream.
+/// Whether a request may be duplicated or replayed: it has no side effects, or it carries a term and is rejected in any
+/// other. A proposal is neither, and relies on the stream for at-most-once delivery.
 fn is_repeatable(call: &Call) -> bool {
     use call::Question;
     matches!(
