@@ -24,13 +24,13 @@ use key::Key;
 /// How tokens are signed.
 #[derive(Clone, Copy, Debug)]
 pub struct JwtOptions<'a> {
-    /// `RS256` and the like.
+    /// The signing algorithm, such as `RS256`.
     pub sign_method: &'a str,
-    /// The file of the key that verifies. What signs can verify, too.
+    /// Path of the verification key. Optional if the signing key is given.
     pub public_key: Option<&'a str>,
-    /// The file of the key that signs, or of the secret.
+    /// Path of the signing key or HMAC secret.
     pub private_key: Option<&'a str>,
-    /// How long a token counts.
+    /// Token lifetime.
     pub ttl: Duration,
 }
 
@@ -42,23 +42,23 @@ pub struct Jwt {
     ttl: Duration,
 }
 
-/// What a token says.
+/// A token's claims.
 #[derive(Debug, Deserialize)]
 pub struct Claims {
-    /// Whose it is.
+    /// The user that the token was issued to.
     pub username: String,
-    /// The revision of users and roles that it was made at.
+    /// The auth revision when the token was issued.
     #[serde(deserialize_with = "whole")]
     pub revision: u64,
-    /// When it ends, in seconds since 1970. Those of other makers need not.
+    /// Expiry in seconds since the Unix epoch. Tokens from other issuers may omit it.
     #[serde(default = "never")]
     exp: f64,
-    /// When it begins to count.
+    /// Start of validity, in seconds since the Unix epoch.
     #[serde(default)]
     nbf: f64,
 }
 
-/// To JSON `7.0` is as good a number as `7`, and some makers write it.
+/// Accepts `7.0` as well as `7`: JSON does not distinguish them, and some issuers write the former.
 fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     f64::deserialize(deserializer).map(|number| number as u64)
 }
@@ -70,7 +70,7 @@ fn never() -> f64 {
 #[derive(Deserialize)]
 struct Header {
     alg: String,
-    /// Names what must be understood to verify the token. Nothing is.
+    /// Critical extensions, which a verifier must understand. None are supported.
     crit: Option<IgnoredAny>,
 }
 
@@ -78,7 +78,7 @@ impl Jwt {
     /// Reads the keys.
     ///
     /// # Errors
-    /// What is wrong with them.
+    /// A description of why the keys are unusable.
     pub fn new(options: &JwtOptions<'_>) -> Result<Self, String> {
         Ok(Self {
             sign_method: options.sign_method.to_owned(),
@@ -87,8 +87,8 @@ impl Jwt {
         })
     }
 
-    /// A token for a user, made at this revision of users and roles and at this time since 1970; `None` if there is no key to
-    /// sign it with.
+    /// Issues a token for a user at an auth revision. `now` is the time since the Unix epoch. Returns `None` if there is no
+    /// signing key.
     pub fn sign(&self, username: &str, revision: u64, now: Duration) -> Option<String> {
         let exp = (now + self.ttl).as_secs();
         self.encode(
@@ -104,9 +104,9 @@ impl Jwt {
         Some(format!("{signed}.{signature}"))
     }
 
-    /// What a token says, if it is true at this time since 1970.
+    /// Returns a token's claims if the token is valid at `now`, the time since the Unix epoch.
     pub fn verify(&self, token: &str, now: Duration) -> Option<Claims> {
-        // Not into all parts: there may be a million (CVE-2025-30204).
+        // Do not split at every dot: there may be millions (CVE-2025-30204).
         let (signed, signature) = token.rsplit_once('.')?;
         let (header, claims) = signed.split_once('.')?;
         let header: Header = decode(header)?;

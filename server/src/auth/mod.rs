@@ -23,31 +23,31 @@ pub use simple_tokens::{Draft, SimpleTokens, UnknownToken};
 
 use crate::base::chaos::{Mutant, planted};
 
-/// How users are known.
+/// Token and password settings.
 #[derive(Clone, Debug)]
 pub struct AuthOptions {
-    /// What tokens are signed with. Without it they are simple.
+    /// The JWT signer, or `None` for simple tokens.
     pub jwt: Option<Arc<Jwt>>,
-    /// How long a simple token counts after it was last used.
+    /// How long a simple token stays valid after its last use.
     pub token_ttl: std::time::Duration,
-    /// bcrypt's cost of a password.
+    /// The bcrypt cost.
     pub password_cost: u32,
 }
 
-/// Whom a connection belongs to, by the certificate that it presented and that was verified. Every request of it has this
-/// among its extensions if clients are asked for certificates (`--client-cert-auth`).
+/// The identity in a connection's verified client certificate. With `--client-cert-auth`, every request on the connection
+/// carries it as an extension.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientCertificate {
     /// The common name of its subject; empty if it has none.
     pub common_name: String,
 }
 
-/// By which users are known after they gave their password once.
+/// The kind of token that identifies users after login.
 #[derive(Debug)]
 pub enum Tokens {
-    /// Every member remembers them.
+    /// Random tokens that every member tracks.
     Simple(SimpleTokens),
-    /// They say themselves whose they are.
+    /// Self-contained signed tokens.
     Jwt(Arc<Jwt>),
 }
 
@@ -58,19 +58,19 @@ struct Revocations {
     of_users: BTreeMap<String, u64>,
 }
 
-/// What a member knows of users.
+/// A member's local authentication state.
 #[derive(Debug)]
 pub struct Auth {
     revision: watch::Sender<u64>,
     revocations: Mutex<Revocations>,
-    /// By which users are known.
+    /// Issues and verifies tokens.
     pub tokens: Tokens,
-    /// By which they get one.
+    /// Hashes and verifies passwords.
     pub passwords: Passwords,
 }
 
 impl Auth {
-    /// As far as `state` tells.
+    /// Creates the local state, starting at the auth revision of `state`.
     pub fn new(options: &AuthOptions, state: &State) -> Self {
         let tokens = match &options.jwt {
             Some(jwt) => Tokens::Jwt(jwt.clone()),
@@ -84,17 +84,17 @@ impl Auth {
         }
     }
 
-    /// Whether clients have to say who they are.
+    /// Whether authentication is enabled.
     pub fn is_enabled(&self) -> bool {
         *self.revision.borrow() != 0
     }
 
-    /// The revision of users and roles, 0 while clients don't have to say who they are, and every change of it.
+    /// Subscribes to the auth revision, which is 0 while authentication is disabled.
     pub fn revision(&self) -> watch::Receiver<u64> {
         self.revision.subscribe()
     }
 
-    /// Whether a caller is still who it was found to be. Its password may be another by now.
+    /// Whether the caller's credentials are still valid. Its password may have changed since it authenticated.
     pub fn is_still(&self, caller: &Caller) -> bool {
         let found_at = caller.auth_revision;
         if found_at == 0 || found_at == *self.revision.borrow() {
@@ -105,7 +105,7 @@ impl Auth {
         of_user.unwrap_or(0).max(revocations.of_all) <= found_at
     }
 
-    /// Takes in what entries changed.
+    /// Applies the effects of committed entries.
     pub fn effects(&self, effects: &[Effect], state: &RwLock<State>) {
         let is_changed = effects.contains(&Effect::AuthChanged);
         let now = if is_changed {
@@ -139,7 +139,7 @@ impl Auth {
                 _ => {}
             }
         }
-        // Whoever is found to be somebody as of this revision has a token that still counts.
+        // Publish the revision last, so that a caller authenticated at this revision cannot hold a revoked token.
         if is_changed {
             self.revision.send_replace(now);
         }

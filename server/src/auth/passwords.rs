@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::Semaphore;
 
-/// What bcrypt looks at of a password.
+/// bcrypt ignores password bytes beyond this length.
 const BYTES_MAX: usize = 72;
 
-/// Calls that may wait for their turn. Each takes a tenth of a second or so, and nobody waits for longer than a minute.
+/// Maximum number of queued calls. Each takes about 100 ms, and no client waits longer than a minute.
 const WAITING_MAX: usize = 1000;
 
-/// Hashes passwords on threads of their own, a few at a time, so that logins leave the processors to others.
+/// Hashes passwords on blocking threads with bounded concurrency, so that logins cannot use up the CPU.
 #[derive(Debug)]
 pub struct Passwords {
     cost: u32,
@@ -22,13 +22,13 @@ pub struct Passwords {
 /// Why a password was not hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PasswordError {
-    /// It has more bytes than bcrypt looks at.
+    /// The password exceeds bcrypt's length limit.
     TooLong,
-    /// Too many are being hashed.
+    /// Too many hashes are pending.
     Busy,
 }
 
-/// Dropped, a call waits no more.
+/// Decrements the number of waiting calls on drop.
 struct Waiting<'a>(&'a AtomicUsize);
 
 impl Drop for Waiting<'_> {
@@ -38,7 +38,7 @@ impl Drop for Waiting<'_> {
 }
 
 impl Passwords {
-    /// With bcrypt's cost: each one more takes twice as long.
+    /// Creates a hasher with the given bcrypt cost. Each increment doubles the time.
     pub fn new(cost: u32) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
@@ -48,38 +48,37 @@ impl Passwords {
         }
     }
 
-    /// What is stored for a password.
+    /// Returns the hash to store for a password.
     ///
     /// # Errors
-    /// It is too long for bcrypt, or too many are being hashed.
+    /// The password is too long for bcrypt, or too many hashes are pending.
     pub async fn hash(&self, password: String) -> Result<String, PasswordError> {
         if password.len() > BYTES_MAX {
             return Err(PasswordError::TooLong);
         }
         let cost = self.cost;
         let hashed = self.work(move || bcrypt::hash(password, cost));
-        // It only fails where the system has no randomness.
+        // Fails only if the OS provides no randomness.
         hashed.await?.map_err(|_| PasswordError::Busy)
     }
 
-    /// What counts of a password that somebody logs in with. etcd took longer ones than [`hash`](Self::hash) does, and left
-    /// out the rest; its users may have come here.
+    /// Truncates a login password to bcrypt's limit. Unlike [`hash`](Self::hash), etcd accepted longer passwords and
+    /// truncated them, and its users may have been migrated.
     pub fn significant(password: String) -> Vec<u8> {
         let length = password.len().min(BYTES_MAX);
         password.as_bytes()[..length].to_vec()
     }
 
-    /// Whether a password, as far as it is [significant](Self::significant), is the one that `hash` was made of; never if there
-    /// is none.
+    /// Whether the [significant](Self::significant) part of a password matches `hash`. Always false if `hash` is `None`.
     ///
     /// # Errors
-    /// Too many are being hashed.
+    /// Too many hashes are pending.
     pub async fn verify(
         &self,
         password: Vec<u8>,
         hash: Option<String>,
     ) -> Result<bool, PasswordError> {
-        // CVE-2020-15115: a user added with an empty password was anyone's.
+        // CVE-2020-15115: anyone could log in as a user with an empty password.
         let can_match = hash.is_some() && !password.is_empty();
         let hash = hash.unwrap_or_else(|| nobodys(self.cost));
         let verified = self.work(move || bcrypt::verify(password, &hash));
@@ -97,18 +96,18 @@ impl Passwords {
             return Err(PasswordError::Busy);
         }
         let turn = Arc::clone(&self.turns).acquire_owned().await;
-        // The work goes on when the call is given up, and so it keeps the turn.
+        // The work continues if the call is cancelled, so it must keep the permit.
         let done = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             work()
         });
         let done = done.await;
-        // It only fails where the process ends.
+        // Fails only at process shutdown.
         done.map_err(|_| PasswordError::Busy)
     }
 }
 
-/// What a password is compared with where there is no user, so that it takes as long: a hash of nothing in particular.
+/// Returns a dummy hash to verify against for unknown users, so that timing does not reveal whether a user exists.
 fn nobodys(cost: u32) -> String {
     format!("$2b${cost:02}$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy")
 }
@@ -125,7 +124,7 @@ mod tests {
         }
     }
 
-    /// Whoever logs in and hangs up, again and again, would have as many passwords hashed at a time as there are threads.
+    /// Otherwise a client that repeatedly logs in and disconnects could occupy every blocking thread.
     #[tokio::test]
     async fn a_call_that_is_given_up_keeps_its_turn_until_its_work_is_done() {
         let passwords = Passwords::new(4);
@@ -140,7 +139,7 @@ mod tests {
         drop(all.await.unwrap());
     }
 
-    /// Hashes as older releases of etcd made them, which took any password.
+    /// Uses a hash from older etcd releases, which accepted passwords of any length.
     #[tokio::test]
     async fn a_long_password_counts_as_far_as_bcrypt_looks_at_it() {
         let passwords = Passwords::new(4);

@@ -8,18 +8,18 @@ use rand::Rng;
 use ring::digest::{SHA256, digest};
 use tokio::time::Instant;
 
-/// Letters of a token, which make it hard enough to guess.
+/// Number of random letters in a token, enough to make guessing infeasible.
 const LETTERS: usize = 16;
-/// How often tokens whose time is over are removed at most.
+/// Minimum interval between sweeps for expired tokens.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 type Hash = [u8; 32];
 
-/// The tokens that count. Every member is told of each by the log, and keeps its hash in memory: after a restart users have
-/// to give their passwords again.
+/// The valid tokens. Every member learns each token's hash from the Raft log and keeps it only in memory, so users must log
+/// in again after a restart.
 #[derive(Debug)]
 pub struct SimpleTokens {
-    /// How long a token counts after it was last used.
+    /// How long a token stays valid after its last use.
     ttl: Duration,
     known: Mutex<Known>,
 }
@@ -36,11 +36,11 @@ struct Token {
     ends: Instant,
 }
 
-/// A new token without the place in the log by which others can tell how new it is.
+/// A new token without its log index, which tells other members how recent the token is.
 pub struct Draft(String);
 
 impl Draft {
-    /// Letters that nobody can guess.
+    /// Generates an unguessable token.
     #[allow(clippy::disallowed_methods)] // It must not be foreseen, not even by who knows the seed.
     pub fn draw() -> Self {
         let mut random = rand::rng();
@@ -55,12 +55,12 @@ impl Draft {
         Self(std::iter::repeat_with(letter).take(LETTERS).collect())
     }
 
-    /// What the log has of it.
+    /// Returns the hash that is written to the Raft log.
     pub fn hash(&self) -> Vec<u8> {
         hash(&self.0).to_vec()
     }
 
-    /// The token, which was assigned by the entry `index` or one before.
+    /// Returns the complete token. `index` is at or after the entry that assigned it.
     pub fn assigned_by(self, index: u64) -> String {
         format!("{}.{index}", self.0)
     }
@@ -73,7 +73,7 @@ fn hash(letters: &str) -> Hash {
 }
 
 impl SimpleTokens {
-    /// None so far.
+    /// Creates an empty token table.
     pub fn new(ttl: Duration) -> Self {
         Self {
             ttl,
@@ -84,7 +84,7 @@ impl SimpleTokens {
         }
     }
 
-    /// Learns of one.
+    /// Registers a token by its hash.
     pub fn assign(&self, user: &str, token_hash: &[u8]) {
         if let Ok(hash) = Hash::try_from(token_hash) {
             let token = Token {
@@ -95,18 +95,18 @@ impl SimpleTokens {
         }
     }
 
-    /// Forgets those of a user.
+    /// Invalidates a user's tokens.
     pub fn end_of(&self, user: &str) {
         let mut known = self.known.lock();
         known.users.retain(|_, token| token.user != user);
     }
 
-    /// Forgets all.
+    /// Invalidates all tokens.
     pub fn end_all(&self) {
         self.known.lock().users.clear();
     }
 
-    /// Whose token it is, which is used by that.
+    /// Returns the token's user and extends the token's lifetime.
     pub fn user(&self, token: &str) -> Result<String, UnknownToken> {
         let never = UnknownToken {
             may_come_with: None,
@@ -120,10 +120,10 @@ impl SimpleTokens {
     }
 }
 
-/// A token that nobody has, as far as this member knows.
+/// A token that this member does not know.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UnknownToken {
-    /// Another member may have given it out a moment ago, in this entry of the log or one before.
+    /// The log index to wait for: another member may have just issued the token, at or before this index.
     pub may_come_with: Option<u64>,
 }
 

@@ -16,16 +16,16 @@ use super::routes::Router;
 use super::traffic::{HeartbeatStats, Link};
 use super::{Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 
-/// Why a question has no answer.
+/// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// The question never left this member: nothing happened.
+    /// The request was never sent and had no effect.
     #[error("member {0:x} cannot be reached: {1}")]
     Unreachable(u64, String),
-    /// The stream broke before the reply. Whether the question was acted upon is unknown.
+    /// The stream broke before the reply, so the outcome is unknown.
     #[error("connection to member {0:x} lost")]
     Lost(u64),
-    /// The other member refused: nothing happened.
+    /// The peer rejected the request, which had no effect.
     #[error("member refused: {}", .0.detail)]
     Refused(Refused),
 }
@@ -39,8 +39,7 @@ struct PendingCall {
 
 /// The other members, and the streams to them.
 ///
-/// Call streams are opened when first needed and again after they broke; a question that comes while
-/// the peer is unreachable fails at once.
+/// Call streams are opened lazily and reopened after they break. A call to an unreachable peer fails immediately.
 #[derive(Clone)]
 pub struct Peers {
     shared: Arc<Shared>,
@@ -58,8 +57,8 @@ struct Shared {
 }
 
 impl Peers {
-    /// Peers of `member_id`, for a start of its process that no other has the number of. Must be called within the runtime
-    /// that is to carry the traffic.
+    /// Creates the peer set of `member_id`. `start` must be unique to this run of the process. Must be called on the runtime
+    /// that will carry the traffic.
     pub fn new(
         net: Arc<dyn PeerNet>,
         cluster_id: u64,
@@ -80,12 +79,12 @@ impl Peers {
         }
     }
 
-    /// Where a member is reached from now on.
+    /// Sets a member's peer URLs.
     pub fn set_urls(&self, member_id: u64, urls: Vec<String>) {
         self.shared.router.set_urls(member_id, urls);
     }
 
-    /// A member left the cluster for good.
+    /// Forgets a member that was removed from the cluster.
     pub fn forget(&self, member_id: u64) {
         self.shared.router.forget(member_id);
         let mut callers = self.shared.callers.lock();
@@ -93,12 +92,12 @@ impl Peers {
         self.shared.answers.lock().remove(&member_id);
     }
 
-    /// How the others answer heartbeats, as far as they were sent any.
+    /// Returns heartbeat statistics for each peer that was sent a heartbeat.
     pub fn answers(&self) -> BTreeMap<u64, HeartbeatStats> {
         self.shared.answers.lock().clone()
     }
 
-    /// How many requests to append entries this member has sent and received.
+    /// Returns the number of append requests sent and received.
     pub fn appends(&self) -> (u64, u64) {
         let Shared {
             appends_sent,
@@ -111,17 +110,17 @@ impl Peers {
         )
     }
 
-    /// Counts a request to append entries.
+    /// Counts a sent append request.
     pub fn append_sent(&self) {
         self.shared.appends_sent.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts one of another member.
+    /// Counts a received append request.
     pub fn append_received(&self) {
         self.shared.appends_received.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Where the members are reached, and every change of it.
+    /// Subscribes to the members' peer URLs.
     pub fn members(&self) -> watch::Receiver<BTreeMap<u64, Vec<String>>> {
         self.shared.router.members()
     }
@@ -131,7 +130,7 @@ impl Peers {
         self.shared.router.removed()
     }
 
-    /// Each member whose process is seen to have ended, perhaps more than once.
+    /// Subscribes to peer process exits. An exit may be reported more than once.
     pub fn ended(&self) -> broadcast::Receiver<u64> {
         self.shared.router.ended()
     }
@@ -141,8 +140,8 @@ impl Peers {
         self.shared.router.connected_for(member_id)
     }
 
-    /// Keeps a way open by which each other member reaches this one, though it may be unable to connect. `accept` takes the
-    /// streams that come by it. Never returns.
+    /// Keeps an offer open to every peer, so that a peer can reach this member even if it cannot dial it. Streams opened
+    /// over an offer go to `accept`. Never returns.
     pub async fn be_reached(self, accept: Accept) {
         self.shared.router.offer_to_all(&accept).await;
     }
@@ -153,19 +152,19 @@ impl Peers {
         opened.map_err(|e| CallError::Unreachable(to, e.to_string()))
     }
 
-    /// Keeps a stream that another member opened for this one to use.
+    /// Stores a peer's offer: a stream that the peer opened for this member to use.
     pub(crate) fn offered(&self, hello: &Hello, stream: PeerStream) {
         self.shared.router.offered(hello.from, hello.start, stream);
     }
 
-    /// Takes note that another member had to go through a third to reach this one.
+    /// Records that a peer could not dial this member directly.
     pub(crate) fn cannot_connect(&self, from: u64) {
         self.shared.router.cannot_connect(from);
     }
 
-    /// Passes a stream on to the member it is for, until one of its ends goes away.
+    /// Relays a stream to its destination until either end closes.
     pub(crate) async fn pass_on(self, hello: Hello, near: PeerStream) {
-        // That it breaks tells the caller enough.
+        // Dropping the stream is enough to signal the failure to the caller.
         let Ok(far) = self.shared.router.open_for_another(hello).await else {
             return;
         };
@@ -180,7 +179,7 @@ impl Peers {
         }
     }
 
-    /// Asks `to` and waits for the answer. The caller bounds the time.
+    /// Sends a request to `to` and waits for the reply. The caller must apply a timeout.
     pub async fn call(
         &self,
         to: u64,
@@ -217,7 +216,7 @@ async fn carry(mut from: BoxStream<'static, Frame>, to: &mpsc::Sender<Frame>) {
     }
 }
 
-/// Sends questions as they come and hands replies to whoever asked, over one stream at a time.
+/// Sends queued requests and routes the replies to their callers, over one stream at a time.
 async fn ask_all(
     peers: Peers,
     to: u64,
@@ -226,7 +225,7 @@ async fn ask_all(
 ) {
     let mut next_id = 0_u64;
     let link = Link::between(peers.shared.member_id, to);
-    // Questions of other kinds wait for a disk or a majority, and their streams open when needed.
+    // Only heartbeats measure the link: other calls wait for a disk or quorum, and open their streams on demand.
     let is_probe = purpose == Purpose::Heartbeats;
     let mut is_lost = false;
     while let Some(first) = questions.recv().await {
@@ -241,7 +240,7 @@ async fn ask_all(
                     is_lost = true;
                     tracing::warn!(member = format!("{to:x}"), %error, "a member cannot be reached");
                 }
-                // Those that queued up while opening fail alike; each finds out now, not later.
+                // Also fail the requests that queued up during the attempt, instead of redialing for each.
                 let detail = error.to_string();
                 let _ = first.answer.send(Err(error));
                 while let Ok(q) = questions.try_recv() {
@@ -260,7 +259,7 @@ async fn ask_all(
         let mut waiting = BTreeMap::<u64, (ReplySender, Instant)>::new();
         let mut next = Some(first);
         loop {
-            // Who no longer waits need not be asked for.
+            // Skip requests whose callers have stopped waiting.
             next = next.filter(|q| !q.answer.is_closed());
             tokio::select! {
                 biased;
@@ -306,6 +305,6 @@ async fn ask_all(
         if is_probe {
             link.disconnected();
         }
-        // Dropping `waiting` tells every asker that the stream was lost.
+        // Dropping `waiting` reports the lost stream to every caller.
     }
 }

@@ -23,8 +23,8 @@ use super::traffic::Traffic;
 use super::{FRAMES_BUFFERED, PeerNet, PeerStream, REMOVED, round_trip_max};
 use crate::tls::{self, Tls};
 
-/// Largest frame taken: a snapshot chunk or a batch of entries stays far below, one entry of the
-/// largest allowed request may not.
+/// Maximum frame size. Snapshot chunks and entry batches are far smaller, but a single entry with the largest allowed
+/// request may not be.
 const FRAME_BYTES_MAX: usize = 512 << 20;
 
 /// The real network.
@@ -35,7 +35,7 @@ pub struct GrpcNet {
     channels: Arc<Mutex<BTreeMap<(String, Load), Channel>>>,
 }
 
-/// What a connection carries. Each kind has its own, or a heartbeat would wait behind megabytes on a slow link.
+/// A traffic class. Each has its own connection, so that heartbeats do not queue behind bulk data on a slow link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Load {
     Talk,
@@ -50,8 +50,8 @@ impl Load {
         }
     }
 
-    /// After how long a silent member is asked for a sign of life, and how long it has to give one. It may have vanished
-    /// without a word; or its answer stands behind what the link has yet to carry.
+    /// Returns the keepalive interval and timeout. An unresponsive peer may be dead, or its reply may be queued behind other
+    /// data on the link.
     fn keep_alive(self, round_trip_max: Duration) -> (Duration, Duration) {
         match self {
             Self::Talk => (Duration::from_secs(1), round_trip_max * 3 / 2),
@@ -61,7 +61,7 @@ impl Load {
 }
 
 impl GrpcNet {
-    /// Between members with this election timeout. `tls` is for https URLs.
+    /// Creates the transport, with timeouts derived from `election_timeout`. `tls` is used for https URLs.
     pub fn new(election_timeout: Duration, tls: Option<Arc<Tls>>) -> Self {
         let round_trip_max = round_trip_max(election_timeout);
         Self {
@@ -79,7 +79,7 @@ impl GrpcNet {
         let (interval, patience) = load.keep_alive(self.round_trip_max);
         let (connector, uri) = self.connector.to(url)?;
         let endpoint = Endpoint::from(uri)
-            // With the handshakes of TLS, which take up to two more round trips.
+            // Allow for the TLS handshake, which takes up to two more round trips.
             .connect_timeout(3 * self.round_trip_max)
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(16 << 20)
@@ -120,20 +120,20 @@ impl GrpcNet {
     }
 }
 
-/// What an error comes from, the first cause last.
+/// Iterates over an error's sources, ending with the root cause.
 fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
     std::iter::successors(status.source(), |error| (**error).source())
 }
 
-/// Whether the system refused the connection. No other kind of error is passed on: a certificate that isn't accepted has the
-/// kind [`REMOVED`], too, and this member must not take that for its removal.
+/// Whether the OS refused the connection. No other error kind is propagated: a rejected certificate also has the kind
+/// [`REMOVED`], which this member must not mistake for its removal.
 fn nobody_listens(status: &Status) -> bool {
     let said = causes(status).filter_map(|cause| cause.downcast_ref::<io::Error>());
     said.last()
         .is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 
-/// What a refusal says, or what it comes from.
+/// Returns the root cause of a failure, or the status message if there is none.
 fn reason(status: &Status) -> String {
     causes(status).last().map_or_else(
         || status.message().to_owned(),
@@ -168,7 +168,7 @@ impl PeerNet for GrpcNet {
     }
 }
 
-/// Takes a stream another member opened: its hello, and both directions.
+/// Callback for an inbound stream and its `Hello`.
 pub type Accept = Arc<dyn Fn(Hello, PeerStream) -> io::Result<()> + Send + Sync>;
 
 struct Service {
@@ -212,6 +212,6 @@ pub fn serve(accept: Accept) -> PeerServer<impl Peer> {
         .max_encoding_message_size(FRAME_BYTES_MAX)
 }
 
-/// What clients are told that call something else there.
+/// Error message for clients that connect to the peer port.
 pub const NOT_FOR_CLIENTS: &str =
     "this port is for members of the cluster: connect to the port for clients, 2379 by default";

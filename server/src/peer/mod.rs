@@ -22,16 +22,16 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use tokio::sync::mpsc;
 
-/// Lowest and highest version of the peer protocol this build speaks. Since version 2 members offer streams, and pass them on.
+/// Lowest and highest supported peer protocol version. Version 2 added offers and relaying.
 pub const PROTOCOL_VERSIONS: (u32, u32) = (1, 2);
 
-/// Frames under way in one direction before the sender waits.
+/// Number of frames buffered in each direction before the sender waits.
 pub const FRAMES_BUFFERED: usize = 256;
 
-/// How a member refuses the stream of one that was removed from the cluster.
+/// The error kind for rejecting a stream from a removed member.
 pub const REMOVED: io::ErrorKind = io::ErrorKind::PermissionDenied;
 
-/// The longest that a message and its answer are expected to take. Members far apart are given a long election timeout.
+/// Returns the longest expected round trip. It follows the election timeout, which is raised for distant members.
 fn round_trip_max(election_timeout: Duration) -> Duration {
     election_timeout.max(Duration::from_secs(1))
 }
@@ -44,7 +44,7 @@ pub struct PeerStream {
     pub rx: BoxStream<'static, Frame>,
 }
 
-/// The member that opens the stream of `hello`, and the one that it is opened to.
+/// Returns the dialing and the accepting member for this hop of a stream.
 pub fn ends(hello: &Hello) -> (u64, u64) {
     match (hello.through, hello.passed_on) {
         (0, _) => (hello.from, hello.to),
@@ -58,7 +58,7 @@ pub trait PeerNet: Send + Sync + 'static {
     /// Opens a stream to the member reached at one of `urls` and sends `hello` first.
     ///
     /// # Errors
-    /// If nobody answers there, or whoever answers is of another cluster or is another member; [`REMOVED`] if that knows this
-    /// one to have left the cluster.
+    /// No member responds there, or the responder is a different member or in a different cluster. The kind is [`REMOVED`]
+    /// if the peer knows that this member was removed.
     fn open(&self, urls: Vec<String>, hello: Hello) -> BoxFuture<'static, io::Result<PeerStream>>;
 }

@@ -22,22 +22,22 @@ use tower::Service;
 use crate::config::Url;
 use crate::tls::Tls;
 
-/// What a certificate has to name that is shown on a socket in the file system.
+/// The host name that a certificate must have on a Unix socket.
 const HOST_OF_SOCKETS: &str = "localhost";
 
 type Stream = Either<TcpStream, UnixStream>;
 
-/// Time after which another attempt to connect goes out beside those under way. The kernel repeats a packet that was lost after
-/// 1, 2 and 4 seconds, and a link that works again would be found that much later.
+/// Interval for starting another concurrent connection attempt. The kernel retransmits a lost SYN after 1, 2 and 4 seconds,
+/// which would delay noticing that a link has recovered.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(300);
 
-/// Connects to other members. Every connection is made with the certificates of that moment.
+/// Dials peers. Each connection uses the currently loaded certificates.
 #[derive(Clone)]
 pub(super) struct Connector {
     tcp: HttpConnector,
-    /// Where to connect instead, if not over TCP.
+    /// The Unix socket to use instead of TCP, if any.
     socket: Option<PathBuf>,
-    /// Time for all attempts, of which each has half.
+    /// Timeout for all attempts together. A single attempt gets half of it.
     time_max: Duration,
     tls: Option<Arc<Tls>>,
 }
@@ -56,10 +56,10 @@ impl Connector {
         }
     }
 
-    /// One for the peer URL `url`, and what to ask it for.
+    /// Returns a connector for a peer URL, and the URI to pass to it.
     ///
     /// # Errors
-    /// It is no such URL.
+    /// `url` is not a valid peer URL.
     pub(super) fn to(&self, url: &str) -> io::Result<(Self, Uri)> {
         let invalid = |error: String| io::Error::new(io::ErrorKind::InvalidInput, error);
         let url = Url::parse(url).map_err(invalid)?;
@@ -77,7 +77,7 @@ impl Connector {
         Ok((connector, uri))
     }
 
-    /// As soon as one of several attempts gets through.
+    /// Races staggered connection attempts and returns the first that succeeds.
     async fn reach(
         mut self,
         url: Uri,

@@ -32,7 +32,7 @@ impl Traffic {
     }
 }
 
-/// How well one member answers.
+/// Health metrics of the link to one peer.
 pub(super) struct Link {
     round_trip: Histogram,
     failures: Counter,
@@ -78,22 +78,22 @@ impl Link {
     }
 }
 
-/// How another member answers heartbeats.
+/// Heartbeat statistics for one peer. Times are in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct HeartbeatStats {
-    /// How many it answered.
+    /// Number of acknowledged heartbeats.
     pub answered: u64,
-    /// How often it could not be reached.
+    /// Number of failed attempts to reach the peer.
     pub failed: u64,
-    /// How long the last answer took, in milliseconds as are all below.
+    /// Latest round-trip time.
     pub last: f64,
-    /// The shortest time.
+    /// Minimum round-trip time.
     pub lowest: f64,
-    /// The longest.
+    /// Maximum round-trip time.
     pub highest: f64,
-    /// On average.
+    /// Mean round-trip time.
     pub mean: f64,
-    /// Sum of the squares by which they are off the mean.
+    /// Sum of squared deviations from the mean.
     squares: f64,
 }
 
@@ -113,13 +113,13 @@ impl HeartbeatStats {
         self.squares += off * (took - self.mean);
     }
 
-    /// How far they are off the mean.
+    /// Returns the standard deviation of the round-trip time.
     pub fn standard_deviation(&self) -> f64 {
         (self.squares / self.answered.max(1) as f64).sqrt()
     }
 }
 
-/// Which way a snapshot goes.
+/// Direction of a snapshot transfer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
     /// To another member.
@@ -128,7 +128,7 @@ pub enum Direction {
     Receive,
 }
 
-/// A snapshot under way to or from another member. Dropped before its end, it has failed.
+/// An in-flight snapshot transfer. Dropping it without calling [`end`](Self::end) records a failure.
 pub struct Transfer {
     direction: Direction,
     remote: String,
@@ -137,7 +137,7 @@ pub struct Transfer {
 }
 
 impl Transfer {
-    /// Counts it among those in flight.
+    /// Records the start of a transfer.
     pub fn begin(direction: Direction, remote: u64) -> Self {
         let transfer = Self {
             direction,
@@ -149,7 +149,7 @@ impl Transfer {
         transfer
     }
 
-    /// It has come to its end.
+    /// Records that the transfer succeeded.
     pub fn end(mut self) {
         self.succeeded = true;
     }

@@ -19,9 +19,9 @@ use tracing_subscriber::layer::{Context, SubscriberExt};
 
 use crate::config::{Log, LogFormat, LogLevel, LogOutput};
 
-/// Lines that wait for a reader before new ones are dropped.
+/// Maximum number of queued lines. Further lines are dropped.
 const QUEUE_LINES_MAX: usize = 8192;
-/// How long the end of the process waits for the last lines to be written.
+/// How long process exit waits for the queued lines to be written.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The queues of all outputs. Cheap to clone.
@@ -31,7 +31,7 @@ pub struct Logging {
 }
 
 impl Logging {
-    /// Waits until everything logged so far is written, or for a second.
+    /// Waits until all queued lines are written, for up to a second per output.
     pub fn flush(&self) {
         for queue in self.queues.iter() {
             queue.flush(FLUSH_TIMEOUT);
@@ -42,7 +42,7 @@ impl Logging {
 /// Starts logging for the whole process, panics included.
 ///
 /// # Errors
-/// An output cannot be opened, or the process logs already.
+/// An output cannot be opened, or logging was already started.
 pub fn start(log: &Log) -> io::Result<Logging> {
     let queues = log
         .outputs
@@ -103,7 +103,7 @@ fn own_max(level: LogLevel) -> LevelFilter {
     }
 }
 
-/// Libraries say much that only matters to who debugs them.
+/// Returns the level filter for dependencies, whose output is mostly of interest to their own developers.
 fn foreign_max(level: LogLevel) -> LevelFilter {
     match level {
         LogLevel::Debug => LevelFilter::INFO,
@@ -124,7 +124,8 @@ fn is_own(metadata: &Metadata<'_>) -> bool {
     metadata.target().starts_with("baton")
 }
 
-/// What a library calls an error is one only if the part that uses it says so too.
+/// Returns the level name. A dependency's errors are downgraded to warnings, because only its caller can judge their
+/// severity.
 fn level_name(metadata: &Metadata<'_>) -> &'static str {
     match *metadata.level() {
         Level::ERROR if is_own(metadata) => "error",
@@ -181,7 +182,7 @@ fn line(format: LogFormat, event: &Event<'_>, timestamp: &str) -> String {
             for (name, value) in &fields.others {
                 let _ = write!(line, " {name}={value}");
             }
-            // One event, one line, whatever a message quotes.
+            // Escape newlines, so that each event is exactly one line.
             let mut line = line.replace('\n', "\\n");
             line.push('\n');
             line
@@ -189,7 +190,7 @@ fn line(format: LogFormat, event: &Event<'_>, timestamp: &str) -> String {
     }
 }
 
-/// File and line, with the directory the file is in.
+/// Formats the call site as `directory/file:line`.
 fn caller(metadata: &Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or("unknown");
     let start = file.rmatch_indices('/').nth(1).map_or(0, |(at, _)| at + 1);
@@ -255,7 +256,7 @@ pub(crate) fn since_epoch() -> Duration {
         .unwrap_or_default()
 }
 
-/// Lines on their way to one output.
+/// The pending lines for one output.
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Mutex<Waiting>,
@@ -308,7 +309,7 @@ impl Queue {
                     std::mem::take(&mut waiting.dropped),
                 )
             };
-            // A closed output is no reason to stop: it may be one of several.
+            // Ignore write errors: other outputs may still work.
             for line in lines {
                 let _ = sink.write_all(line.as_bytes());
             }

@@ -12,7 +12,7 @@ use super::{BASE64, Jwt};
 
 const NOW: Duration = Duration::from_secs(1_000_000);
 
-/// Claims with a good signature are refused, or understood as they are written again.
+/// Correctly signed claims are either rejected or survive a round trip.
 pub fn claims(input: &[u8]) {
     let jwt = Jwt {
         sign_method: "HS256".to_owned(),
@@ -32,7 +32,7 @@ pub fn claims(input: &[u8]) {
     }
 }
 
-/// What is found in the file of a key is a part of it.
+/// Any key parsed from a file is a substring of that file.
 pub fn key(der: &[u8]) {
     let tags = [
         "PUBLIC KEY",

@@ -11,12 +11,12 @@ use ring::signature::{
 use super::JwtOptions;
 use super::key_file::{self, KeyFile, KeyType};
 
-/// A secret or a pair of keys, for one way of signing.
+/// A secret or key pair for one signing method.
 #[derive(Debug)]
 pub(super) enum Key {
-    /// Whoever can verify can sign.
+    /// An HMAC secret, which both signs and verifies.
     Secret(hmac::Key),
-    /// Without the private key only others can sign.
+    /// A key pair. Without the private key, it can only verify.
     Pair {
         private: Option<PrivateKey>,
         public: UnparsedPublicKey<Vec<u8>>,
@@ -30,7 +30,7 @@ pub(super) enum PrivateKey {
     Ed25519(Ed25519KeyPair),
 }
 
-/// A way of signing with a pair of keys.
+/// An asymmetric signing method.
 struct Method {
     key_type: KeyType,
     signing: Signing,
@@ -152,7 +152,7 @@ impl Key {
         })
     }
 
-    /// `None` without a private key. Signing itself only fails where the system has no random numbers.
+    /// Returns `None` without a private key. Signing itself fails only if the OS provides no randomness.
     pub fn sign(&self, message: &[u8]) -> Option<Vec<u8>> {
         let random = SystemRandom::new();
         let private = match self {
@@ -219,7 +219,8 @@ impl Method {
         })
     }
 
-    /// As ring has it. It would not say what is wrong with it, but refuse every signature.
+    /// Returns the public key in ring's encoding. Validates it here, because ring would just reject every signature without
+    /// a reason.
     fn public_key(&self, file: &KeyFile) -> Result<Vec<u8>, &'static str> {
         let (key_type, key) = file.public_key().ok_or("it cannot be read")?;
         if key_type != Some(self.key_type) {

@@ -16,7 +16,7 @@ const PAIR_METHODS: [&str; 9] = [
     "RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA",
 ];
 
-/// Files of keys.
+/// A temporary directory for key files.
 struct Files(TempDir);
 
 impl Files {
@@ -55,12 +55,12 @@ fn key_pair(method: &str) -> KeyPair {
     key.expect("a key")
 }
 
-/// The form of a private key that was there before PKCS#8, which wraps it.
+/// Returns the traditional-format private key that PKCS#8 wraps.
 fn inner_key(key: &KeyPair) -> &[u8] {
     octet_string(key.serialized_der()).expect("a key")
 }
 
-/// One with a secret, for which tests can make any token.
+/// Returns an HMAC signer, with which tests can create any token.
 fn with_secret(secret: &str) -> Jwt {
     let path = Files::new();
     let path = path.write("secret", secret);
@@ -230,7 +230,7 @@ fn a_token_does_not_choose_how_it_is_verified() {
     assert!(is_accepted(&secret, &json!({ "alg": "HS256" }), &claims));
 }
 
-/// Claims of all kinds, signed with the right key: they are accepted as the text of the claims says.
+/// Correctly signed claims of every JSON type are accepted only if they are valid.
 #[test]
 fn whatever_the_claims_are_only_whole_ones_are_accepted() {
     let jwt = with_secret("secret");

@@ -28,9 +28,9 @@ const CODES: [&str; 17] = [
     "DataLoss",
     "Unauthenticated",
 ];
-/// The version of clients that do not name one.
+/// The version label for clients that send none.
 const UNKNOWN_VERSION: &str = "unknown";
-/// How many versions get a series of their own, and how long these may be: clients can claim any.
+/// Limits on the number and length of version labels, which clients control.
 const VERSIONS_MAX: usize = 100;
 const VERSION_BYTES_MAX: usize = 32;
 const CANCELED: usize = 1;
@@ -40,7 +40,7 @@ const UNARY: &str = "unary";
 const SERVER_STREAM: &str = "server_stream";
 const BIDI_STREAM: &str = "bidi_stream";
 
-/// Calls with more than one message. All others are unary.
+/// The streaming RPCs. All others are unary.
 const STREAMS: &[(&str, &str)] = &[
     ("/baton.v1.Baton/Follow", SERVER_STREAM),
     ("/baton.v1.Baton/Hold", SERVER_STREAM),
@@ -55,7 +55,7 @@ const STREAMS: &[(&str, &str)] = &[
     ("/grpc.health.v1.Health/Watch", SERVER_STREAM),
     ("/v3electionpb.Election/Observe", SERVER_STREAM),
 ];
-/// Those of the service that every gRPC server has.
+/// The methods of the standard gRPC health service.
 const HEALTH: &[&str] = &[
     "/grpc.health.v1.Health/Check",
     "/grpc.health.v1.Health/Watch",
@@ -95,8 +95,7 @@ struct Method {
 }
 
 impl Calls {
-    /// Brings the series of every method and code into being; those of the time calls take only if
-    /// `extensive`.
+    /// Registers the series for every method and code. Latency histograms are registered only if `extensive`.
     pub fn new(extensive: bool) -> Self {
         let methods = RPCS.iter().chain(HEALTH);
         let methods = methods.map(|path| (*path, Arc::new(Method::new(path, extensive))));
@@ -215,7 +214,7 @@ impl Method {
     }
 }
 
-/// A call being served. Dropped before it is finished, it counts as cancelled by its caller.
+/// An in-flight call. Dropping it unfinished counts it as cancelled by the client.
 #[derive(Debug)]
 pub struct Call {
     method: Arc<Method>,
@@ -239,7 +238,7 @@ impl Call {
         }
     }
 
-    /// What counts the messages its caller sends, which may outlive the call.
+    /// Returns a counter for the messages received from the client, which may outlive the call.
     pub fn received(&self) -> Received {
         Received {
             method: Arc::clone(&self.method),
@@ -253,8 +252,7 @@ impl Call {
         self.series.sent_bytes.increment(bytes);
     }
 
-    /// The time since it started, of a call with one answer; other calls take as long as they are
-    /// wanted.
+    /// Returns the elapsed time of a unary call, or `None` for a stream, whose duration is up to the client.
     pub fn unary_time(&self) -> Option<std::time::Duration> {
         self.method.is_unary.then(|| self.started.elapsed())
     }
@@ -271,7 +269,7 @@ impl Drop for Call {
     }
 }
 
-/// The caller's half of a call.
+/// Counters for the inbound half of a call.
 #[derive(Debug)]
 pub struct Received {
     method: Arc<Method>,

@@ -24,60 +24,60 @@ pub use grpc::{Call, Calls, Received};
 use crate::base::cluster_version::ClusterVersion;
 use crate::config::{BATON_VERSION, ETCD_VERSION, Feature};
 
-/// What the Prometheus text format is announced as.
+/// Content type of the Prometheus text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// How often recorded samples are folded into their histograms; until then they take memory each.
+/// Interval for folding recorded samples into their histograms. Each sample occupies memory until then.
 pub const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Everything recorded in this process. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     handle: PrometheusHandle,
-    /// As it was when somebody asked last.
+    /// The cluster version at the last scrape.
     cluster_version: Arc<Mutex<Option<ClusterVersion>>>,
     /// Member IDs that have alarm series, which must return to 0 when an alarm is cleared.
     alarm_members: Arc<Mutex<BTreeSet<u64>>>,
 }
 
-/// Facts that are read when metrics are asked for, not recorded as they change.
+/// Values that are read at scrape time instead of being recorded as they change.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
     /// This member's id.
     pub member_id: u64,
     /// The leader's id, 0 if there is none.
     pub leader: u64,
-    /// Ids of all members, this one's among them.
+    /// IDs of all members, including this one.
     pub members: Vec<u64>,
-    /// This member has no vote.
+    /// Whether this member is a learner.
     pub is_learner: bool,
     /// Index of the last entry known to be committed.
     pub committed: u64,
     /// Index of the last applied entry.
     pub applied: u64,
-    /// Proposals without an answer yet.
+    /// Number of pending proposals.
     pub pending: usize,
     /// The version of the cluster, once a member has served.
     pub cluster_version: Option<ClusterVersion>,
-    /// The level of entries that all members understand.
+    /// The cluster feature level.
     pub level: u32,
     /// Newest revision.
     pub revision: i64,
     /// Last compacted revision, -1 if none.
     pub compact_revision: i64,
-    /// Revision of users and roles: grows with each change.
+    /// The auth revision, which increases with each change to users or roles.
     pub auth_revision: u64,
-    /// Keys that exist.
+    /// Number of live keys.
     pub keys: usize,
-    /// Bytes on disk, at least those of keys and values.
+    /// Size on disk in bytes, at least `used_bytes`.
     pub disk_bytes: u64,
     /// Bytes of keys and values that are kept.
     pub used_bytes: u64,
-    /// Bytes after which writes are refused; `None` is no limit.
+    /// The quota in bytes, or `None` for no limit.
     pub quota_bytes: Option<u64>,
     /// Active alarms: member and name.
     pub alarms: Vec<(u64, &'static str)>,
-    /// Names of those by which this member refuses requests.
+    /// Names of the alarms that make this member reject requests.
     pub refusing: Vec<&'static str>,
 }
 
@@ -85,7 +85,7 @@ impl Metrics {
     /// Starts recording for the whole process.
     ///
     /// # Errors
-    /// The process records already.
+    /// A global recorder is already installed.
     pub fn install() -> io::Result<Self> {
         let recorder = recorder();
         let metrics = Self::of(&recorder);
@@ -94,7 +94,7 @@ impl Metrics {
         Ok(metrics)
     }
 
-    /// Of a recorder that only records what the test tells it to.
+    /// Creates a recorder for a test, without installing it globally.
     #[cfg(test)]
     pub(crate) fn local() -> (PrometheusRecorder, Self) {
         let recorder = recorder();
@@ -115,7 +115,7 @@ impl Metrics {
         self.handle.run_upkeep();
     }
 
-    /// Everything in Prometheus's text format, with `facts` as they are now.
+    /// Renders all metrics in the Prometheus text format, updated with `facts`.
     pub fn render(&self, facts: &Facts) -> String {
         write_facts(facts);
         self.write_cluster_version(facts.cluster_version);
@@ -142,7 +142,7 @@ impl Metrics {
         }
     }
 
-    /// A series for each version that the cluster has had since the start; only that of today is 1.
+    /// Writes one series per cluster version seen since startup. Only the current version is 1.
     fn write_cluster_version(&self, version: Option<ClusterVersion>) {
         let set = |version: ClusterVersion, value: f64| {
             let version = version.to_string();
@@ -159,19 +159,19 @@ impl Metrics {
     }
 }
 
-/// `count` bounds from `start` on, each twice the one before.
+/// Returns `count` bucket bounds that start at `start` and double.
 fn doubling(start: f64, count: usize) -> Vec<f64> {
     std::iter::successors(Some(start), |bound| Some(bound * 2.0))
         .take(count)
         .collect()
 }
 
-/// Bounds of Go's client for anything that does not say otherwise.
+/// The default buckets of Prometheus's Go client.
 const DEFAULT_BUCKETS: &[f64] = &[
     0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0,
 ];
 
-/// Histograms: name, first bound in the unit of the name, number of bounds, meaning.
+/// Histograms: name, first bucket bound (in the metric's unit), bucket count and help text.
 const HISTOGRAMS: &[(&str, f64, usize, &str)] = &[
     (
         "etcd_disk_wal_fsync_duration_seconds",
@@ -271,7 +271,7 @@ const HISTOGRAMS: &[(&str, f64, usize, &str)] = &[
     ),
 ];
 
-/// Those with labels: there is one per peer, operation or outcome, and it appears with the first of them.
+/// Histograms with labels. Each series (per peer, operation or outcome) appears with its first sample.
 const LABELLED_HISTOGRAMS: &[&str] = &[
     "etcd_network_peer_round_trip_time_seconds",
     "etcd_network_snapshot_send_total_duration_seconds",
@@ -512,7 +512,7 @@ fn recorder() -> PrometheusRecorder {
         .build_recorder()
 }
 
-/// Brings into being what exists before it is first recorded.
+/// Registers the help texts and the series that must exist from startup.
 fn start_series() {
     for (name, _, _, meaning) in HISTOGRAMS {
         metrics::describe_histogram!(*name, *meaning);
@@ -582,7 +582,7 @@ fn write_facts(facts: &Facts) {
     }
 }
 
-/// A series for each feature that etcd has a gate for.
+/// Records one series per etcd feature gate.
 pub fn record_features(features: &[Feature]) {
     for feature in features {
         let labels = [("name", feature.name), ("stage", feature.stage)];
@@ -591,7 +591,7 @@ pub fn record_features(features: &[Feature]) {
     }
 }
 
-/// How long requests take, by their kinds. Looking a series up in the recorder costs more than a microsecond.
+/// Request latency histograms by kind. They are cached because a lookup in the recorder costs over a microsecond.
 #[derive(Debug, Default)]
 pub struct RequestTimes {
     by_kind: RwLock<BTreeMap<&'static str, [Histogram; 2]>>,
@@ -753,7 +753,7 @@ mod tests {
         assert!(lines(&text).contains(&line));
     }
 
-    /// CVE-2023-47108: whatever a client says took memory for good.
+    /// CVE-2023-47108: client-controlled labels caused unbounded memory growth.
     #[test]
     fn clients_that_invent_versions_share_a_series() {
         let (recorder, metrics) = Metrics::local();

@@ -13,7 +13,7 @@ pub(super) fn write() {
         metrics::gauge!("process_start_time_seconds").set(stat.start_seconds);
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
-        // One of them is this very listing.
+        // Exclude the descriptor of this directory listing.
         let open = u64::try_from(open.count().saturating_sub(1)).unwrap_or(0);
         metrics::gauge!("process_open_fds").set(float(open));
         metrics::gauge!("os_fd_used").set(float(open));
