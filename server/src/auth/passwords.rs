@@ -85,7 +85,7 @@ impl Passwords {
         Ok(verified.await?.unwrap_or(false) && can_match)
     }
 
-    #[allow(clippy::disallowed_methods)] // It takes a tenth of a second.
+    #[allow(clippy::disallowed_methods)] // bcrypt blocks for about 100 ms.
     async fn work<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,

@@ -41,7 +41,7 @@ pub struct Draft(String);
 
 impl Draft {
     /// Generates an unguessable token.
-    #[allow(clippy::disallowed_methods)] // It must not be foreseen, not even by who knows the seed.
+    #[allow(clippy::disallowed_methods)] // Must be unpredictable even if the seed is known.
     pub fn draw() -> Self {
         let mut random = rand::rng();
         let letter = || {

@@ -264,7 +264,7 @@ pub async fn start(
         false => data_dir.claim(identity)?,
     }
 
-    #[allow(clippy::disallowed_methods)] // The one draw that is not replayed.
+    #[allow(clippy::disallowed_methods)] // Draws the seed for all other randomness.
     let options = NodeOptions {
         has_joined,
         salvage_dir: Some(config.data_dir.join("diverged")),
