@@ -175,7 +175,7 @@ impl Acceptor {
     }
 
     /// Whether this is a single-member cluster that has never known `from`. A joining member is always added before it
-    /// dials, so `from` must belong to an earlier cluster.
+    /// dials, so this member must have lost its data or been rolled back.
     fn is_from_an_earlier_life(&self, from: u64) -> bool {
         let current = self.core.shared.membership.lock();
         let nodes = current.membership.as_ref().map(|current| &current.nodes);

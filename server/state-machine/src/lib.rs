@@ -68,7 +68,7 @@ pub use wait_queue::Holder;
 /// One changed row of the state store: what survives a restart, and what a snapshot is made of.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RowChange {
-    /// Which table the row stands in.
+    /// The row's table.
     pub table: Table,
     /// Key of the row; rows of a table are kept in key order.
     pub key: bytes::Bytes,

@@ -20,7 +20,7 @@ impl Members {
         &self.members
     }
 
-    /// What the member reported as its version; `None` until it did.
+    /// Returns the version that the member published, if any.
     pub fn version(&self, id: u64) -> Option<&str> {
         self.versions.get(&id).map(String::as_str)
     }

@@ -39,106 +39,93 @@ macro_rules! mutants {
 }
 
 mutants! {
-    /// The log is written and never synced. Acknowledged writes are lost when the power of a majority fails.
+    /// The WAL is never synced. Acknowledged writes are lost when a majority loses power.
     SkipLogSync = "skip-log-sync",
-    /// A member takes entries for durable that it has only handed to its log. Acknowledged writes are lost when a
-    /// majority is killed before it wrote them.
+    /// A member acknowledges entries that are only queued for its WAL. Acknowledged writes are lost when a majority is
+    /// killed before writing them.
     AckBeforeSync = "ack-before-sync",
-    /// A leader answers a put before anyone else has it. The write is lost with the leader, and a read
-    /// after the answer may not see it.
+    /// The leader acknowledges a put before replicating it. The write is lost with the leader, and a later read may miss it.
     AckBeforeQuorum = "ack-before-quorum",
-    /// A vote is granted and not saved. After a restart the member votes again in the same term, and the
-    /// term may have two leaders.
+    /// A vote is granted but not persisted. After a restart the member votes again in the same term, which may then have two
+    /// leaders.
     VoteNotSaved = "vote-not-saved",
-    /// Linearizable reads are answered from what this member happens to have applied. A member that is cut off or
-    /// behind answers with old values.
+    /// Linearizable reads are served from the local state. A partitioned or lagging member returns stale values.
     LocalReads = "local-reads",
-    /// A read learns the leader's commit index and does not wait until it is applied here. A follower
-    /// answers with old values.
+    /// A read gets the read index but does not wait for it to be applied. A follower returns stale values.
     ReadBeforeApply = "read-before-apply",
-    /// The applied position is stored ahead of the rows it is of. A crash in between, and after the restart
-    /// the member lacks writes and counts other revisions than the others.
+    /// The applied index is persisted before its rows. After a crash in between, the member lacks writes and its revisions
+    /// diverge.
     AppliedApart = "applied-apart",
-    /// A proposal that another member forwards is put into the log twice. A write takes effect again, after
-    /// newer ones.
+    /// A forwarded proposal is appended to the log twice. A write takes effect again after newer ones.
     AppliedTwice = "applied-twice",
-    /// The revision is taken from the newest put when the state is read back. After a restart behind a
-    /// delete a revision is given a second time.
+    /// Loading the state takes the revision from the newest put. A restart after a delete reuses a revision.
     RevisionReused = "revision-reused",
-    /// A condition on the modification revision holds whatever the revision is. A compare-and-swap
-    /// overwrites what it has not seen.
+    /// A condition on the mod revision is always true. A compare-and-swap overwrites a value that it has not seen.
     CompareIgnored = "compare-ignored",
     /// Compaction removes a tombstone at the compact revision. A watch from there misses the delete.
     DropTombstone = "drop-tombstone",
-    /// A watch that begins in the past begins one revision late. After a reconnection an event is missing.
+    /// A watch from a past revision starts one revision late. An event is missing after a reconnect.
     WatchGap = "watch-gap",
-    /// A watch that begins in the past begins one revision early. After a reconnection an event comes twice.
+    /// A watch from a past revision starts one revision early. An event is duplicated after a reconnect.
     WatchDuplicate = "watch-duplicate",
-    /// Progress is answered with the revision of the store. Events at or below it come after it.
+    /// A progress notification reports the store's revision. Events at or below that revision arrive after it.
     ProgressAhead = "progress-ahead",
-    /// Events of one transaction are sent in a response each. A client sees part of a revision.
+    /// Each event of a transaction is sent in its own response. A client sees part of a revision.
     SplitEvents = "split-events",
-    /// Deadlines of leases follow the wall clock. Where it jumps ahead leases end early, where it jumps
-    /// back they stay.
+    /// Lease deadlines follow the wall clock. Leases expire early when it jumps forward and late when it jumps back.
     WallClockLeases = "wall-clock-leases",
-    /// A new leader takes half of each lease's time for gone. Leases that were renewed end early.
+    /// A new leader treats half of each lease's TTL as elapsed. Renewed leases expire early.
     NoLeaseExtension = "no-lease-extension",
-    /// The end of leases takes effect whoever led when it was proposed, and is proposed by whoever led once. A
-    /// leader that stalled ends what its successor renewed.
+    /// Lease expiry is not fenced by term, and former leaders keep proposing it. A stalled leader expires leases that its
+    /// successor renewed.
     StaleExpiry = "stale-expiry",
-    /// The end of leases is proposed long after their time is over. Keys of those that died stay.
+    /// Lease expiry is proposed long after the deadline. The keys of dead clients remain.
     LateExpiry = "late-expiry",
-    /// Renewing a lease that is gone is answered as if it were there. A holder believes it still holds.
+    /// Renewing a revoked lease succeeds. A holder believes that it still holds its lock.
     KeepaliveAfterRevoke = "keepalive-after-revoke",
     /// A lease's keys are deleted in the order of a hash map. Members differ in the order of the
     /// events of one revision.
     UnorderedRevoke = "unordered-revoke",
-    /// Snapshots are sent without leases. A member that installs one keeps keys whose lease ends, and as a leader
-    /// knows no lease.
+    /// Snapshots omit leases. A member that installs one keeps the keys of expired leases, and knows no leases as leader.
     SnapshotWithoutLeases = "snapshot-without-leases",
-    /// A waiter's turn is told without looking whether its key is still there. A lock is given to a session that
-    /// ended while it waited.
+    /// A lock is granted without checking that the waiter's key still exists. A session that ended while waiting acquires
+    /// the lock.
     LockUnchecked = "lock-unchecked",
-    /// A waiter whose predecessor goes is told it is its turn. When a waiter gives up, the one behind it passes
+    /// A waiter is granted the lock as soon as its predecessor is deleted. When a waiter gives up, its successor overtakes
     /// the holder.
     LockOutOfOrder = "lock-out-of-order",
-    /// The key of a caller that goes away while it waits is not removed. Everybody behind it waits until its
-    /// lease ends.
+    /// The key of a waiter that disconnects is not deleted. All later waiters block until its lease expires.
     WaiterStays = "waiter-stays",
-    /// An observer whose leader is gone looks who leads now. Leaders that came and went meanwhile are skipped.
+    /// When the leader leaves, an observer reads only the current leader. Leaders that came and went in between are skipped.
     ObserveSkips = "observe-skips",
-    /// A right that is taken from a role is stored as gone, and goes on to count. Users read and write what they may not
-    /// any more.
+    /// A permission revoked from a role is persisted as revoked but stays in effect. Users keep their read and write access.
     RevocationIgnored = "revocation-ignored",
-    /// What a transaction within a transaction does takes no right. Users read and write whatever they like by one.
+    /// Nested transactions are not authorized. Users can read and write any key through one.
     NestedUnchecked = "nested-unchecked",
-    /// A watch is not told that its user lost the right to it. It goes on, and events with it.
+    /// A watch is not cancelled when its user loses permission. It keeps delivering events.
     WatchOutlivesRight = "watch-outlives-right",
-    /// A new password leaves the tokens that were given for the old one. Whoever knew it goes on.
+    /// A password change does not invalidate existing tokens. Anyone who logged in with the old password keeps access.
     TokenOutlivesPassword = "token-outlives-password",
-    /// A deletion in a transaction is not asked for the lock of a guard. A holder that lost its lock deletes what belongs to
-    /// the next.
+    /// A delete inside a transaction bypasses write guards. A stale holder deletes the next holder's data.
     GuardIgnored = "guard-ignored",
-    /// A call that holds something says that its lease was renewed, and renews nothing. When the lease ends, it goes on, and two
-    /// hold the same.
+    /// A Hold stream reports lease renewals without renewing. It outlives its lease, so two clients hold the same lock.
     HoldUnrenewed = "hold-unrenewed",
-    /// The id of a call of the server's own recipes is passed over. Sent again, it takes effect again.
+    /// Server-side recipe calls ignore their request ID. A retry takes effect again.
     CallRepeated = "call-repeated",
-    /// A session that goes on is not renewed, though its caller is told so. A worker that needs more time believes that it has
-    /// jobs which others get.
+    /// A resumed session is reported as renewed but is not. A worker that needs more time believes that it still has jobs
+    /// that were redelivered.
     SessionUnrenewed = "session-unrenewed",
-    /// Jobs of a group that are pushed together are free at once. Workers do them at the same time.
+    /// Jobs of one group that are pushed together are all available at once. Workers process them concurrently.
     GroupFree = "group-free",
-    /// Of jobs that are acknowledged together, those that others have by now are not named. Two workers believe that they did
-    /// the same job.
+    /// A batch acknowledgement does not report the jobs that other workers have since claimed. Two workers believe that they
+    /// completed the same job.
     LostUnsaid = "lost-unsaid",
-    /// A change of the members is made to those that there were a moment ago. Of two changes at the same time, the second
-    /// undoes the first.
+    /// A membership change is based on a stale membership. Of two concurrent changes, the second undoes the first.
     MembersOvertaken = "members-overtaken",
-    /// Nobody tells a member that it was removed, or refuses it. It goes on to vote, and to serve.
+    /// A removed member is neither notified nor rejected. It keeps voting and serving.
     RemovedVotes = "removed-votes",
-    /// A member that comes to a running cluster begins one of its own. It acknowledges writes alone, and they are lost when
-    /// the others find it.
+    /// A joining member bootstraps its own cluster. It acknowledges writes alone, which are lost when the real cluster finds
+    /// it.
     JoinerFounds = "joiner-founds",
     /// A Raft snapshot's rows are ahead of its log position, and the receiver does not check. The receiver applies
     /// entries twice and diverges.

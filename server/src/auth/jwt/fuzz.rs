@@ -32,7 +32,7 @@ pub fn claims(input: &[u8]) {
     }
 }
 
-/// Any key parsed from a file is a substring of that file.
+/// A key parsed from a file is never longer than that file.
 pub fn key(der: &[u8]) {
     let tags = [
         "PUBLIC KEY",
