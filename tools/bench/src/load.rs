@@ -99,7 +99,8 @@ impl Shape {
         }
         let mut generator = workload.start(servers)?;
         // Readers are background load: their requests are not recorded.
-        for connection in workload.connections.iter().cycle().take(readers).cloned() {
+        for connection in workload.connections.iter().cycle().take(readers) {
+            let connection = connection.clone();
             generator.spawn(|recorder| async move {
                 let range = pb::RangeRequest {
                     key: "read/".into(),

@@ -20,12 +20,8 @@ pub async fn renewals(
 ) -> Result<Metrics> {
     let connections = Connection::open_many(&target.urls(), concurrency.connections).await?;
     let mut generator = Generator::new(target.pids())?;
-    for connection in connections
-        .iter()
-        .cycle()
-        .take(concurrency.clients)
-        .cloned()
-    {
+    for connection in connections.iter().cycle().take(concurrency.clients) {
+        let connection = connection.clone();
         generator.spawn(|recorder| async move {
             let id = rpc::grant(&connection, LONG_TTL).await?;
             let renew = pb::LeaseKeepAliveRequest { id };
