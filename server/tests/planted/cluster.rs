@@ -11,7 +11,7 @@ use baton_proto::peer::member_change::Kind;
 use baton_proto::peer::{Call, Frame, Hello, Purpose, VoteRequest, call, frame, reply};
 use baton_state_machine::KeyRange;
 use batond::base::chaos::{Mutant, Point, plant, simulate};
-use batond::coordination::wait_queue::{Line, NoPlace, Place, Spot};
+use batond::coordination::wait_queue::{Position, WaitError, WaitQueues, Waiter};
 use batond::core::Core;
 use batond::core::proposal::INTERNAL_CALLER;
 use batond::node::NodeOptions;
@@ -74,7 +74,7 @@ fn leader(cluster: &Cluster) -> Core {
     cluster.core(cluster.leader()).expect("it runs")
 }
 
-fn line(cluster: &Cluster) -> Line {
+fn line(cluster: &Cluster) -> WaitQueues {
     let leader = cluster.leader();
     let line = cluster.members.lock()[&leader].line.clone();
     line.expect("it runs")
@@ -383,11 +383,11 @@ fn a_watch_from_the_past_repeats_nothing() {
 }
 
 /// One after another stands in line for `job`, with the leases 1, 2, ….
-async fn stand(core: &Core, line: &Line, count: i64) -> Vec<Place> {
+async fn stand(core: &Core, line: &WaitQueues, count: i64) -> Vec<Waiter> {
     let mut places = Vec::new();
     for lease in 1..=count {
         grant(core, lease).await;
-        let spots = vec![Spot::alone(b"job", lease)];
+        let spots = vec![Position::exclusive(b"job", lease)];
         let caller = Caller::default();
         let place = line.enter(&caller, spots, lease, None).await;
         places.push(place.expect("a place"));
@@ -404,7 +404,7 @@ fn a_waiter_whose_lease_ended_is_told_so() {
             let places = stand(&core, &line, 2).await;
             revoke(&core, 2).await;
             revoke(&core, 1).await;
-            line.wait(&places[1]).await == Err(NoPlace::Expired)
+            line.wait(&places[1]).await == Err(WaitError::Expired)
         })
     });
 }
