@@ -147,6 +147,7 @@ impl Core {
         &self,
         require_leader: bool,
     ) -> Result<(Arc<Endpoint>, Raw), Error> {
+        let mut login_timeout = self.options.attempt_timeout;
         loop {
             let endpoint = self.endpoints.chosen().await;
             let connection = match endpoint.connection().await {
@@ -156,7 +157,8 @@ impl Core {
                     continue;
                 }
             };
-            match self.token_for(&connection).await {
+            let sent = Instant::now();
+            match self.token_for(&connection, login_timeout).await {
                 Ok(token) => {
                     let via = Raw {
                         connection,
@@ -167,19 +169,29 @@ impl Core {
                 }
                 Err(TokenError::Refused(refusal)) => return Err(Error::Refused(refusal)),
                 Err(TokenError::NoAnswer(why)) => {
+                    // A busy server may need longer than one attempt to hash the password, every time.
+                    if sent.elapsed() >= login_timeout {
+                        login_timeout = login_timeout
+                            .saturating_mul(2)
+                            .min(login_timeout.max(self.options.request_timeout));
+                    }
                     endpoint.failed(format!("{}: {why}", endpoint.address));
                 }
             }
         }
     }
 
-    async fn token_for(&self, connection: &Connection) -> Result<Option<HeaderValue>, TokenError> {
+    async fn token_for(
+        &self,
+        connection: &Connection,
+        timeout: Duration,
+    ) -> Result<Option<HeaderValue>, TokenError> {
         let via = Raw {
             connection: connection.clone(),
             token: None,
             require_leader: false,
         };
-        self.token.get(via, self.options.attempt_timeout).await
+        self.token.get(via, timeout).await
     }
 
     fn out_of_time(&self, started: Instant, perhaps_done: Option<String>) -> Error {

@@ -73,7 +73,8 @@ async fn compare(program: &Program, script: Lines<'_>) {
     let Some(etcdctl) = Tool::etcdctl() else {
         return;
     };
-    let mut cluster = Cluster::new(program, 1).expect("a directory");
+    let program = program.clone().flag("--bcrypt-cost=4");
+    let mut cluster = Cluster::new(&program, 1).expect("a directory");
     let mut transcripts = Vec::new();
     for tool in [etcdctl, Tool::batonctl()] {
         cluster.members[0].start().expect("it starts");

@@ -22,6 +22,7 @@ of_both!(
     a_client_shows_its_certificate,
     a_server_on_a_unix_socket_is_reached,
     a_user_of_a_server_without_users_carries_on,
+    a_login_may_take_longer_than_the_attempt_timeout,
     a_user_shows_who_it_is_and_gets_a_new_token_when_the_server_forgot_the_old_one,
 );
 
@@ -280,6 +281,22 @@ async fn a_user_of_a_server_without_users_carries_on(program: Program) {
     let client = Client::with_options(cluster.urls(), user("root", "secret")).expect("client");
     client.put(("k", "v")).await.expect("put");
     client.watch(Watch::key("k")).await.expect("watch");
+}
+
+async fn a_login_may_take_longer_than_the_attempt_timeout(program: Program) {
+    let (cluster, admin) = single(&program.flag("--bcrypt-cost=9")).await;
+    admin
+        .user_add("root", Some("secret".to_owned()))
+        .await
+        .expect("user");
+    admin.user_grant_role("root", "root").await.expect("role");
+    admin.auth_enable().await.expect("enable");
+    let options = Options {
+        attempt_timeout: std::time::Duration::from_millis(10),
+        ..user("root", "secret")
+    };
+    let client = Client::with_options(cluster.urls(), options).expect("client");
+    client.put(("k", "v")).await.expect("put");
 }
 
 async fn a_user_shows_who_it_is_and_gets_a_new_token_when_the_server_forgot_the_old_one(
