@@ -10,14 +10,14 @@ const CLIENTS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
 /// Where members are observed from.
 const OBSERVER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 253);
 
-/// Somebody with an address.
+/// A host on the test network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Party {
     /// A member.
     Member(Member),
     /// All clients.
     Clients,
-    /// Whoever polls the status of members.
+    /// The client that polls the status of members.
     Observer,
 }
 

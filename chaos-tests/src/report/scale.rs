@@ -14,7 +14,7 @@ pub const PLOT: f64 = 1070.0;
 /// Time as a place from left to right.
 #[derive(Debug, Clone, Copy)]
 pub struct Scale {
-    /// What the right edge stands for.
+    /// Time at the right edge of the axis.
     pub end: Nanos,
 }
 

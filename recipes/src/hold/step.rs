@@ -1,4 +1,4 @@
-//! What a waiter reads from one queue, and the next step that follows from the result.
+//! The reads of one wait queue, and the waiter's next step given their result.
 //!
 //! The rules are in [`baton_recipes_core::wait_queue`]. Nothing here sends a request.
 
