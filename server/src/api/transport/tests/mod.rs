@@ -130,9 +130,15 @@ impl Running {
         exchange(&mut stream, path).await
     }
 
+    /// Shuts the server down and waits for every connection and call to end. Unlike [`Server::stop`], this has no timeout.
+    async fn drain(&mut self) {
+        self.server.begin_shutdown();
+        self.server.connections.recv().await;
+    }
+
     /// Waits for every connection to end, then returns the line of a metric.
-    async fn stop_and_read(self, metric: &str) -> String {
-        self.server.stop().await;
+    async fn stop_and_read(mut self, metric: &str) -> String {
+        self.drain().await;
         let text = self.metrics.render(&Facts::default());
         let line = text.lines().find(|line| line.starts_with(metric));
         line.unwrap_or_else(|| panic!("no {metric} in {text}"))
@@ -265,10 +271,11 @@ async fn bytes_that_are_no_protocol_end_only_their_own_connection() {
 
 #[tokio::test]
 async fn a_stopped_server_accepts_nobody_and_lets_go_of_idle_clients() {
-    let running = start_local(Protocols::All(Paths::Client)).await;
+    // Other tests bind to 127.0.0.1, where they could reuse the port as soon as this server releases it.
+    let mut running = start("http://127.0.0.77:0", Protocols::All(Paths::Client)).await;
     let mut client = running.grpc().await;
     client.check(question("")).await.unwrap();
-    running.server.stop().await;
+    running.drain().await;
     running.threads.stop();
     assert!(TcpStream::connect(&running.address).is_err());
 }

@@ -1,7 +1,6 @@
 //! Tests of TLS listeners.
 
 use baton_test_cluster::certificates::Authority;
-use baton_test_cluster::process::free_port;
 use http_body_util::{BodyExt, Full};
 
 use super::*;
@@ -31,15 +30,16 @@ async fn one_address_takes_plain_and_encrypted_connections() {
     handlers.tls = Some(server(&authority, &identity, &[]));
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("b.sock");
-    let [port, socket] = [
-        format!("127.0.0.1:{}", free_port()),
-        path.display().to_string(),
-    ];
-    let urls = format!("http://{port},https://{port},unix://{socket},unixs://{socket}");
+    let socket = path.display();
+    let urls = format!("http://127.0.0.1:0,https://127.0.0.1:0,unix://{socket},unixs://{socket}");
     let protocols = Protocols::All(Paths::Client);
-    let _running = start_with(&urls, protocols, handlers, metrics);
+    let running = start_with(&urls, protocols, handlers, metrics);
 
-    let tcp = async || tokio::net::TcpStream::connect(&port).await.unwrap();
+    let tcp = async || {
+        tokio::net::TcpStream::connect(&running.address)
+            .await
+            .unwrap()
+    };
     let unix = async || tokio::net::UnixStream::connect(&path).await.unwrap();
     for answer in [
         exchange(&mut tcp().await, "/").await,

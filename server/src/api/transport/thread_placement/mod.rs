@@ -469,11 +469,12 @@ mod tests {
         });
         let mut client = tokio::net::UnixStream::from_std(client).unwrap();
         for (spread, expected) in [(1, "rpc-0"), (0, &core), (2, "rpc-0"), (0, &core)] {
-            runtimes.spread_over(spread);
-            (0..BRIEF_CALLS).for_each(|_| placement.expect(true));
             // The task migrates at its next wakeup, and may serve a request on its old thread until then.
             let mut place = None;
             while place.as_deref() != Some(expected) {
+                // Set on every round: on a loaded machine, a slow poll incurs the penalty and a load sample rescales.
+                runtimes.spread_over(spread);
+                placement.brief_calls.store(BRIEF_CALLS, Ordering::Relaxed);
                 client.write_u8(spread as u8).await.unwrap();
                 assert_eq!(client.read_u8().await.unwrap(), spread as u8);
                 place = receiver.recv().await;
@@ -542,7 +543,7 @@ mod tests {
         threads.stop();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_thread_count_follows_the_load() {
         let threads: Vec<_> = (0..8).map(|_| Handle::current()).collect();
         let runtimes = Runtimes::new(threads).and_core(Handle::current());
@@ -557,7 +558,6 @@ mod tests {
         assert_eq!(spread(2, true, 5000), 8);
         assert_eq!(spread(2, true, 8000), 8, "there are no more");
         assert_eq!(spread(2, false, 1000), 8, "one was full a moment ago");
-        tokio::time::pause();
         tokio::time::advance(SPREAD_TIME).await;
         assert_eq!(spread(2, false, 1000), 4);
         assert_eq!(spread(2, false, 1300), 4);
@@ -570,7 +570,8 @@ mod tests {
         assert_eq!(alone.0.spread.load(Ordering::Relaxed), 1);
     }
 
-    #[tokio::test]
+    /// The clock is paused so that neither a slow poll nor a load sample moves the connection off the core thread.
+    #[tokio::test(start_paused = true)]
     async fn the_core_thread_runs_a_bounded_number_of_tasks() {
         let (threads, runtimes) = runtimes();
         let placement = Placement::new(&runtimes);
