@@ -579,7 +579,7 @@ mod tests {
         assert_eq!(while_trying(time).await, None);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_a_refusal_of_its_own_streams_tells_a_member_that_it_was_removed() {
         let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
         router.set_urls(3, Vec::new());

@@ -98,34 +98,28 @@ pub(super) fn write_durably(dir: &Path, name: &str, content: &[u8]) -> io::Resul
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-    use std::sync::atomic::{AtomicBool, Ordering};
-
     use super::*;
 
     #[test]
     #[allow(clippy::disallowed_methods, reason = "races with the file system")]
-    fn a_tree_whose_files_come_and_go_is_synced() {
+    fn sync_tolerates_concurrent_renames() {
         let dir = tempfile::tempdir().unwrap();
-        let path = dir.path().to_owned();
-        let stop = Arc::new(AtomicBool::new(false));
-        let churn = {
-            let stop = Arc::clone(&stop);
-            let path = path.clone();
-            std::thread::spawn(move || {
-                for n in 0_u64.. {
-                    if stop.load(Ordering::Relaxed) {
-                        return;
-                    }
-                    let (new, last) = (path.join(format!("new-{n}")), path.join("last"));
-                    fs::write(&new, b"x").unwrap();
-                    fs::rename(new, last).unwrap();
-                }
-            })
+        let path = dir.path();
+        // Each rename can fail at most one walk, so no schedule exhausts the attempts.
+        let rename_files = || {
+            for n in 1..WALKS_MAX {
+                let new = path.join(format!("new-{n}"));
+                fs::write(&new, b"x").unwrap();
+                fs::rename(new, path.join("last")).unwrap();
+            }
         };
-        let synced: Vec<_> = (0..50).map(|_| sync(&path)).collect();
-        stop.store(true, Ordering::Relaxed);
-        churn.join().unwrap();
-        assert!(synced.iter().all(Result::is_ok), "{synced:?}");
+        for _ in 0..5 {
+            std::thread::scope(|scope| {
+                let renaming = scope.spawn(rename_files);
+                while !renaming.is_finished() {
+                    sync(path).unwrap();
+                }
+            });
+        }
     }
 }
