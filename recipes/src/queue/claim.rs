@@ -7,8 +7,8 @@
 use baton_client::simulation::chance;
 use baton_client::{Get, Txn, WatchError};
 use baton_recipes_core::job_queue::policy::{BATCH_MAX, sleep_until_due, standby_interval};
-use baton_recipes_core::job_queue::response::{nested, pairs};
 use baton_recipes_core::job_queue::{Candidate, Claimant, Claimed, Dir, Disposition};
+use baton_recipes_core::txn::response::{nested, pairs};
 use bytes::Bytes;
 
 use super::finish::Finished;

@@ -1,8 +1,8 @@
 //! Executes the transactions that end a claim.
 
 use baton_client::{Get, Txn};
-use baton_recipes_core::job_queue::response::pairs;
 use baton_recipes_core::job_queue::{Disposition, Finish, HeldJob, Shape, finish};
+use baton_recipes_core::txn::response::pairs;
 
 use super::handle::Inner;
 use super::id::JobId;

@@ -1,9 +1,9 @@
 //! Read-only views of a queue: its length, counts, next job and workers.
 
 use baton_client::{Get, Txn};
-use baton_recipes_core::job_queue::response::pairs;
 use baton_recipes_core::job_queue::{Dir, stats};
 use baton_recipes_core::txn::range;
+use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 
 use super::handle::Queue;

@@ -4,8 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use baton_client::simulation::chance;
 use baton_client::{Get, Op, Txn};
-use baton_recipes_core::job_queue::response::pairs;
 use baton_recipes_core::job_queue::{self, Batch, Dir, InvalidJob, duplicate_of, stats};
+use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 
 use super::handle::{Inner, Queue, after, malformed};

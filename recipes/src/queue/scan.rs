@@ -10,8 +10,8 @@ use baton_client::mvccpb::{Event, KeyValue, event::EventType};
 use baton_client::pb::RangeRequest;
 use baton_client::{Get, Op, Txn, Watch, WatchError};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::response::{count, pairs};
 use baton_recipes_core::job_queue::{Candidate, Dir, Keys, id, promote};
+use baton_recipes_core::txn::response::{count, pairs};
 
 use super::handle::{Inner, now};
 use super::id::JobId;

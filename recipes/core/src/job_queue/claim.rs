@@ -10,9 +10,9 @@ use baton_proto::v1 as pb;
 use bytes::Bytes;
 
 use super::finish::HeldJob;
+use super::job::JobMetadata;
 use super::keys::{Dir, Keys};
-use super::metadata::JobMetadata;
-use super::response::pairs;
+use crate::txn::response::pairs;
 use crate::txn::{delete, get, if_created, nested, op, put, when};
 
 /// A job with an entry in one of [`Candidate::DIRS`], as last seen. Candidates compare in delivery order: by priority, then

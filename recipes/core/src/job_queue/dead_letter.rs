@@ -3,8 +3,8 @@
 use baton_proto::etcdserverpb::{RangeRequest, TxnRequest};
 use baton_proto::mvccpb::KeyValue;
 
+use super::job::JobMetadata;
 use super::keys::{Dir, Keys};
-use super::metadata::JobMetadata;
 use super::push::{enqueue, reserve_dedup_key};
 use crate::txn::{delete, if_created, when};
 

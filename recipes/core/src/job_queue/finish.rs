@@ -6,10 +6,10 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
 use super::id;
+use super::job::JobMetadata;
 use super::keys::{Dir, Keys};
-use super::metadata::JobMetadata;
 use super::policy::BATCH_MAX;
-use super::response::pairs;
+use crate::txn::response::pairs;
 use crate::txn::{delete, if_created, nested, over, put, range, when};
 
 /// A claimed job.

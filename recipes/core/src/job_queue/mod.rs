@@ -19,18 +19,17 @@ mod claim;
 mod dead_letter;
 mod finish;
 pub mod id;
+mod job;
 mod keys;
-mod metadata;
 pub mod policy;
 mod push;
-pub mod response;
 pub mod stats;
 
 pub use claim::{Candidate, Claimant, Claimed, promote};
 pub use dead_letter::{dead_letters, discard, revive};
 pub use finish::{Disposition, Finish, HeldJob, Shape, finish};
+pub use job::JobMetadata;
 pub use keys::{Dir, Keys, PREFIX};
-pub use metadata::JobMetadata;
 pub use push::{Batch, InvalidJob, NewJob, duplicate_of};
 
 #[cfg(test)]

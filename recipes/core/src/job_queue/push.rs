@@ -7,11 +7,11 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::new_job::Content;
 use bytes::Bytes;
 
+use super::job::JobMetadata;
 use super::keys::{Dir, Keys};
-use super::metadata::JobMetadata;
 use super::policy::{BATCH_MAX, DEFAULT_PRIORITY};
-use super::response;
 use crate::name::check_segment;
+use crate::txn::response;
 use crate::txn::{get, if_created, nested, over, put, when};
 
 /// A job to push.

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse};
 use baton_proto::v1 as pb;
 
 use super::keys::{Dir, Keys};
-use super::response::count;
+use crate::txn::response::count;
 use crate::txn::{range, when};
 
 const COUNTED: [Dir; 7] = [

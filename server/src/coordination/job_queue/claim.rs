@@ -3,8 +3,9 @@
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Candidate, Claimant, Dir, Disposition, Finish, response};
+use baton_recipes_core::job_queue::{Candidate, Claimant, Dir, Disposition, Finish};
 use baton_recipes_core::txn;
+use baton_recipes_core::txn::response;
 use bytes::Bytes;
 
 use super::queue::{Queue, now};

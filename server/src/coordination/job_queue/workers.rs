@@ -3,9 +3,9 @@
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
-use baton_recipes_core::job_queue::response::pairs;
 use baton_recipes_core::job_queue::{Dir, stats};
 use baton_recipes_core::txn;
+use baton_recipes_core::txn::response::pairs;
 
 use super::queue::{Queue, millis};
 use crate::coordination::Coordinator;

@@ -1,5 +1,7 @@
 //! Builders for the conditions and operations of an etcd transaction.
 
+pub mod response;
+
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{
