@@ -2,10 +2,11 @@
 
 use baton_client::mvccpb::event::EventType;
 use baton_client::{Client, Delete, Error, Get, Txn, Watch, WatchError};
+use baton_recipes_core::txn::response::pairs;
 use baton_recipes_core::{barrier, txn};
 
 use crate::name::check_unreserved;
-use crate::response::{pairs, revision};
+use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 
 /// A barrier that blocks all waiters while it is closed, and releases them when it opens.

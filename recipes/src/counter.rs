@@ -6,12 +6,12 @@ use std::sync::Arc;
 use baton_client::{Get, Txn};
 use baton_recipes_core::counter::{self, CounterError};
 use baton_recipes_core::txn::or_get;
+use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 use tokio::sync::Mutex;
 
 use crate::dedup::{Lanes, Once};
 use crate::name::check_segment;
-use crate::response::pairs;
 use crate::task::run_detached;
 use crate::{Error, Session};
 

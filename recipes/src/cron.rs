@@ -5,12 +5,12 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
 use baton_client::{Get, Txn};
+use baton_recipes_core::txn::response::pairs;
 use baton_recipes_core::{cron, parse_decimal};
 use bytes::Bytes;
 use chrono::{DateTime, Local, TimeZone, Utc};
 use croner::Direction;
 
-use crate::response::pairs;
 use crate::wall_clock::{now, system_time};
 use crate::{Error, Grant, Mutex, MutexGuard, Name, Session};
 

@@ -7,10 +7,11 @@
 use baton_client::pb::compare::CompareResult;
 use baton_client::simulation::chance;
 use baton_client::{Compare, Error as ClientError, Get, Outcome, Put, Txn, pb};
+use baton_recipes_core::txn::response::{nested, pairs};
 use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
 
-use crate::response::{nested, pairs, revision};
+use crate::response::revision;
 use crate::retry::{Backoff, is_transient};
 use crate::session::Shared;
 use crate::{Error, LossReason};

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use baton_client::pb::compare::CompareResult;
 use baton_client::{BootInstant, Client, Compare, Error as ClientError, Get, Put, Txn};
+use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::response::{pairs, revision};
+use crate::response::revision;
 use crate::retry::{Backoff, is_transient};
 use crate::session::revoke;
 use crate::timer::Alarm;

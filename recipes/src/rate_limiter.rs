@@ -6,10 +6,10 @@ use std::time::Duration;
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Client, Get, Outcome, Txn};
 use baton_recipes_core::rate_limiter::{self, RESERVATION_MAX, Rate};
+use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 
 use crate::Error;
-use crate::response::pairs;
 use crate::retry::{Backoff, is_transient};
 use crate::wall_clock::now;
 
