@@ -1,12 +1,105 @@
-//! Job metadata: everything stored about a job other than its id and payload.
+//! The definition of a job: its fields, their validation, their stored form and their `baton.v1` form.
+//!
+//! To add a field, add it to [`JobMetadata`] and to the conversions in this file. Every transition of the job then preserves it.
 
 use baton_proto::v1 as pb;
 use baton_proto::v1::job::Content;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::policy::DEFAULT_PRIORITY;
+use crate::name::check_segment;
+
 /// Maximum characters of a stored failure reason, so that an entry always fits into the request that moves it.
 const ERROR_MAX: usize = 1000;
+
+/// A job to push.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewJob {
+    /// The payload.
+    pub payload: Bytes,
+    /// 0 is the most urgent.
+    pub priority: u16,
+    /// When a delayed job becomes available, as Unix time in milliseconds.
+    pub due: Option<u64>,
+    /// The initial metadata.
+    pub metadata: JobMetadata,
+}
+
+/// The rule that a new job breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InvalidJob {
+    /// The priority exceeds `u16::MAX`.
+    Priority,
+    /// The group name is empty or contains `/`.
+    Group,
+    /// The job has both a group and a delay.
+    DelayInGroup,
+}
+
+/// Defines a conversion from a message that has a job's fields. `PushJobRequest` repeats the fields of `NewJob` instead of
+/// embedding it, so the two generated types share no code. `$other` lists the fields that are not about the job.
+macro_rules! from_message {
+    ($function:ident, $message:ident, $module:ident $(, $other:ident)*) => {
+        /// Converts the job in a `baton.v1` message, in which empty and zero fields mean "none".
+        ///
+        /// # Errors
+        /// The job is invalid.
+        pub fn $function(message: pb::$message, now: u64) -> Result<Self, InvalidJob> {
+            // No `..`, so that a field added to the message must be handled here.
+            let pb::$message { content, priority, delay_ms, group, key, $($other: _,)* } = message;
+            let priority = priority.map_or(Ok(DEFAULT_PRIORITY), u16::try_from);
+            let job = Self {
+                payload: match content {
+                    Some(pb::$module::Content::Text(text)) => text.into(),
+                    Some(pb::$module::Content::Data(data)) => data,
+                    None => Bytes::new(),
+                },
+                priority: priority.map_err(|_| InvalidJob::Priority)?,
+                due: (delay_ms > 0).then(|| now.saturating_add(delay_ms)),
+                metadata: JobMetadata {
+                    group: Some(group).filter(|group| !group.is_empty()),
+                    key: Some(key).filter(|key| !key.is_empty()),
+                    ..JobMetadata::default()
+                },
+            };
+            job.validate().map(|()| job)
+        }
+    };
+}
+
+impl NewJob {
+    /// Returns a plain job with the default priority.
+    pub fn new(payload: Bytes) -> Self {
+        Self {
+            payload,
+            priority: DEFAULT_PRIORITY,
+            due: None,
+            metadata: JobMetadata::default(),
+        }
+    }
+
+    from_message!(from_proto, NewJob, new_job);
+    from_message!(
+        from_request,
+        PushJobRequest,
+        push_job_request,
+        queue,
+        capacity
+    );
+
+    /// Checks the rules for groups.
+    ///
+    /// # Errors
+    /// The job is invalid.
+    pub fn validate(&self) -> Result<(), InvalidJob> {
+        match &self.metadata.group {
+            Some(group) if check_segment(group).is_err() => Err(InvalidJob::Group),
+            Some(_) if self.due.is_some() => Err(InvalidJob::DelayInGroup),
+            _ => Ok(()),
+        }
+    }
+}
 
 /// The value of a job's entry, stored as JSON. Field names are part of the stored format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

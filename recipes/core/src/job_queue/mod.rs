@@ -28,9 +28,9 @@ pub mod stats;
 pub use claim::{Candidate, Claimant, Claimed, promote};
 pub use dead_letter::{dead_letters, discard, revive};
 pub use finish::{Disposition, Finish, HeldJob, Shape, finish};
-pub use job::JobMetadata;
+pub use job::{InvalidJob, JobMetadata, NewJob};
 pub use keys::{Dir, Keys, PREFIX};
-pub use push::{Batch, InvalidJob, NewJob, duplicate_of};
+pub use push::{Batch, duplicate_of};
 
 #[cfg(test)]
 mod tests;

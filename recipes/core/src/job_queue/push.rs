@@ -1,89 +1,16 @@
-//! Pushing jobs: validation, batching and the push transaction.
+//! Pushing jobs: batching and the push transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::{RequestOp, TxnRequest, TxnResponse};
-use baton_proto::v1 as pb;
-use baton_proto::v1::new_job::Content;
 use bytes::Bytes;
 
-use super::job::JobMetadata;
+use super::job::{JobMetadata, NewJob};
 use super::keys::{Dir, Keys};
-use super::policy::{BATCH_MAX, DEFAULT_PRIORITY};
-use crate::name::check_segment;
-use crate::txn::response;
-use crate::txn::{get, if_created, nested, over, put, when};
-
-/// A job to push.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewJob {
-    /// The payload.
-    pub payload: Bytes,
-    /// 0 is the most urgent.
-    pub priority: u16,
-    /// When a delayed job becomes available, as Unix time in milliseconds.
-    pub due: Option<u64>,
-    /// The initial metadata.
-    pub metadata: JobMetadata,
-}
-
-/// The rule that a new job breaks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InvalidJob {
-    /// The priority exceeds `u16::MAX`.
-    Priority,
-    /// The group name is empty or contains `/`.
-    Group,
-    /// The job has both a group and a delay.
-    DelayInGroup,
-}
+use super::policy::BATCH_MAX;
+use crate::txn::{get, if_created, nested, over, put, response, when};
 
 impl NewJob {
-    /// Returns a plain job with the default priority.
-    pub fn new(payload: Bytes) -> Self {
-        Self {
-            payload,
-            priority: DEFAULT_PRIORITY,
-            due: None,
-            metadata: JobMetadata::default(),
-        }
-    }
-
-    /// Converts a `baton.v1` job, in which empty and zero fields mean "none".
-    ///
-    /// # Errors
-    /// The job is invalid.
-    pub fn from_proto(job: pb::NewJob, now: u64) -> Result<Self, InvalidJob> {
-        let priority = job.priority.map_or(Ok(DEFAULT_PRIORITY), u16::try_from);
-        let job = Self {
-            payload: match job.content {
-                Some(Content::Text(text)) => text.into(),
-                Some(Content::Data(data)) => data,
-                None => Bytes::new(),
-            },
-            priority: priority.map_err(|_| InvalidJob::Priority)?,
-            due: (job.delay_ms > 0).then(|| now.saturating_add(job.delay_ms)),
-            metadata: JobMetadata {
-                group: Some(job.group).filter(|group| !group.is_empty()),
-                key: Some(job.key).filter(|key| !key.is_empty()),
-                ..JobMetadata::default()
-            },
-        };
-        job.validate().map(|()| job)
-    }
-
-    /// Checks the rules for groups.
-    ///
-    /// # Errors
-    /// The job is invalid.
-    pub fn validate(&self) -> Result<(), InvalidJob> {
-        match &self.metadata.group {
-            Some(group) if check_segment(group).is_err() => Err(InvalidJob::Group),
-            Some(_) if self.due.is_some() => Err(InvalidJob::DelayInGroup),
-            _ => Ok(()),
-        }
-    }
-
     /// Returns the operation that pushes the job unless its deduplication key is in use. `is_blocked` comes from [`Batch::add`].
     pub fn push(&self, keys: &Keys, id: &str, is_blocked: bool) -> RequestOp {
         assert_eq!(self.validate(), Ok(()), "pushing an invalid job");

@@ -23,22 +23,13 @@ impl Queue {
         caller: &Caller,
         request: pb::PushJobRequest,
     ) -> Result<pb::PushJobResponse, RpcError> {
-        use pb::{new_job, push_job_request};
-        let job = pb::NewJob {
-            content: request.content.map(|content| match content {
-                push_job_request::Content::Text(text) => new_job::Content::Text(text),
-                push_job_request::Content::Data(data) => new_job::Content::Data(data),
-            }),
-            priority: request.priority,
-            delay_ms: request.delay_ms,
-            group: request.group,
-            key: request.key,
-        };
-        let pushed = self.push_all(coordinator, caller, vec![job], request.capacity);
+        let capacity = request.capacity;
+        let job = NewJob::from_request(request, now()).map_err(invalid)?;
+        let pushed = self.push(coordinator, caller, vec![job], capacity);
         Ok(pushed.await?.pop().unwrap_or_default())
     }
 
-    /// Pushes jobs in order, one transaction per batch. A `capacity` of 0 means no limit.
+    /// Pushes the jobs of a PushJobs request, or none if one is invalid.
     pub(crate) async fn push_all(
         &self,
         coordinator: &Coordinator,
@@ -48,11 +39,18 @@ impl Queue {
     ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
         let jobs = jobs.into_iter().map(|job| NewJob::from_proto(job, now()));
         let jobs: Result<Vec<NewJob>, InvalidJob> = jobs.collect();
-        let mut jobs = jobs.map_err(|error| match error {
-            InvalidJob::Priority => RpcError::InvalidPriority,
-            InvalidJob::Group => RpcError::InvalidGroup,
-            InvalidJob::DelayInGroup => RpcError::DelayInGroup,
-        })?;
+        let jobs = jobs.map_err(invalid)?;
+        self.push(coordinator, caller, jobs, capacity).await
+    }
+
+    /// Pushes jobs in order, one transaction per batch. A `capacity` of 0 means no limit.
+    async fn push(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        mut jobs: Vec<NewJob>,
+        capacity: u64,
+    ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
         let mut pushed = Vec::with_capacity(jobs.len());
         for number in 0.. {
             if jobs.is_empty() {
@@ -111,6 +109,14 @@ impl Queue {
         });
         let txn = txn::when(Vec::new(), pushes.collect());
         Ok((random, rpc.write(&with_note(caller, &random), txn).await?))
+    }
+}
+
+fn invalid(error: InvalidJob) -> RpcError {
+    match error {
+        InvalidJob::Priority => RpcError::InvalidPriority,
+        InvalidJob::Group => RpcError::InvalidGroup,
+        InvalidJob::DelayInGroup => RpcError::DelayInGroup,
     }
 }
 
