@@ -20,8 +20,8 @@ pub struct Client {
     channel: Channel,
 }
 
-/// How long a call may take before its outcome is called unknown.
-pub const CALL_LIMIT: Duration = Duration::from_secs(2);
+/// Timeout for connecting and for a call. It exceeds the server's request timeout of 7 s, so only a hung server reaches it.
+const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
     /// A client of the member at `url`; dials at the first call, and again after a failure.
@@ -31,7 +31,7 @@ impl Client {
     pub fn new(url: &str) -> Self {
         let endpoint = Endpoint::from_shared(url.to_owned())
             .expect("a URL")
-            .connect_timeout(Duration::from_secs(1));
+            .connect_timeout(CALL_TIMEOUT);
         Self {
             channel: endpoint.connect_lazy(),
         }
@@ -80,7 +80,7 @@ impl Client {
     /// Puts a value and returns the revision it was given.
     ///
     /// # Errors
-    /// Whatever the server said, or that it said nothing within [`CALL_LIMIT`]: the put may still happen.
+    /// The server's error, or a timeout. The put may still take effect.
     pub async fn put(&self, key: impl Into<Bytes>, value: impl Into<Bytes>) -> Result<i64, Status> {
         let request = pb::PutRequest {
             key: key.into(),
@@ -145,9 +145,9 @@ impl Client {
     }
 }
 
-/// Ends a call after [`CALL_LIMIT`].
+/// Fails a call after [`CALL_TIMEOUT`].
 async fn limited<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    match tokio::time::timeout(CALL_LIMIT, call).await {
+    match tokio::time::timeout(CALL_TIMEOUT, call).await {
         Ok(outcome) => outcome,
         Err(_) => Err(Status::deadline_exceeded("no answer in time")),
     }

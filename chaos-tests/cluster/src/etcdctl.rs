@@ -44,6 +44,8 @@ impl Etcdctl {
         let mut child = Command::new(&self.path)
             .env("ETCDCTL_API", "3")
             .arg(format!("--endpoints={}", self.endpoints))
+            // The defaults of 2 s and 5 s are too short for a busy machine. Later arguments override these.
+            .args(["--dial-timeout=30s", "--command-timeout=60s"])
             .args(arguments)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

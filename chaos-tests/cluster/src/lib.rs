@@ -18,6 +18,7 @@ pub mod dns;
 pub mod etcdctl;
 pub mod inputs;
 pub mod machine;
+mod ports;
 pub mod process;
 mod skip;
 pub mod watcher;

@@ -1,18 +1,24 @@
 //! Starts, signals and stops server processes on loopback.
 
 use std::fs::{File, OpenOptions};
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
+use tokio::time::timeout;
 
 use crate::certificates::Identity;
 use crate::client::Client;
+pub use crate::ports::free_port;
+
+/// Time that a process may take to start or stop, and a cluster to elect a leader.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Timeout for one attempt of a polled request. A member may hold a request while it has no leader or is paused.
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A server executable and the flags every member of a cluster is given beside its own addresses.
 #[derive(Debug, Clone)]
@@ -81,24 +87,6 @@ impl Program {
     /// Where the executable is.
     pub fn path(&self) -> &Path {
         &self.path
-    }
-}
-
-/// A loopback port that nothing listened on a moment ago.
-///
-/// Ports lie below the range the kernel gives to outgoing connections, and two calls never return the same one, so that
-/// tests of one process do not meet; the process id sets tests of different processes apart.
-pub fn free_port() -> u16 {
-    const FIRST: u16 = 18_000;
-    const COUNT: u16 = 14_000;
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = u16::try_from(std::process::id().wrapping_mul(61) % u32::from(COUNT)).unwrap_or(0);
-    loop {
-        let step = NEXT.fetch_add(1, Ordering::Relaxed) % COUNT;
-        let port = FIRST + (start + step) % COUNT;
-        if TcpListener::bind(("127.0.0.1", port)).is_ok() {
-            return port;
-        }
     }
 }
 
@@ -286,7 +274,7 @@ impl Member {
     pub async fn serves(&mut self) -> Result<()> {
         let started = Instant::now();
         while !self.logged_since_start("ready to serve client requests") {
-            if !self.is_running() || started.elapsed() > Duration::from_secs(60) {
+            if !self.is_running() || started.elapsed() > TIMEOUT {
                 bail!(
                     "{} does not serve; its log ends:\n{}",
                     self.name,
@@ -349,10 +337,10 @@ impl Member {
     /// SIGTERM, and waits until the process has left.
     ///
     /// # Errors
-    /// If it does not leave within 15 s.
+    /// If it does not leave within a minute.
     pub async fn terminate(&mut self) -> Result<ExitStatus> {
         self.signal(Signal::TERM);
-        self.ended(Duration::from_secs(15)).await
+        self.ended(TIMEOUT).await
     }
 
     /// A connection to this member.
@@ -458,7 +446,6 @@ impl Cluster {
     /// # Errors
     /// As for [`Cluster::start`].
     pub async fn ready(&mut self) -> Result<()> {
-        let limit = Duration::from_secs(60);
         let started = Instant::now();
         for member in &mut self.members {
             if member.child.is_none() {
@@ -466,7 +453,7 @@ impl Cluster {
             }
             let client = member.client();
             loop {
-                if client.revision().await.is_ok() {
+                if let Ok(Ok(_)) = timeout(POLL_TIMEOUT, client.revision()).await {
                     break;
                 }
                 if !member.is_running() {
@@ -476,9 +463,9 @@ impl Cluster {
                         member.log_tail()
                     );
                 }
-                if started.elapsed() > limit {
+                if started.elapsed() > TIMEOUT {
                     bail!(
-                        "{} does not serve after {limit:?}; its log ends:\n{}",
+                        "{} does not serve after {TIMEOUT:?}; its log ends:\n{}",
                         member.name,
                         member.log_tail()
                     );
@@ -492,15 +479,15 @@ impl Cluster {
     /// Index of the member that the running members call leader, once they agree.
     ///
     /// # Errors
-    /// If they do not agree within 30 s.
+    /// If they do not agree within a minute.
     pub async fn leader(&mut self) -> Result<usize> {
         let started = Instant::now();
-        while started.elapsed() < Duration::from_secs(30) {
+        while started.elapsed() < TIMEOUT {
             let mut ids = Vec::new();
             let mut leaders = Vec::new();
             for (index, member) in self.members.iter().enumerate() {
                 if member.child.is_some()
-                    && let Ok(status) = member.client().status().await
+                    && let Ok(Ok(status)) = timeout(POLL_TIMEOUT, member.client().status()).await
                 {
                     let id = status
                         .header
@@ -522,7 +509,7 @@ impl Cluster {
             }
             poll_again().await;
         }
-        bail!("no leader that all running members agree on after 30 s")
+        bail!("no leader that all running members agree on after {TIMEOUT:?}")
     }
 }
 
