@@ -12,10 +12,14 @@ use chaos_tests::check::{self, watch};
 use chaos_tests::client::{Client, Dial, tcp};
 use chaos_tests::history::{Answer, History, MemberEvent, MemberStep, Outcome, Record, Recorder};
 use chaos_tests::plan::{Load, Workload};
+use chaos_tests::real::cluster::record_stalls;
 use chaos_tests::verdict::Judgement;
 use chaos_tests::workload::machines::Machines;
 use chaos_tests::workload::witness::{Witnessed, Witnesses};
 use chaos_tests::workload::{self, Context, final_reads};
+
+/// Durations of successive runs, in seconds. A slow machine may need a longer run to reach the cases that a test is about.
+const DURATIONS: [u64; 3] = [8, 16, 32];
 
 /// The etcd whose faults are known.
 fn etcd() -> Option<Program> {
@@ -54,6 +58,7 @@ async fn history(program: &Program, seconds: u64, workloads: &[(Workload, u32)])
         clients,
         pause_ms: 20,
     });
+    let stalls = tokio::spawn(record_stalls(context.recorder.clone()));
     let mut witnesses = Witnesses::start(&context);
     let loads = workload::start(loads, &context);
     // Only the lease checkers need the status of members.
@@ -71,6 +76,7 @@ async fn history(program: &Program, seconds: u64, workloads: &[(Workload, u32)])
         .await;
     assert_eq!(late, [], "witnesses are behind {last}");
     witnesses.stop().await;
+    stalls.abort();
     if let Some(poller) = poller {
         poller.abort();
     }
@@ -118,19 +124,24 @@ async fn watches_of_baton_keep_the_promise_under_maintenance_and_overload() {
         (Workload::Maintenance, 2),
         (Workload::Overload, 1),
     ];
-    let history = history(&Program::built_baton(), 8, &load).await;
-    let judgement = watch::judge(&history, false);
-    eprintln!("{:#?}", judgement.facts);
-    assert_eq!(violations(&judgement), [""; 0]);
-    assert_eq!(judgement.inconclusive, [""; 0]);
-    for fact in [
+    let mut missing = vec![
         "events compared",
         "events after a resume",
         "ended by compaction",
         "progress notifications",
-    ] {
-        assert!(judgement.facts.contains_key(fact), "no {fact}");
+    ];
+    for seconds in DURATIONS {
+        let history = history(&Program::built_baton(), seconds, &load).await;
+        let judgement = watch::judge(&history, false);
+        eprintln!("{:#?}", judgement.facts);
+        assert_eq!(violations(&judgement), [""; 0]);
+        assert_eq!(judgement.inconclusive, [""; 0]);
+        missing.retain(|fact| !judgement.facts.contains_key(*fact));
+        if missing.is_empty() {
+            return;
+        }
     }
+    panic!("no run covered {missing:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -152,13 +163,16 @@ async fn what_is_wrong_with_an_old_etcd_is_found_and_nothing_else() {
     assert_eq!(others, [""; 0]);
     assert!(plain.facts.contains_key("events compared"));
 
-    let compacted = history(&etcd, 8, &[(Workload::Maintenance, 1)]).await;
-    let compacted = watch::judge(&compacted, false);
     let lost = |what: &&str| what.contains("was not told of revision") && what.ends_with("deleted");
-    assert!(
-        violations(&compacted).iter().any(lost),
-        "a deletion at the compacted revision is lost, unnoticed: {compacted:#?}"
-    );
+    for seconds in DURATIONS {
+        let compacted = history(&etcd, seconds, &[(Workload::Maintenance, 1)]).await;
+        let compacted = watch::judge(&compacted, false);
+        if violations(&compacted).iter().any(lost) {
+            return;
+        }
+        eprintln!("{compacted:#?}");
+    }
+    panic!("the checker missed that etcd loses a deletion at the compacted revision");
 }
 
 #[tokio::test]

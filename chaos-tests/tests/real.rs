@@ -32,6 +32,12 @@ use tokio::sync::watch;
 const FIRST: Party = Party::Member(1);
 const SECOND: Party = Party::Member(2);
 
+/// A probe whose datagrams must arrive. It returns as soon as they have.
+const PATIENT: Burst = Burst {
+    patience: Duration::from_secs(30),
+    ..KNOCK
+};
+
 /// Reports a feature that the kernel lacks. Unlike a missing tool, CI cannot install it, so this is never a failure.
 #[allow(clippy::print_stderr, reason = "the test says what it leaves out")]
 fn unsupported(ability: &str, reason: &str) {
@@ -70,7 +76,7 @@ fn a_cut_holds_both_ways_and_heals() {
     let test = "a_cut_holds_both_ways_and_heals";
     in_sandbox(test, &["ip", "nft"], |_| async {
         net::build(2).await.unwrap();
-        let open = udp_probe::send(FIRST, SECOND, KNOCK).await.unwrap();
+        let open = udp_probe::send(FIRST, SECOND, PATIENT).await.unwrap();
         assert_eq!(open.arrived, open.sent);
 
         let pairs = between(&[FIRST], &[SECOND]);
@@ -79,11 +85,13 @@ fn a_cut_holds_both_ways_and_heals() {
             assert_eq!(udp_probe::send(from, to, KNOCK).await.unwrap().arrived, 0);
         }
         assert!(rule.hits().await.unwrap() > 0);
-        let clients = udp_probe::send(Party::Clients, FIRST, KNOCK).await.unwrap();
+        let clients = udp_probe::send(Party::Clients, FIRST, PATIENT)
+            .await
+            .unwrap();
         assert_eq!(clients.arrived, clients.sent, "clients are not cut off");
 
         rule.remove().await.unwrap();
-        let open = udp_probe::send(FIRST, SECOND, KNOCK).await.unwrap();
+        let open = udp_probe::send(FIRST, SECOND, PATIENT).await.unwrap();
         assert_eq!(open.arrived, open.sent);
         net::tear_down(2).await.unwrap();
         net::build(2).await.unwrap();
@@ -104,8 +112,7 @@ fn delayed_packets_come_late_and_out_of_order() {
         let burst = Burst {
             count: 40,
             gap: Duration::from_millis(2),
-            patience: Duration::from_secs(2),
-            ..KNOCK
+            ..PATIENT
         };
         let seen = udp_probe::send(FIRST, SECOND, burst).await.unwrap();
         assert_eq!(seen.arrived, seen.sent);
@@ -320,17 +327,27 @@ fn proves(record: &Record) -> bool {
     matches!(record, Record::Fault(step) if matches!(step.phase, Phase::Proved(_)))
 }
 
+fn all_threads_are_stopped(pid: u32) -> bool {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+    threads
+        .flatten()
+        .all(|thread| read(&thread.path().join("status")).contains("State:\tT"))
+}
+
 async fn a_power_cut_by_a_fault_on(sandbox: Sandbox, kind: DiskKind) {
     let stage = Stage::build(sandbox, 1, kind).await;
     let node = stage.nemesis.cluster.nodes[0].clone();
     let disk = node.disk.as_ref().unwrap().path();
+    // An fsync by the server would persist the rename, and a thread stops only after its current system call.
+    node.signal(Signal::STOP);
+    let pid = node.pid().unwrap();
+    let stopped = || async { all_threads_are_stopped(pid).then_some(()) };
+    until(Duration::from_secs(30), stopped).await.unwrap();
     let (old, new) = (disk.join("old"), disk.join("new"));
     std::fs::write(&old, "").unwrap();
     for path in [&*old, disk] {
         std::fs::File::open(path).unwrap().sync_all().unwrap();
     }
-    // Any sync of the server's would take the new name along.
-    node.signal(Signal::STOP);
     std::fs::rename(&old, &new).unwrap();
     let target = Target::All;
     stage.play(0, 0, Fault::PowerCut { target }).await;

@@ -389,10 +389,10 @@ mod tests {
     }
 
     /// What comes of seeds where a process does `at` when it comes to seed 12.
-    fn shared(jobs: u64, at: &str) -> Vec<(u64, Outcome, Vec<String>)> {
+    fn shared(jobs: u64, at: &str, timeout_s: u64) -> Vec<(u64, Outcome, Vec<String>)> {
         let pool = WorkerPool {
             jobs,
-            limit: Duration::from_secs(5),
+            limit: Duration::from_secs(timeout_s),
             tick: Duration::from_secs(60),
         };
         let mut told = Vec::new();
@@ -411,7 +411,7 @@ mod tests {
     #[test]
     fn every_seed_is_run_once_however_many_processes_there_are() {
         for jobs in [1, 2, 3, 100] {
-            assert_eq!(shared(jobs, ""), []);
+            assert_eq!(shared(jobs, "", 60), []);
         }
     }
 
@@ -419,7 +419,7 @@ mod tests {
     fn a_process_that_hangs_is_killed_and_costs_one_seed() {
         let wrong = vec!["harness: it did not end within 5 s".to_owned()];
         let hangs = (12, Outcome::HarnessError, wrong);
-        assert_eq!(shared(2, "exec sleep 1000"), [hangs]);
+        assert_eq!(shared(2, "exec sleep 1000", 5), [hangs]);
     }
 
     #[test]
@@ -427,7 +427,7 @@ mod tests {
         for jobs in [1, 2] {
             let why = "harness: its process ended: exit status: 7; the last it said: it panicked";
             let dies = (12, Outcome::HarnessError, vec![why.to_owned()]);
-            assert_eq!(shared(jobs, "echo it panicked >&2; exit 7"), [dies]);
+            assert_eq!(shared(jobs, "echo it panicked >&2; exit 7", 60), [dies]);
         }
     }
 }

@@ -162,7 +162,7 @@ impl Cluster {
             self.observers
                 .spawn(observe(node.clone(), self.seen.clone(), recorder.clone()));
         }
-        self.observers.spawn(watch_the_harness(recorder.clone()));
+        self.observers.spawn(record_stalls(recorder.clone()));
         let leader = self.await_leader(START).await;
         leader.with_context(|| format!("no leader after {START:?}"))?;
         Ok(())
@@ -399,8 +399,8 @@ async fn observe(
     }
 }
 
-/// Records when nothing of the harness ran for a while.
-async fn watch_the_harness(recorder: Recorder) {
+/// Records every stall of the harness, so that checkers can excuse the delays of an overloaded machine. Never returns.
+pub async fn record_stalls(recorder: Recorder) {
     let mut last = Instant::now();
     loop {
         tokio::time::sleep(HEARTBEAT).await;

@@ -83,7 +83,7 @@ fn cross(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
     let mut seen = BTreeSet::new();
     let mut result = ProbeResult::default();
     let mut next = began;
-    let end = began + burst.gap * burst.count + burst.patience;
+    let mut end = began + burst.gap * burst.count + burst.patience;
     loop {
         let now = Instant::now();
         if now >= next && result.sent < burst.count {
@@ -95,10 +95,12 @@ fn cross(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
             let _ = sender.send(&datagram);
             result.sent += 1;
             next += burst.gap;
+            // A stall of this thread must not shorten the wait for the last datagram.
+            end = end.max(Instant::now() + burst.patience);
             continue;
         }
         let all = result.sent == burst.count;
-        if now >= end || (all && result.arrived == burst.count && !burst.linger) {
+        if all && result.arrived == burst.count && !burst.linger {
             return Ok(result);
         }
         let until = if all { end } else { next.min(end) };
@@ -125,7 +127,12 @@ fn cross(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
                 result.delays.push(under_way);
             }
             Ok(_) => {}
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {}
+            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
+                // The deadline applies only once the socket is drained, so that a stall is not mistaken for loss.
+                if all && now >= end {
+                    return Ok(result);
+                }
+            }
             Err(error) => return Err(error.into()),
         }
     }

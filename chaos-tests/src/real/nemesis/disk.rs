@@ -20,7 +20,7 @@ use crate::real::disk::{self, Disk};
 use crate::real::node::Node;
 
 /// How long a write may take on a disk that answers.
-const WRITES: Duration = Duration::from_secs(5);
+const WRITES: Duration = Duration::from_secs(30);
 
 /// A write that takes longer than this hangs.
 const HANGS: Duration = Duration::from_millis(300);

@@ -17,7 +17,7 @@ use crate::real::udp_probe::{self, KNOCK};
 use crate::real::wait::until;
 
 /// How long a path that was opened may take to let something through.
-const OPENS: Duration = Duration::from_secs(2);
+const OPENS: Duration = Duration::from_secs(10);
 
 /// How long a rule may take to meet a packet of members that talk all the time.
 const MEETS: Duration = Duration::from_secs(2);

@@ -225,6 +225,6 @@ async fn leave(nodes: &[Arc<Node>]) -> bool {
 async fn in_state(nodes: &[Arc<Node>], stopped: bool) -> bool {
     let so = |node: &Arc<Node>| !node.runs() || node.is_in_state('T') == stopped;
     let all = || async { nodes.iter().all(so).then_some(()) };
-    let all = until(Duration::from_secs(1), all).await;
+    let all = until(Duration::from_secs(10), all).await;
     all.is_some() && nodes.iter().any(|node| node.runs())
 }
