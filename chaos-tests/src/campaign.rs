@@ -3,6 +3,7 @@
 use rand::Rng;
 use rand::rngs::SmallRng;
 
+use crate::check::faults;
 use crate::fault;
 use crate::generate::{self, PlanSpec};
 use crate::plan::Target::{All, Follower, Leader, Majority};
@@ -11,6 +12,7 @@ use crate::plan::{
 };
 use crate::report::campaign::Campaign;
 use crate::seed;
+use crate::verdict::{Outcome, Verdict};
 use crate::workload::members::HURRY;
 
 /// The runs of the quick campaign, which every change has to pass: each aims at another promise. `seed` draws what they
@@ -571,15 +573,42 @@ pub fn missing<'a>(
     {
         missing.push("hashes/indexes compared: none".to_owned());
     }
-    let faults = campaign.counted("liveness/faults that left a quorum");
-    let through = campaign.counted("liveness/faults that left a quorum and were served through");
-    // A short one may not leave the time for an answer.
-    if faults >= 8 && through * 2 < faults {
-        missing.push(format!(
-            "of {faults} faults that left a quorum, only {through} were served through"
-        ));
-    }
+    missing.extend(unserved_faults(campaign));
     missing
+}
+
+/// Describes the shortfall if clients were served during fewer than half of the faults that left a quorum. A short fault may
+/// end before the failover does.
+fn unserved_faults(campaign: &Campaign) -> Option<String> {
+    let faults = campaign.counted("liveness/faults that left a quorum");
+    let served = campaign.counted("liveness/faults that left a quorum and were served through");
+    (faults >= 8 && served * 2 < faults).then(|| {
+        format!("of {faults} faults that left a quorum, only {served} were served through")
+    })
+}
+
+/// Returns whether a longer run of `plan` could supply coverage that the quick campaign still lacks.
+pub fn could_add_coverage(plan: &Plan, campaign: &Campaign) -> bool {
+    let produces = |fact: &str| match fact.split('/').next() {
+        Some("exclusion") => plan.has(Workload::Lock),
+        Some("hashes") => plan.has(Workload::Maintenance),
+        Some("lease") => plan.has(Workload::Lease),
+        Some("queue") => plan.has(Workload::Queue),
+        Some("sharing") => plan.has(Workload::Recipes),
+        Some("watch") => plan.has(Workload::Watch),
+        _ => false,
+    };
+    let isolates = |planned: &PlannedFault| matches!(planned.fault, Fault::Isolate { .. });
+    let mut facts = SEEN_BY_QUICK.iter();
+    facts.any(|fact| campaign.counted(fact) == 0 && produces(fact))
+        || (unserved_faults(campaign).is_some() && plan.faults.iter().any(isolates))
+}
+
+/// Returns whether a run is inconclusive only because it missed a gate or could not prove a fault, as on a slow machine.
+pub fn lacks_only_coverage(verdict: &Verdict) -> bool {
+    let mut judgements = verdict.judgements.iter();
+    verdict.outcome == Outcome::Inconclusive
+        && judgements.all(|it| it.inconclusive.is_empty() || it.checker == faults::CHECKER)
 }
 
 #[cfg(test)]
@@ -587,6 +616,36 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::verdict::{Judgement, Violation};
+
+    #[test]
+    fn a_violation_or_an_undecided_checker_is_not_a_lack_of_coverage() {
+        let gates = [Gate::new("leaders/changes", 1)];
+        let is_repeated = |judgement| lacks_only_coverage(&Verdict::of(vec![judgement], &gates));
+        let undecided = |checker| Judgement {
+            inconclusive: vec![String::new()],
+            ..Judgement::new(checker, "")
+        };
+        let mut violated = Judgement::default();
+        violated.violated(Violation::new(""));
+        assert!(is_repeated(Judgement::default()));
+        assert!(is_repeated(undecided(faults::CHECKER)));
+        assert!(!is_repeated(undecided("queue")));
+        assert!(!is_repeated(violated));
+    }
+
+    #[test]
+    fn a_missing_fact_selects_the_run_that_produces_it() {
+        let mut campaign = Campaign::default();
+        for fact in SEEN_BY_QUICK {
+            let count = u64::from(!fact.starts_with("queue/"));
+            campaign.facts.insert((*fact).to_owned(), count);
+        }
+        let mut plans = quick(1);
+        plans.retain(|plan| could_add_coverage(plan, &campaign));
+        assert_eq!(plans.len(), 1);
+        assert!(plans[0].has(Workload::Queue));
+    }
 
     #[test]
     fn the_quick_campaign_has_every_workload_but_the_overload() {

@@ -37,6 +37,19 @@ impl Plan {
     pub fn has(&self, workload: Workload) -> bool {
         self.workloads.iter().any(|load| load.workload == workload)
     }
+
+    /// Returns the same plan with its duration and fault schedule stretched by `factor`.
+    #[must_use]
+    pub fn stretched(&self, factor: u64) -> Self {
+        let mut plan = self.clone();
+        plan.name = format!("{} x{factor}", self.name);
+        plan.duration_ms *= factor;
+        for fault in &mut plan.faults {
+            fault.at_ms *= factor;
+            fault.hold_ms *= factor;
+        }
+        plan
+    }
 }
 
 /// How the servers of a run are set up.

@@ -5,10 +5,14 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use chaos_tests::campaign;
+use chaos_tests::plan::Plan;
 use chaos_tests::real::interrupt;
 use chaos_tests::verdict::Outcome;
 
 use super::series::{Common, Series};
+
+/// Factors by which a run is stretched when it is repeated for lack of coverage.
+const STRETCH_FACTORS: [u64; 2] = [2, 3];
 
 /// The command `quick`.
 #[derive(clap::Args)]
@@ -50,11 +54,11 @@ impl Quick {
             let simulated = series.ask(&simulated)?;
             outcome = outcome.max(simulated);
         }
-        for plan in plans {
-            if interrupt::is_requested() {
-                break;
-            }
-            series.play(&plan)?;
+        for plan in plans.iter().take_while(|_| !interrupt::is_requested()) {
+            play_until_covered(&mut series, plan)?;
+        }
+        if is_whole {
+            add_missing_coverage(&mut series, &plans)?;
         }
         outcome = outcome.max(series.end(campaign::SEEN_BY_QUICK.iter().filter(|_| is_whole))?);
         println!("{outcome}");
@@ -62,7 +66,49 @@ impl Quick {
     }
 }
 
-/// Makes sure that the server is one as users get it, without fault points and planted bugs.
+/// Plays `plan`, and repeats it more slowly while it lacks only coverage. A run with a violation is never repeated.
+fn play_until_covered(series: &mut Series, plan: &Plan) -> Result<()> {
+    series.play(plan)?;
+    for factor in STRETCH_FACTORS {
+        if !last_run_lacks_only_coverage(series) {
+            break;
+        }
+        series.discard_last();
+        series.play(&plan.stretched(factor))?;
+    }
+    Ok(())
+}
+
+/// Plays longer versions of the runs that can supply the facts which the campaign as a whole still lacks.
+fn add_missing_coverage(series: &mut Series, plans: &[Plan]) -> Result<()> {
+    for factor in STRETCH_FACTORS {
+        for plan in plans {
+            // More runs cannot improve the verdict of a run that failed.
+            let is_valid = series.campaign().outcome() == Outcome::Valid;
+            if !is_valid || interrupt::is_requested() {
+                return Ok(());
+            }
+            if campaign::could_add_coverage(plan, series.campaign()) {
+                let mut plan = plan.stretched(factor);
+                plan.name.push_str(" extra");
+                // The first run has met the gates.
+                plan.gates.clear();
+                series.play(&plan)?;
+                if last_run_lacks_only_coverage(series) {
+                    series.discard_last();
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn last_run_lacks_only_coverage(series: &Series) -> bool {
+    let verdict = series.last_verdict();
+    verdict.is_some_and(campaign::lacks_only_coverage) && !interrupt::is_requested()
+}
+
+/// Fails if the server was built with failpoints and mutants.
 fn ensure_as_shipped(server: &Path) -> Result<()> {
     let named = || server.display().to_string();
     let program = fs::read(server).with_context(named)?;

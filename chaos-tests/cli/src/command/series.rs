@@ -221,6 +221,17 @@ impl Series {
         self.last.as_ref()
     }
 
+    /// The results so far.
+    pub fn campaign(&self) -> &Campaign {
+        &self.campaign
+    }
+
+    /// Excludes the last run from the campaign's verdict. Its facts and its directory are kept.
+    pub fn discard_last(&mut self) {
+        self.campaign.episodes.pop();
+        self.last = None;
+    }
+
     /// The last run, if there was one.
     pub fn last_episode(&self) -> Option<&Episode> {
         self.campaign.episodes.last()
