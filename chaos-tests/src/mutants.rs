@@ -24,6 +24,8 @@ pub struct Trial {
     pub checkers: &'static [&'static str],
     /// How many runs it may take.
     pub runs: u64,
+    /// The run that catches the mutant with seed 1, if a run with reduced load does not. A stale value only costs time.
+    pub first_run: Option<u64>,
     /// Where it is tried. A simulated cluster does in a second what takes luck on real ones.
     pub mode: Mode,
 }
@@ -78,6 +80,7 @@ fn in_turn_during(all_the_time: Vec<Fault>, faults: Vec<(u64, Fault)>) -> Vec<Pl
 macro_rules! trials {
     ($(
         $mutant:literal: $mode:ident, $members:literal members, $workloads:expr, caught by $checkers:tt in $runs:literal runs
+        $(starting with $first_run:literal)?
         $(under $faults:expr)?;
     )*) => {
         /// One trial for each mutant.
@@ -88,9 +91,12 @@ macro_rules! trials {
             faults: trials!(@faults $($faults)?),
             checkers: &$checkers,
             runs: $runs,
+            first_run: trials!(@first_run $($first_run)?),
             mode: Mode::$mode,
         },)*];
     };
+    (@first_run) => { None };
+    (@first_run $run:literal) => { Some($run) };
     (@faults) => { Vec::new };
     (@faults $faults:expr) => { || $faults };
 }
@@ -115,7 +121,7 @@ trials! {
         under in_turn(vec![(3000, Fault::Isolate { target: FOLLOWER }), (3000, Fault::Isolate { target: LEADER })]);
     "read-before-apply": Simulation, 3 members, [Register], caught by ["real time", "linearizability"] in 10 runs
         under in_turn(vec![(8000, Fault::Loss { percent: 20 })]);
-    "applied-apart": Simulation, 3 members, [Register], caught by ["revisions", "hashes", "final reads", "liveness", "processes"] in 10 runs
+    "applied-apart": Simulation, 3 members, [Register], caught by ["revisions", "hashes", "final reads", "liveness", "processes"] in 10 runs starting with 2
         under in_turn(vec![
             (1500, point(FOLLOWER, "flush.before_write", PointAction::Crash)),
             (1500, point(LEADER, "flush.after_write", PointAction::Crash)),
@@ -172,12 +178,12 @@ trials! {
             (100, Fault::MoveLeader),
             (1500, Fault::Kill { target: LEADER }),
         ]);
-    "lock-unchecked": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs;
-    "lock-out-of-order": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs;
-    "waiter-stays": Simulation, 3 members, [Lock, Election], caught by ["waiters"] in 10 runs;
+    "lock-unchecked": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs starting with 1;
+    "lock-out-of-order": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs starting with 1;
+    "waiter-stays": Simulation, 3 members, [Lock, Election], caught by ["waiters"] in 10 runs starting with 3;
     "observe-skips": Real, 3 members, [Election], caught by ["election"] in 4 runs
         under in_turn(vec![(2000, point(ALL, "observe.look", PointAction::Stall(300)))]);
-    "revocation-ignored": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs;
+    "revocation-ignored": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs starting with 1;
     "nested-unchecked": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs;
     "watch-outlives-right": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs;
     "token-outlives-password": Real, 3 members, [Roles], caught by ["roles"] in 2 runs;
@@ -185,9 +191,9 @@ trials! {
     "call-repeated": Real, 3 members, [Recipes], caught by ["counting", "jobs"] in 4 runs;
     "guard-ignored": Real, 3 members, [Recipes], caught by ["guarding"] in 4 runs;
     "session-unrenewed": Simulation, 1 members, [Recipes], caught by ["sharing"] in 20 runs;
-    "group-free": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs;
+    "group-free": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs starting with 1;
     "lost-unsaid": Simulation, 1 members, [Recipes], caught by ["jobs"] in 10 runs;
-    "members-overtaken": Simulation, 5 members, [Members], caught by ["members"] in 4 runs;
+    "members-overtaken": Simulation, 5 members, [Members], caught by ["members"] in 4 runs starting with 1;
     "removed-votes": Simulation, 3 members, [Members], caught by ["members"] in 4 runs;
     "joiner-founds": Simulation, 3 members, [Members], caught by ["simulation", "revisions", "real time"] in 4 runs;
     "torn-snapshot": Real, 3 members, [Register], caught by ["store", "hashes", "revisions"] in 2 runs

@@ -19,25 +19,14 @@ fn reduced(mut plan: Plan) -> Plan {
     plan
 }
 
-/// For mutants that a reduced run misses, the full run to try first. A stale entry only costs time.
-const FIRST_RUN: &[(&str, u64)] = &[
-    ("applied-apart", 2),
-    ("lock-unchecked", 1),
-    ("lock-out-of-order", 1),
-    ("waiter-stays", 3),
-    ("revocation-ignored", 1),
-    ("group-free", 1),
-    ("members-overtaken", 1),
-];
-
 /// Whether one of the trial's checkers reports a violation in the cheapest promising run or, failing that, in any full run.
 fn is_caught(trial: &Trial) -> bool {
-    let full = (1..=trial.runs).map(|run| trial.plan(1, run));
-    let first = match FIRST_RUN.iter().find(|(mutant, _)| *mutant == trial.mutant) {
-        Some(&(_, run)) => trial.plan(1, run),
+    let first = match trial.first_run {
+        Some(run) => trial.plan(1, run),
         None => reduced(trial.plan(1, 1)),
     };
-    let mut plans = std::iter::once(first).chain(full);
+    let rest = (1..=trial.runs).filter(|run| Some(*run) != trial.first_run);
+    let mut plans = std::iter::once(first).chain(rest.map(|run| trial.plan(1, run)));
     plans.any(|plan| {
         let episode = episode::run(&plan).expect("a run that ends");
         let judgements = &episode.verdict.judgements;
