@@ -4,7 +4,7 @@ use std::ops::Deref;
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Client, Get, Txn};
-use baton_recipes_core::wait_queue::lock::{self, READERS};
+use baton_recipes_core::wait_queue::lock;
 use baton_recipes_core::wait_queue::txn;
 use bytes::Bytes;
 
@@ -207,8 +207,7 @@ pub struct Waiter {
 impl Waiter {
     /// Whether this is a [reader](crate::RwLock::read).
     pub fn is_reader(&self) -> bool {
-        let mut parts = self.key.rsplit('/').skip(2);
-        self.session.is_some() && parts.next() == Some(READERS)
+        self.session.is_some() && lock::has_reader_suffix(&self.key)
     }
 
     /// # Errors

@@ -42,7 +42,7 @@ impl Name {
 
     /// Returns the prefix of the wait queue's keys.
     pub(crate) fn prefix(&self) -> String {
-        format!("{}/", self.0)
+        keys::prefix(&self.0)
     }
 
     /// Returns the key of a session's exclusive waiter.

@@ -14,6 +14,7 @@ pub mod latch;
 pub mod name;
 pub mod rate_limiter;
 pub mod run_once;
+pub mod session;
 pub mod txn;
 pub mod wait_queue;
 

@@ -3,8 +3,7 @@
 //! A session has only one exclusive key per name, so its callers take turns within the process before they join the queue.
 //! Readers and permit holders run concurrently, each with its own number in its key.
 
-use baton_recipes_core::wait_queue::lock::READERS;
-use baton_recipes_core::wait_queue::{Position, Rule, semaphore};
+use baton_recipes_core::wait_queue::{Position, Rule, lock, semaphore};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::kind::Kind;
@@ -68,7 +67,8 @@ impl Reservation {
         let (name, lease) = (name.as_str(), shared.id.lease());
         match kind {
             Kind::Read | Kind::Write => {
-                let (number, turn) = free_number(shared, &format!("{name}/{READERS}"));
+                let readers = lock::readers(name.as_bytes());
+                let (number, turn) = free_number(shared, &String::from_utf8_lossy(&readers));
                 let mut position = Position::shared(name, lease, number);
                 if kind == Kind::Write {
                     position.rule = Rule::Standby;

@@ -4,7 +4,7 @@
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Compare, Get, Watch};
-use baton_recipes_core::wait_queue::keys::Range;
+use baton_recipes_core::wait_queue::keys::{self, Range};
 use baton_recipes_core::wait_queue::semaphore::{self, Decision};
 use baton_recipes_core::wait_queue::{Position, Rule, lock, txn};
 
@@ -76,7 +76,7 @@ pub(super) fn decide(
     position.rule = Rule::Permits(request);
     Ok(match decision {
         Decision::Hold => Step::Hold,
-        Decision::WatchAll => Step::Watch(Watch::prefix(format!("{}/", position.name()))),
+        Decision::WatchAll => Step::Watch(Watch::prefix(keys::prefix(&position.name()))),
         Decision::Watch(key) => Step::Watch(Watch::key(key)),
         Decision::Reread => Step::Reread,
         Decision::TooMany => Step::TooMany(request),

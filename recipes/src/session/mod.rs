@@ -12,6 +12,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use baton_client::{BootInstant, Client, Put, Renewal};
+use baton_recipes_core::session::{self, DEFAULT_TTL_MS};
 use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -27,8 +28,6 @@ pub(crate) use shared::Shared;
 pub(crate) use state::label_of;
 pub use state::{LossReason, Lost, SessionState};
 
-/// Minimum time between a session's local deadline and the expiry of its lease.
-const MARGIN_MIN: Duration = Duration::from_millis(200);
 /// etcd's maximum lease TTL.
 const TTL_MAX: Duration = Duration::from_secs(9_000_000_000);
 
@@ -177,7 +176,7 @@ impl SessionBuilder {
 }
 
 fn margin_of(ttl: Duration, margin: Option<Duration>) -> Result<Duration, Error> {
-    let least = (ttl / 10).max(MARGIN_MIN);
+    let least = session::margin(ttl);
     let margin = margin.unwrap_or(least);
     if margin < least {
         return Err(Error::Invalid(format!(
@@ -216,7 +215,7 @@ impl Session {
     pub fn builder(client: &Client) -> SessionBuilder {
         SessionBuilder {
             client: client.clone(),
-            ttl: Duration::from_secs(10),
+            ttl: Duration::from_millis(DEFAULT_TTL_MS.into()),
             margin: None,
             label: None,
         }
@@ -348,7 +347,7 @@ mod tests {
     fn the_margin_is_a_tenth_and_never_less_than_the_clocks_need() {
         let margin = |seconds| margin_of(Duration::from_secs(seconds), None).unwrap();
         assert_eq!(margin(60), Duration::from_secs(6));
-        assert_eq!(margin(1), MARGIN_MIN);
+        assert_eq!(margin(1), Duration::from_millis(200));
     }
 
     #[test]

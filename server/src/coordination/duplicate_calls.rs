@@ -4,7 +4,7 @@
 //! connection. Anything granted to that call would never reach the client, so it yields to the retry.
 
 use baton_proto::log::Caller;
-use baton_recipes_core::wait_queue::keys::{LeaseHex, taken_over};
+use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 
 use super::Coordinator;
@@ -31,9 +31,8 @@ impl<'a> CallAttempt<'a> {
         if caller.call.is_none() {
             return Ok(None);
         }
-        let session = format!("calls/{}/", LeaseHex(lease));
-        let name = Bytes::from([session.as_bytes(), &caller.retry_id].concat());
-        let key = taken_over(&name);
+        let name = keys::call(lease, &caller.retry_id);
+        let key = keys::taken_over(&name);
         let revision = match is_first {
             true => 0,
             false => {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use baton_proto::log::Caller;
+use baton_recipes_core::session::{self, DEFAULT_TTL_MS};
 use baton_state_machine::Access;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
@@ -12,12 +13,8 @@ use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
 use crate::rpc::error::RpcError;
 
-/// Default TTL.
-const TTL_MILLIS: u32 = 10_000;
 /// Number of renewals per TTL.
 const RENEWALS: u32 = 3;
-/// Minimum margin for clock drift, capped at a quarter of the TTL. Long leases use a tenth of the TTL.
-const MARGIN: Duration = Duration::from_millis(200);
 
 /// A lease, and a lower bound on its remaining lifetime.
 pub(crate) struct Session {
@@ -38,7 +35,7 @@ impl Session {
         let sent_at = uptime();
         let (lease, ttl) = if resumed == 0 {
             let millis = match ttl_millis {
-                0 => TTL_MILLIS,
+                0 => DEFAULT_TTL_MS,
                 millis => millis,
             };
             coordinator.rpc.grant_for_hold(caller, millis).await?
@@ -106,6 +103,7 @@ fn deadline(sent_at: Duration, ttl: Duration) -> Duration {
     sent_at + ttl.saturating_sub(margin(ttl))
 }
 
+/// Capped, because a `Hold` can have a TTL below a second.
 fn margin(ttl: Duration) -> Duration {
-    MARGIN.min(ttl / 4).max(ttl / 10)
+    session::margin(ttl).min(ttl / 4)
 }

@@ -4,6 +4,7 @@
 //! <name>/<lease>                                   exclusive holder or waiter, as in etcd
 //! baton.recipes/release-requests/<name>/<lease>    marker: the holder is asked to release <name>
 //! baton.recipes/taken-over/<key>                   marker: another call has resumed the hold of <key>
+//! baton.recipes/taken-over/calls/<lease>/<id>      marker: a retry has superseded the call with this request ID
 //! baton.recipes/sessions/<lease>                   a session's label
 //! baton.recipes/lanes/<lease>/<lane>               deduplicates a session's transactions
 //! ```
@@ -45,6 +46,11 @@ impl fmt::Display for LeaseHex {
         let sign = if self.0 < 0 { "-" } else { "" };
         write!(f, "{sign}{:x}", self.0.unsigned_abs())
     }
+}
+
+/// Returns the prefix of all keys in `directory`.
+pub fn prefix(directory: &str) -> String {
+    format!("{directory}/")
 }
 
 /// Returns the range of all keys that start with `<directory>/`.
@@ -111,6 +117,12 @@ pub fn release_request(name: &str, lease: i64) -> Bytes {
 /// Returns the key that marks the hold of `key` as resumed by another call.
 pub fn taken_over(key: &[u8]) -> Bytes {
     [TAKEN_OVER.as_bytes(), key].concat().into()
+}
+
+/// Returns the name under which a retried call writes its [`taken_over`] marker. No key with this name exists.
+pub fn call(lease: i64, request_id: &[u8]) -> Bytes {
+    let session = format!("calls/{}/", LeaseHex(lease));
+    [session.as_bytes(), request_id].concat().into()
 }
 
 /// Returns the key of the hold that a marker refers to, or `None` if `key` is not a marker.

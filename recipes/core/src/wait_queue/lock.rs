@@ -58,6 +58,31 @@ pub fn is_reader(name: &str, key: &[u8]) -> bool {
     directory.and_then(read_lock_of) == Some(name)
 }
 
+// The next three functions agree with `is_reader` and `read_lock_of` on the keys that recipes write, unless the lock's name
+// has a segment that starts with `+readers`. They differ on other keys, and clients can observe each of them.
+
+/// Whether `key` starts with `<name>/+readers`. The server uses this when it lists a queue.
+pub fn has_reader_prefix(name: &str, key: &[u8]) -> bool {
+    let below = key.strip_prefix(name.as_bytes());
+    let below = below.and_then(|key| key.strip_prefix(b"/"));
+    below.is_some_and(|key| key.starts_with(READERS.as_bytes()))
+}
+
+/// Whether `key` ends with `+readers/<any>/<any>`. The library uses this where it does not have the lock's name.
+pub fn has_reader_suffix(key: &str) -> bool {
+    key.rsplit('/').nth(2) == Some(READERS)
+}
+
+/// Returns a waiter's directory up to its first `/+readers/`, or all of it if there is none.
+///
+/// The state machine records holds under this name, so the result must not change for any input.
+pub fn strip_readers(directory: &[u8]) -> &[u8] {
+    let is_readers =
+        |part: &[u8]| matches!(part, [b'/', segment @ .., b'/'] if segment == READERS.as_bytes());
+    let end = directory.windows(READERS.len() + 2).position(is_readers);
+    &directory[..end.unwrap_or(directory.len())]
+}
+
 /// Removes the standby reader keys of writers from a queue, which leaves one key for each waiter.
 pub fn remove_standby_readers(queue: &mut Vec<KeyValue>, is_reader: impl Fn(&[u8]) -> bool) {
     let waiter = |pair: &KeyValue| (pair.create_revision, pair.lease);
@@ -85,6 +110,18 @@ mod tests {
     fn one_writer_or_the_leading_readers_hold() {
         let holders = |queue: &str| holder_count(queue.chars().map(|mode| mode == 'r'));
         assert_eq!(["", "wr", "ww", "rrwr"].map(holders), [0, 1, 1, 2]);
+    }
+
+    #[test]
+    fn all_reader_checks_agree_on_the_keys_that_recipes_write() {
+        let (shared, exclusive) = (reader("a/b", 7, 31), keys::waiter(b"a/b", 31));
+        for (key, expected) in [(shared, true), (exclusive, false)] {
+            assert_eq!(is_reader("a/b", &key), expected);
+            assert_eq!(has_reader_prefix("a/b", &key), expected);
+            assert_eq!(has_reader_suffix(str::from_utf8(&key).unwrap()), expected);
+            let directory = keys::waiter_directory(&key, 31).unwrap();
+            assert_eq!(strip_readers(directory), b"a/b");
+        }
     }
 
     #[test]

@@ -81,13 +81,6 @@ impl Of {
     }
 }
 
-/// Unlike [`lock::is_reader`], accepts any key that starts with `<name>/+readers`.
-fn is_reader(name: &str, key: &[u8]) -> bool {
-    let below = key.strip_prefix(name.as_bytes());
-    let below = below.and_then(|key| key.strip_prefix(b"/"));
-    below.is_some_and(|key| key.starts_with(lock::READERS.as_bytes()))
-}
-
 impl QueueSnapshot {
     async fn read(coordinator: &Coordinator, caller: &Caller, of: Of) -> Result<Self, RpcError> {
         let core = &coordinator.core;
@@ -107,8 +100,9 @@ impl QueueSnapshot {
         let holders = match limit {
             Some(limit) => semaphore::holder_count(&pairs, limit, permits_of),
             None => {
-                lock::remove_standby_readers(&mut pairs, |key| is_reader(&name, key));
-                lock::holder_count(pairs.iter().map(|pair| is_reader(&name, &pair.key)))
+                let is_reader = |key: &[u8]| lock::has_reader_prefix(&name, key);
+                lock::remove_standby_readers(&mut pairs, is_reader);
+                lock::holder_count(pairs.iter().map(|pair| is_reader(&pair.key)))
             }
         };
         Ok(Self {
@@ -126,7 +120,7 @@ impl QueueSnapshot {
         of: Of,
     ) -> Result<Self, RpcError> {
         let snapshot = Self::read(coordinator, caller, of).await?;
-        let prefix = Bytes::from(format!("{}/", snapshot.name));
+        let prefix = Bytes::from(keys::prefix(&snapshot.name));
         let state = coordinator.core.state().read();
         state.may_write(Some(caller), &prefix)?;
         drop(state);
@@ -139,7 +133,7 @@ impl QueueSnapshot {
             session: pair.lease,
             value: String::from_utf8_lossy(&pair.value).replace('\u{fffd}', "?"),
             holds,
-            read: self.limit.is_none() && is_reader(&self.name, &pair.key),
+            read: self.limit.is_none() && lock::has_reader_prefix(&self.name, &pair.key),
             permits: self.limit.map_or(0, |_| permits_of(&pair.key)),
             ..pb::Place::default()
         }
