@@ -1,7 +1,6 @@
 //! Test fixture: a headless browser driven through the DevTools protocol.
 
 use std::process::Stdio;
-use std::time::Duration;
 
 use baton_test_cluster::process::Program;
 use baton_test_cluster::skip;
@@ -13,8 +12,7 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-/// How long the page may take for what a test waits for.
-const TIMEOUT: Duration = Duration::from_secs(30);
+use crate::support::PATIENCE;
 
 /// One page of a browser of its own, which ends with it.
 pub struct Browser {
@@ -99,10 +97,10 @@ impl Browser {
                 look()
             }})"
         );
-        let waiting = tokio::time::timeout(TIMEOUT, self.evaluate(&expression)).await;
+        let waiting = tokio::time::timeout(PATIENCE, self.evaluate(&expression)).await;
         if waiting.is_err() {
             let text = self.evaluate("document.body.innerText").await;
-            panic!("not within {TIMEOUT:?}: {condition}\n{text}");
+            panic!("not within {PATIENCE:?}: {condition}\n{text}");
         }
     }
 

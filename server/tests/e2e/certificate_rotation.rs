@@ -10,6 +10,7 @@ use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, poll_again};
 
 use crate::baton;
+use crate::support::PATIENCE;
 
 /// Names files anew, as docs/security.md says: nobody ever reads half of one.
 fn replace(old: &Identity, new: &Identity) {
@@ -37,7 +38,14 @@ fn client_of(urls: &[String], ca: &Path, identity: &Identity) -> Client {
             ..Tls::default()
         })
     };
-    Client::with_renewed_tls(urls, Options::default(), tls).expect("a client")
+    // An abandoned handshake would be logged as a rejected connection.
+    let options = Options {
+        connect_timeout: PATIENCE,
+        request_timeout: PATIENCE,
+        attempt_timeout: PATIENCE,
+        ..Options::default()
+    };
+    Client::with_renewed_tls(urls, options, tls).expect("a client")
 }
 
 /// Until every listener of every member has read changed files so many times.
@@ -140,6 +148,7 @@ async fn no_request_fails_while_certificates_and_their_authority_are_replaced() 
     let flags = first.mutual_tls(&identities[0], &trusted);
     first.terminate().await.expect("it leaves");
     first.start_with(&flags).expect("it starts");
+    first.serves().await.expect("it serves");
     let get = client.at(&urls[0]).expect("an address").get("k").await;
     assert_eq!(get.expect("it reaches the others").count, 1);
 }

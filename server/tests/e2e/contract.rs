@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::{Cluster, poll_again};
+use baton_test_cluster::process::Cluster;
 use baton_test_cluster::watcher::{Stream, create_request};
 use bytes::Bytes;
 use pb::downgrade_request::DowngradeAction;
@@ -14,6 +14,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 
 use crate::baton;
+use crate::support::{stable_leader, until};
 
 async fn single() -> Cluster {
     Cluster::start(&baton(), 1)
@@ -222,7 +223,7 @@ async fn what_a_member_says_of_itself_is_what_tools_expect() {
 
 #[tokio::test]
 async fn leadership_is_moved_by_the_leader_to_a_voter_only() {
-    let mut cluster = Cluster::start(&baton(), 3)
+    let mut cluster = Cluster::start(&stable_leader(), 3)
         .await
         .expect("the cluster starts");
     let leader = cluster.leader().await.expect("a leader");
@@ -334,14 +335,8 @@ async fn a_client_that_wants_a_leader_is_refused_where_there_is_none() {
     client.kv().range(with_leader()).await.expect("a leader");
     cluster.members[1].kill();
     cluster.members[2].kill();
-    let lost = async {
-        while client.status().await.is_ok_and(|status| status.leader != 0) {
-            poll_again().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), lost)
-        .await
-        .expect("the loss of the leader is noticed");
+    let is_leaderless = async || client.status().await.is_ok_and(|status| status.leader == 0);
+    until("the loss of the leader", is_leaderless).await;
     let refusal = client.kv().range(with_leader()).await;
     assert_eq!(
         told(&refusal.expect_err("no leader")),

@@ -1,7 +1,6 @@
 //! A member that has diverged is detected, saves its state, and resynchronizes from the majority.
 
 use std::path::PathBuf;
-use std::time::Duration;
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{self as pb, AlarmType};
@@ -10,16 +9,15 @@ use baton_proto::mvccpb::KeyValue;
 use baton_snapshot::{Database, Summary};
 use baton_state_machine::{Rev, RowChange, Table};
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
+use baton_test_cluster::process::{Cluster, Member, Program};
 use baton_test_cluster::watcher::Stream;
 use batond::storage::{DataDir, STATE_HASH_KEY, StateStore};
 use bytes::Bytes;
 use prost::Message;
 
 use crate::baton;
+use crate::support::{PATIENCE, log, until, until_logged};
 
-/// Upper bound on every wait, so that a missed detection fails the test instead of hanging it.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// The revision of the only write to `k`.
 const WRITTEN: i64 = 2;
 /// The revision of a write that only the diverged member has.
@@ -34,23 +32,6 @@ async fn start(program: Program, count: usize) -> Cluster {
     let client = cluster.members[0].client();
     assert_eq!(client.put("k", "right").await.expect("a write"), WRITTEN);
     cluster
-}
-
-async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let reached = tokio::time::timeout(TIMEOUT, async {
-        while !condition().await {
-            poll_again().await;
-        }
-    });
-    assert!(reached.await.is_ok(), "timed out waiting for: {what}");
-}
-
-fn log(member: &Member) -> String {
-    std::fs::read_to_string(member.log_file()).expect("a log")
-}
-
-async fn until_logged(member: &Member, text: &str) {
-    until(text, async || log(member).contains(text)).await;
 }
 
 fn comparisons(cluster: &Cluster) -> usize {
@@ -238,7 +219,7 @@ async fn a_state_that_cannot_be_saved_is_not_replaced() {
     let obstacle = member.data_directory().join("diverged");
     std::fs::write(&obstacle, "").unwrap();
     member.start().expect("a start");
-    assert!(!member.ended(TIMEOUT).await.expect("an exit").success());
+    assert!(!member.ended(PATIENCE).await.expect("an exit").success());
     std::fs::remove_file(obstacle).unwrap();
     member.start().expect("a start");
     until_logged(member, REPAIRED).await;
@@ -253,7 +234,7 @@ async fn a_diverged_member_can_be_forced_to_continue_alone() {
     tamper(member, altered_value).await;
     std::fs::write(member.data_directory().join("diverged"), "").unwrap();
     member.start().expect("a start");
-    member.ended(TIMEOUT).await.expect("an exit");
+    member.ended(PATIENCE).await.expect("an exit");
     cluster.members[..2].iter_mut().for_each(Member::kill);
     let member = &mut cluster.members[2];
     let forced = member.start_with(&["--force-new-cluster".to_owned()]);
@@ -323,7 +304,7 @@ async fn without_a_majority_the_cluster_refuses_requests_until_one_member_is_kep
     let remove = pb::MemberRemoveRequest { id };
     let removed = client.cluster().member_remove(remove).await;
     removed.expect("a removal");
-    cluster.members[1].ended(TIMEOUT).await.expect("an exit");
+    cluster.members[1].ended(PATIENCE).await.expect("an exit");
     alarm(&client, AlarmAction::Deactivate).await.unwrap();
     client.put("k2", "").await.expect("a write");
 }

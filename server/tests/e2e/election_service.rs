@@ -53,7 +53,7 @@ async fn next(stream: &mut Streaming<pb::LeaderResponse>) -> (i64, String) {
 
 /// Wins the election, which is free.
 async fn win(client: &Client, name: &str, value: &str) -> pb::LeaderKey {
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let answer = campaign(client, name, lease, value).answer().await;
     answer.expect("it wins").into_inner().leader.expect("a key")
 }
@@ -62,7 +62,7 @@ async fn win(client: &Client, name: &str, value: &str) -> pb::LeaderKey {
 async fn who_wins_a_campaign_has_a_key_with_its_place_and_its_lease() {
     let site = Site::of(1).await;
     let client = site.client();
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let answer = campaign(client, "post", lease, "me")
         .answer()
         .await
@@ -83,7 +83,7 @@ async fn who_wins_a_campaign_has_a_key_with_its_place_and_its_lease() {
 async fn campaigning_again_with_another_value_proclaims_it_and_keeps_the_place() {
     let site = Site::of(1).await;
     let client = site.client();
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let first = campaign(client, "post", lease, "old")
         .answer()
         .await
@@ -108,7 +108,7 @@ async fn a_candidate_whose_lease_is_revoked_is_told_at_once_and_never_wins() {
     let site = Site::of(1).await;
     let client = site.client();
     let leader = win(client, "post", "first").await;
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let waiting = campaign(client, "post", lease, "second");
     until_line_has(client, "post", 2).await;
     revoke(client, lease).await;
@@ -174,7 +174,7 @@ async fn an_observer_is_told_every_leader_and_every_value_of_it_and_nothing_else
     let first = win(client, "post", "a").await;
     assert_eq!(next(&mut stream).await, (first.lease, "a".into()));
 
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let second = campaign(client, "post", lease, "b");
     until_line_has(client, "post", 2).await;
     // A candidate that does not lead, and a key under the name that is no candidate's.

@@ -5,11 +5,12 @@ use baton_test_cluster::process::Cluster;
 use baton_test_cluster::skip;
 
 use crate::baton;
+use crate::support::stable_leader;
 
 /// Commands that dial one endpoint, or each by itself, and what all members together print.
 #[tokio::test]
 async fn etcdctl_takes_urls_for_endpoints_in_every_command_that_dials_one() {
-    let mut cluster = Cluster::start(&baton(), 3)
+    let mut cluster = Cluster::start(&stable_leader(), 3)
         .await
         .expect("the cluster starts");
     let urls = cluster.urls();

@@ -46,6 +46,7 @@ impl Contenders {
             let mut child = Command::new(etcdctl)
                 .env("ETCDCTL_API", "3")
                 .arg(format!("--endpoints={endpoints}"))
+                .arg("--dial-timeout=30s")
                 .args(arguments)
                 .stdin(Stdio::null())
                 .stdout(Stdio::piped())

@@ -1,7 +1,5 @@
 //! File descriptor limits under many client connections.
 
-use std::time::Duration;
-
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -9,6 +7,7 @@ use tokio::net::TcpStream;
 use crate::baton;
 use crate::http_endpoints::{metrics, value};
 use crate::lifecycle::refusal;
+use crate::support::{PATIENCE, until};
 
 /// The server after the shell's `ulimit` commands in `limits`.
 pub fn limited(limits: &str) -> Program {
@@ -66,7 +65,7 @@ async fn a_member_with_too_many_connections_still_answers_health_checks() {
             }
         }
     };
-    let answer = tokio::time::timeout(Duration::from_secs(30), answer).await;
+    let answer = tokio::time::timeout(PATIENCE, answer).await;
     assert!(answer.expect("an answer").contains("200 OK"));
 }
 
@@ -86,13 +85,18 @@ async fn refused_clients_are_counted_and_served_once_others_have_left() {
     let cluster = cluster.expect("a server");
     let member = &cluster.members[0];
     let idle = crowd(member, CROWD).await;
-    let client = member.client();
-    let refused = client.put("key", "value").await;
-    refused.expect_err("there is no descriptor for this client");
-    drop(idle);
-    while client.put("key", "value").await.is_err() {
-        poll_again().await;
-    }
+    // A descriptor that the server frees in the meantime goes to the next client.
+    let mut admitted = Vec::new();
+    until("a rejected client", async || {
+        let client = member.client();
+        let is_rejected = client.put("key", "value").await.is_err();
+        admitted.push(client);
+        is_rejected
+    })
+    .await;
+    drop((idle, admitted));
+    let is_served = async || member.client().put("key", "value").await.is_ok();
+    until("a free descriptor", is_served).await;
     let page = metrics(member).await;
     assert!(value(&page, "baton_connections_refused_total") > 0.0);
 }

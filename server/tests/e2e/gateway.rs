@@ -175,7 +175,9 @@ async fn a_watch_tells_of_each_change_in_a_line() {
 
 #[tokio::test]
 async fn users_give_their_token_in_a_header() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+    let cluster = Cluster::start(&baton().flag("--bcrypt-cost=4"), 1)
+        .await
+        .expect("it starts");
     let member = &cluster.members[0];
     for (path, body) in [
         ("/v3/auth/user/add", r#"{"name":"root","password":"1"}"#),

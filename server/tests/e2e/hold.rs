@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::{Code, IntoRequest, Streaming};
 
-use crate::support::{PATIENCE, Site, grant, line, line_at, until_line_has, until_line_is};
+use crate::support::{PATIENCE, Site, grant, line, line_at, until, until_line_has, until_line_is};
 
 pub struct Call(Streaming<HoldResponse>);
 
@@ -35,6 +35,20 @@ impl Call {
     pub async fn next(&mut self) -> Result<Option<HoldResponse>, tonic::Status> {
         let answer = tokio::time::timeout(PATIENCE, self.0.message()).await;
         answer.expect("an answer in time")
+    }
+
+    /// Returns the next response that has an event. A renewal can precede even the first event.
+    pub async fn response(&mut self) -> Result<HoldResponse, tonic::Status> {
+        let response = async {
+            loop {
+                let response = self.next().await?.expect("the stream is open");
+                if response.event.is_some() {
+                    return Ok(response);
+                }
+            }
+        };
+        let response = tokio::time::timeout(PATIENCE, response).await;
+        response.expect("timed out waiting for an event")
     }
 
     /// The next answer that tells of a change.
@@ -61,7 +75,7 @@ impl Call {
     }
 
     /// Like `held`, for a waiter whose position may change first.
-    async fn eventually_held(&mut self) -> Held {
+    pub async fn eventually_held(&mut self) -> Held {
         loop {
             match self.event().await {
                 Event::Held(held) => return held,
@@ -73,12 +87,10 @@ impl Call {
 
     /// The session and the hold of a call that does not have to wait.
     pub async fn held_with_session(&mut self) -> (i64, Held) {
-        loop {
-            let answer = self.next().await.expect("no error").expect("an answer");
-            match answer.event {
-                Some(Event::Held(held)) => return (answer.session, held),
-                event => assert_eq!(event, None),
-            }
+        let response = self.response().await.expect("no error");
+        match response.event {
+            Some(Event::Held(held)) => (response.session, held),
+            other => panic!("not acquired: {other:?}"),
         }
     }
 
@@ -157,42 +169,34 @@ async fn a_waiter_is_told_when_its_position_improves() {
 #[tokio::test]
 async fn an_answer_says_how_long_after_the_beginning_of_the_call_it_is_true() {
     let site = Site::of(1).await;
-    let ttl_ms = 3000;
+    let ttl_ms = 4500;
     let request = HoldRequest {
         ttl_ms,
         ..lock("job")
     };
     let sent = Instant::now();
     let mut call = Call::of(site.client(), request).await;
-    let mut before = 0;
-    for _ in 0..3 {
-        let answer = call.next().await.expect("no error").expect("an answer");
-        let until = Duration::from_millis(answer.safe_until_ms);
-        assert!(until < sent.elapsed() + Duration::from_millis(ttl_ms.into()));
-        assert!(answer.safe_until_ms > before, "it was renewed");
-        before = answer.safe_until_ms;
+    let mut response = call.response().await.expect("no error");
+    for renewals_left in (0..=2).rev() {
+        let before = response.safe_until_ms;
+        let bound = sent.elapsed() + Duration::from_millis(ttl_ms.into());
+        assert!(Duration::from_millis(before) < bound);
+        if renewals_left > 0 {
+            response = call.next().await.expect("no error").expect("a renewal");
+            assert!(response.safe_until_ms > before, "not renewed: {response:?}");
+        }
     }
 }
 
 /// Returns once there are only these leases.
 pub async fn until_leases_are(client: &Client, expected: &[i64]) {
-    let ended = async {
-        loop {
-            let leases = client.lease().lease_leases(LeaseLeasesRequest {}).await;
-            let leases = leases.expect("the leases").into_inner().leases;
-            if leases
-                .iter()
-                .map(|lease| lease.id)
-                .eq(expected.iter().copied())
-            {
-                return;
-            }
-            // Nothing tells of the end of a lease without keys.
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    let ended = tokio::time::timeout(PATIENCE, ended).await;
-    ended.expect("the other leases end");
+    // No event reports the end of a lease without keys.
+    until(&format!("leases {expected:?}"), async || {
+        let response = client.lease().lease_leases(LeaseLeasesRequest {}).await;
+        let leases = response.expect("list leases").into_inner().leases;
+        leases.iter().map(|lease| &lease.id).eq(expected)
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -205,7 +209,7 @@ async fn the_lease_of_a_call_ends_with_it_unless_another_call_holds_by_it() {
         ..HoldRequest::default()
     };
     let mut stock = Call::of(client, long(What::Lock("stock".to_owned()))).await;
-    let answer = stock.next().await.expect("no error").expect("an answer");
+    let answer = stock.response().await.expect("no error");
     let session = answer.session;
     let asked = AskToReleaseRequest {
         of: Some(ask_to_release_request::Of::Lock("stock".to_owned())),
@@ -249,7 +253,7 @@ async fn when_its_member_stops_a_holder_goes_on_at_another_one() {
         ..HoldRequest::default()
     };
     let mut call = Call::of(&site.clients[0], request.clone()).await;
-    let answer = call.next().await.expect("no error").expect("an answer");
+    let answer = call.response().await.expect("no error");
     let Some(Event::Held(held)) = answer.event else {
         panic!("it does not lead: {answer:?}");
     };
@@ -259,8 +263,7 @@ async fn when_its_member_stops_a_holder_goes_on_at_another_one() {
         ..HoldRequest::default()
     };
     let mut importing = Call::of(&site.clients[0], permits.clone()).await;
-    let import = importing.next().await.expect("no error");
-    let import = import.expect("an answer");
+    let import = importing.response().await.expect("no error");
     let stopped = site.cluster.members[0].terminate().await;
     stopped.expect("it stops");
     let end = loop {
@@ -354,7 +357,8 @@ async fn whoever_neither_reads_nor_leaves_holds_until_its_time_limit_is_over() {
     };
     // Its connection stays open.
     let mut hung = Call::of(client, request).await;
-    let held = hung.held().await;
+    // Unlike `held`, this accepts a response that was delayed until `safe_ms` reached 0.
+    let (_, held) = hung.held_with_session().await;
     let mut next = Call::of(client, lock("job")).await;
     let token = loop {
         if let Event::Held(held) = next.event().await {
@@ -459,7 +463,8 @@ async fn a_candidate_that_gives_up_as_it_is_named_leaves_nobody_leading() {
     };
     for is_late in [true, false].repeat(10) {
         let mut leader = Call::of(client, candidate("one")).await;
-        let fencing_token = leader.held().await.fencing_token;
+        // The previous round's candidate may still be in the queue.
+        let fencing_token = leader.eventually_held().await.fencing_token;
         let mut next = Call::of(client, candidate("two")).await;
         next.event().await;
         let hand_over = HandOverRequest {
@@ -491,7 +496,7 @@ async fn a_leader_with_a_priority_goes_on_by_another_call_while_others_wait() {
         ..HoldRequest::default()
     };
     let mut leader = Call::of(client, candidate(1)).await;
-    let leads = leader.next().await.expect("no error").expect("an answer");
+    let leads = leader.response().await.expect("no error");
     assert!(matches!(leads.event, Some(Event::Held(_))));
     let mut next = Call::of(client, candidate(2)).await;
     assert_eq!(next.event().await, Event::Waiting(Waiting { ahead: 1 }));
@@ -557,7 +562,7 @@ async fn calls_with_the_same_session_have_a_job_each() {
     push(client, "jobs").await;
     push(client, "jobs").await;
     let mut first = Call::of(client, job_of("jobs")).await;
-    let answer = first.next().await.expect("no error").expect("an answer");
+    let answer = first.response().await.expect("no error");
     let Some(Event::Held(held)) = answer.event else {
         panic!("there is a job: {answer:?}");
     };
@@ -630,7 +635,7 @@ async fn a_holder_hears_who_would_like_to_have_it_and_its_value_can_change() {
 /// The session of a call that holds a lock, and another call with that session.
 async fn holder(client: &Client, name: &str) -> (Call, i64) {
     let mut call = Call::of(client, lock(name)).await;
-    let answer = call.next().await.expect("no error").expect("an answer");
+    let answer = call.response().await.expect("no error");
     assert!(matches!(answer.event, Some(Event::Held(_))));
     (call, answer.session)
 }
@@ -657,7 +662,11 @@ async fn whoever_would_wait_for_itself_is_refused_with_the_circle() {
             wait_ms,
             ..lock("b")
         };
-        let refusal = Call::of(client, request).await.next().await.unwrap_err();
+        let refusal = Call::of(client, request)
+            .await
+            .response()
+            .await
+            .unwrap_err();
         assert_eq!(refusal.code(), Code::Aborted);
         assert!(refusal.message().ends_with(&circle), "{refusal}");
         until_line_has(client, "b", 1).await;
@@ -691,7 +700,7 @@ async fn a_leader_that_would_wait_for_a_candidate_with_a_priority_is_refused() {
         ..HoldRequest::default()
     };
     let mut leader = Call::of(client, candidate(0)).await;
-    let answer = leader.next().await.expect("no error").expect("an answer");
+    let answer = leader.response().await.expect("no error");
     assert!(matches!(answer.event, Some(Event::Held(_))));
     let mut next = Call::of(client, candidate(session)).await;
     assert_eq!(next.event().await, Event::Waiting(Waiting { ahead: 1 }));
@@ -699,7 +708,11 @@ async fn a_leader_that_would_wait_for_a_candidate_with_a_priority_is_refused() {
         session: answer.session,
         ..lock("a")
     };
-    let refusal = Call::of(client, request).await.next().await.unwrap_err();
+    let refusal = Call::of(client, request)
+        .await
+        .response()
+        .await
+        .unwrap_err();
     assert_eq!(refusal.code(), Code::Aborted);
 }
 
@@ -888,7 +901,15 @@ async fn a_hold_may_be_shorter_than_a_second_but_not_than_its_renewals_take() {
     let refused = baton.hold(short(299)).await;
     let refused = refused.expect_err("nobody could renew it");
     assert!(refused.message().contains("heartbeats"), "{refused}");
-    let mut call = Call::of(site.client(), short(900)).await;
-    let answer = call.next().await.expect("no error").expect("an answer");
-    assert!(answer.safe_ms < 900, "{answer:?}");
+    let mut response = None;
+    until("a lease that outlives the enqueue", async || {
+        match Call::of(site.client(), short(900)).await.next().await {
+            Ok(first) => response = Some(first.expect("the stream is open")),
+            Err(error) => assert!(error.message().ends_with("lease not found"), "{error}"),
+        }
+        response.is_some()
+    })
+    .await;
+    let response = response.expect("a response");
+    assert!(response.safe_ms < 900, "{response:?}");
 }

@@ -33,7 +33,7 @@ async fn disconnect(client: &Client, calls: impl IntoIterator<Item = Call>) {
     let mut holder = Call::of(client, lock("probe")).await;
     let held = holder.held().await;
     let mut waiter = Call::of(client, lock("probe")).await;
-    waiter.next().await.expect("it waits");
+    waiter.response().await.expect("it waits");
     calls.into_iter().for_each(drop);
     drop(waiter);
     until_line_has(client, "probe", 1).await;
@@ -109,7 +109,7 @@ async fn a_kept_hold_ends_after_the_promised_time_even_if_its_session_lives_on()
     };
     let sent = Instant::now();
     let mut holder = Call::of(client, joined).await;
-    let response = holder.next().await.unwrap().unwrap();
+    let response = holder.response().await.unwrap();
     assert!(matches!(response.event, Some(Event::Held(_))));
     drop(holder);
     until_line_has(client, "job", 0).await;

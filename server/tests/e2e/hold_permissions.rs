@@ -284,7 +284,7 @@ async fn open_calls_survive_a_password_change() {
     let server = Server::start().await;
     server.grant_reserved_keys().await;
     let mut worker = server.hold(of(What::Queue("q".into()))).await;
-    let waiting = worker.next().await.unwrap().unwrap();
+    let waiting = worker.response().await.unwrap();
     assert!(matches!(waiting.event, Some(Event::Waiting(_))));
     let follow = server.as_user(v1::FollowRequest {
         prefix: "k/".into(),

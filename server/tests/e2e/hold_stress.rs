@@ -64,7 +64,8 @@ async fn can_hold(client: &Client, requests: impl Iterator<Item = HoldRequest>) 
     let mut held = Vec::new();
     for request in requests {
         let mut call = Call::of(client, request).await;
-        call.held().await;
+        // A cancelled call may not have been cleaned up yet.
+        call.eventually_held().await;
         held.push(call);
     }
 }

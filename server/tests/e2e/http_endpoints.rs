@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::process::Command;
-use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Member, poll_again};
+use baton_test_cluster::process::{Cluster, Member};
 use batond::base::feature_level::LEVEL;
 use http_body_util::BodyExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -17,6 +16,7 @@ use tonic_health::pb::health_client::HealthClient;
 use tower::ServiceExt;
 
 use crate::baton;
+use crate::support::{PATIENCE, until};
 
 /// A response as text.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ pub async fn send(member: &Member, method: &str, path: &str, headers: &str, body
         .expect("the request goes out");
     let mut text = String::new();
     let reading = stream.read_to_string(&mut text);
-    tokio::time::timeout(Duration::from_secs(20), reading)
+    tokio::time::timeout(PATIENCE, reading)
         .await
         .expect("an end")
         .expect("a response");
@@ -75,6 +75,12 @@ pub async fn send(member: &Member, method: &str, path: &str, headers: &str, body
 /// The metrics page of a member.
 pub async fn metrics(member: &Member) -> String {
     http1(member, "GET", "/metrics").await.body
+}
+
+/// Waits until `series` has a value that satisfies `condition`. The server updates some metrics after it has responded.
+async fn until_metric(member: &Member, series: &str, condition: impl Fn(f64) -> bool) {
+    let is_reached = async || find_value(&metrics(member).await, series).is_some_and(&condition);
+    until(series, is_reached).await;
 }
 
 fn unchunked(mut rest: &str) -> String {
@@ -178,12 +184,11 @@ async fn a_member_without_quorum_is_unhealthy_but_alive() {
     let (put, readiness) = tokio::join!(client.put("k", "v"), http1(member, "GET", "/readyz"));
     put.expect_err("nothing can be committed");
     assert_eq!(readiness.status, 503);
-    let page = metrics(member).await;
     for name in [
         "etcd_server_proposals_failed_total",
         "etcd_server_slow_read_indexes_total",
     ] {
-        assert!(value(&page, name) > 0.0, "{name}");
+        until_metric(member, name, |value| value > 0.0).await;
     }
     assert_eq!(http1(member, "GET", "/livez").await.status, 200);
     assert_eq!(
@@ -203,9 +208,9 @@ async fn a_member_without_a_leader_still_serves_says_grpc_health() {
     cluster.members[leader].kill();
     cluster.members[(leader + 1) % 3].kill();
     let member = &cluster.members[(leader + 2) % 3];
-    while member.client().status().await.expect("status").leader != 0 {
-        poll_again().await;
-    }
+    let client = member.client();
+    let is_leaderless = async || client.status().await.is_ok_and(|status| status.leader == 0);
+    until("the loss of the leader", is_leaderless).await;
     let channel = Endpoint::from_shared(member.url()).expect("a URL");
     let mut health = HealthClient::new(channel.connect_lazy());
     let answer = health.check(HealthCheckRequest::default()).await;
@@ -288,6 +293,7 @@ async fn metrics_count_puts_under_etcds_names() {
     let member = &cluster.members[0];
     member.client().put("k", "1").await.expect("put");
     member.client().put("k", "2").await.expect("put");
+    until_metric(member, "etcd_mvcc_put_total", |puts| puts >= 2.0).await;
     for page in [
         http1(member, "GET", "/metrics").await,
         http2(member, "/metrics").await,
@@ -310,10 +316,13 @@ async fn metrics_count_puts_under_etcds_names() {
 
 /// What a series without labels, or with these, stands at.
 pub fn value(page: &str, series: &str) -> f64 {
+    find_value(page, series).unwrap_or_else(|| panic!("no series {series} in\n{page}"))
+}
+
+fn find_value(page: &str, series: &str) -> Option<f64> {
     page.lines()
         .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))
         .and_then(|value| value.parse().ok())
-        .unwrap_or_else(|| panic!("no series {series} in\n{page}"))
 }
 
 #[tokio::test]
@@ -341,7 +350,6 @@ async fn what_a_member_did_and_how_long_it_took_is_in_its_metrics() {
         .defragment(pb::DefragmentRequest {})
         .await
         .expect("defragment");
-    let page = metrics(member).await;
     for series in [
         "etcd_server_apply_duration_seconds_count{op=\"Put\",success=\"true\",version=\"v3\"}",
         "etcd_server_range_duration_seconds_count{success=\"true\"}",
@@ -354,8 +362,9 @@ async fn what_a_member_did_and_how_long_it_took_is_in_its_metrics() {
         "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count",
         "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds_count",
     ] {
-        assert!(value(&page, series) > 0.0, "{series}");
+        until_metric(member, series, |value| value > 0.0).await;
     }
+    let page = metrics(member).await;
     assert_eq!(
         value(&page, "etcd_debugging_mvcc_total_put_size_in_bytes"),
         16.0
@@ -366,7 +375,7 @@ async fn what_a_member_did_and_how_long_it_took_is_in_its_metrics() {
         "etcd_debugging_mvcc_slow_watcher_total",
         "etcd_server_proposals_failed_total",
     ] {
-        assert_eq!(value(&page, series), 0.0, "{series}");
+        until_metric(member, series, |value| value == 0.0).await;
     }
 }
 
@@ -391,8 +400,9 @@ async fn other_methods_than_get_are_refused_and_unknown_paths_not_found() {
     assert_eq!(http1(member, "GET", "/nothing/here").await.status, 404);
 }
 
-/// What the state of a member hashed to after each entry.
+/// Returns the state hash after each Raft log entry, once the member has applied all committed entries.
 async fn state_hashes(member: &Member) -> BTreeMap<u64, String> {
+    member.client().revision().await.expect("read barrier");
     let page = http1(member, "GET", "/debug/state-hashes").await;
     let page: serde_json::Value = serde_json::from_str(&page.body).expect("JSON");
     let hashes = page["hashes"].as_array().expect("a list");
@@ -438,19 +448,13 @@ async fn members_tell_the_same_state_hashes_also_after_a_restart() {
         .put("k", "last")
         .await
         .expect("put");
-    let mut all = Vec::new();
-    for member in &cluster.members {
-        let request = pb::RangeRequest {
-            key: "k".into(),
-            ..Default::default()
-        };
-        let mut kv = member.client().kv();
-        kv.range(request).await.expect("a linearizable read");
-        all.push(state_hashes(member).await);
+    // The log may still grow, so each member has all entries of those that were read before it.
+    let writer = state_hashes(&cluster.members[1]).await;
+    let restarted = state_hashes(&cluster.members[2]).await;
+    let other = state_hashes(&cluster.members[0]).await;
+    for (index, hash) in &restarted {
+        assert_eq!(other.get(index), Some(hash), "after entry {index}");
     }
-    let last = *all[1].keys().next_back().expect("hashes");
-    for (index, hash) in &all[2] {
-        assert_eq!(all[0].get(index), Some(hash), "after entry {index}");
-    }
-    assert!(all.iter().all(|hashes| hashes.contains_key(&last)));
+    let last = writer.keys().next_back().expect("hashes");
+    assert!(restarted.contains_key(last) && other.contains_key(last));
 }

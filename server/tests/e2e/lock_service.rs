@@ -10,19 +10,19 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::{WhyRequest, why_request};
 use baton_proto::v3lockpb as pb;
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::poll_again;
+
 use bytes::Bytes;
 use tonic::{Code, Request};
 
 use crate::support::{
-    Call, PATIENCE, Site, campaign, grant, line_at, lock, refusal, revoke, token, unlock,
-    until_line_has, until_line_is, until_written_again,
+    Call, Site, campaign, grant, line_at, lock, refusal, revoke, token, unlock, until_line_has,
+    until_line_is, until_logged, until_written_again,
 };
 
 #[tokio::test]
 async fn a_free_lock_is_granted_at_the_revision_that_made_its_key() {
     let site = Site::of(1).await;
-    let lease = grant(site.client(), 60).await;
+    let lease = grant(site.client(), 600).await;
     let answer = lock(site.client(), "job", lease).answer().await.unwrap();
     let token = token(&answer);
     let answer = answer.into_inner();
@@ -38,7 +38,7 @@ async fn a_free_lock_is_granted_at_the_revision_that_made_its_key() {
 async fn stand_in_line(client: &Client, count: usize) -> (Vec<i64>, Vec<Call<pb::LockResponse>>) {
     let (mut leases, mut calls) = (Vec::new(), Vec::new());
     for _ in 0..count {
-        let lease = grant(client, 60).await;
+        let lease = grant(client, 600).await;
         leases.push(lease);
         calls.push(lock(client, "job", lease));
         until_line_is(client, "job", &leases).await;
@@ -71,7 +71,7 @@ async fn a_lock_goes_from_one_to_the_next_in_the_order_of_their_creation() {
 #[tokio::test]
 async fn locking_again_by_the_same_lease_returns_at_once_with_the_same_token() {
     let site = Site::of(1).await;
-    let lease = grant(site.client(), 60).await;
+    let lease = grant(site.client(), 600).await;
     let first = lock(site.client(), "job", lease).answer().await.unwrap();
     site.client().put("k", "v").await.unwrap();
     let again = lock(site.client(), "job", lease).answer().await.unwrap();
@@ -99,9 +99,9 @@ async fn a_waiter_that_goes_away_leaves_no_key_and_its_successor_waits_for_the_o
 async fn a_waiter_whose_lease_is_revoked_is_told_at_once_while_the_holder_still_holds() {
     let site = Site::of(1).await;
     let client = site.client();
-    let holder = grant(client, 60).await;
+    let holder = grant(client, 600).await;
     lock(client, "job", holder).answer().await.unwrap();
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let waiting = lock(client, "job", lease);
     until_line_has(client, "job", 2).await;
     revoke(client, lease).await;
@@ -138,7 +138,7 @@ async fn refusals_are_worded_as_by_etcd() {
 async fn an_unlock_that_names_an_older_token_leaves_the_newer_key_of_the_session_alone() {
     let site = Site::of(1).await;
     let client = site.client();
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let first = lock(client, "job", lease).answer().await.unwrap();
     let first_token = token(&first);
     let key = first.into_inner().key;
@@ -163,9 +163,9 @@ async fn an_unlock_that_names_an_older_token_leaves_the_newer_key_of_the_session
 async fn a_call_whose_deadline_passes_while_it_waits_leaves_no_key() {
     let site = Site::of(1).await;
     let client = site.client();
-    let holder = grant(client, 60).await;
+    let holder = grant(client, 600).await;
     lock(client, "job", holder).answer().await.unwrap();
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let mut request = Request::new(pb::LockRequest {
         name: Bytes::from_static(b"job"),
         lease,
@@ -194,11 +194,8 @@ async fn a_call_without_a_lease_is_given_one_that_ends_by_itself_and_the_log_say
     let told = client.lease().lease_time_to_live(request).await.unwrap();
     assert_eq!(told.get_ref().granted_ttl, 60);
     assert_eq!(told.get_ref().keys, [answer.get_ref().key.clone()]);
-    let log = std::fs::read_to_string(site.cluster.members[0].log_file()).unwrap();
-    assert!(
-        log.contains("grant a lease, pass it with the call, and keep it alive"),
-        "{log}"
-    );
+    let advice = "grant a lease, pass it with the call, and keep it alive";
+    until_logged(&site.cluster.members[0], advice).await;
 }
 
 #[tokio::test]
@@ -206,14 +203,8 @@ async fn the_log_names_a_key_that_is_no_sessions_and_keeps_a_lock_from_being_hel
     let site = Site::of(1).await;
     let client = site.client();
     client.put("job/state", "data").await.unwrap();
-    let call = lock(client, "job", grant(client, 60).await);
-    let log = site.cluster.members[0].log_file();
-    let told = async {
-        while !std::fs::read_to_string(&log).unwrap().contains("job/state") {
-            poll_again().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, told).await.unwrap();
+    let call = lock(client, "job", grant(client, 600).await);
+    until_logged(&site.cluster.members[0], "job/state").await;
     assert!(!call.is_answered());
     unlock(client, &Bytes::from("job/state")).await;
     call.answer().await.unwrap();
@@ -259,26 +250,22 @@ async fn no_waiter_misses_that_its_predecessor_goes() {
     assert_eq!(each.len(), 800, "every hold has a token of its own");
 }
 
-/// One after the other they would take their time to live each.
+/// If the leases expired one after another, the call would wait for 72 s and time out.
 #[tokio::test]
 async fn dead_waiters_in_front_end_together() {
     let site = Site::of(1).await;
     let client = site.client();
-    let mut dead = Vec::new();
-    for number in 0..12 {
-        let lease = grant(client, 2).await;
+    for number in 0..24 {
+        let lease = grant(client, 3).await;
         let put = PutRequest {
             key: format!("job/{number}").into(),
             lease,
             ..PutRequest::default()
         };
         client.kv().put(put).await.unwrap();
-        dead.push(lease);
     }
-    let lease = grant(client, 60).await;
-    let waiting = lock(client, "job", lease);
-    let answer = tokio::time::timeout(Duration::from_secs(15), waiting.answer()).await;
-    answer.expect("not 2 s after 2 s").unwrap();
+    let lease = grant(client, 600).await;
+    lock(client, "job", lease).answer().await.unwrap();
     until_line_is(client, "job", &[lease]).await;
 }
 
@@ -307,7 +294,7 @@ async fn a_lock_waits_for_whatever_stands_under_its_name_and_for_nothing_beside_
     client.put("job", "beside").await.unwrap();
     client.put("jobs/1", "beside").await.unwrap();
     client.put("job/deep/er", "below").await.unwrap();
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let waiting = lock(client, "job", lease);
     until_line_is(client, "job", &[0, lease]).await;
     assert!(!waiting.is_answered());
@@ -319,9 +306,9 @@ async fn a_lock_waits_for_whatever_stands_under_its_name_and_for_nothing_beside_
 async fn of_calls_with_one_lease_the_last_to_leave_takes_the_key_along() {
     let site = Site::of(1).await;
     let client = site.client();
-    let holder = grant(client, 60).await;
+    let holder = grant(client, 600).await;
     let held = lock(client, "job", holder).answer().await.unwrap();
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let first = lock(client, "job", lease);
     until_line_is(client, "job", &[holder, lease]).await;
     let second = lock(client, "job", lease);
@@ -345,7 +332,7 @@ async fn of_calls_with_one_lease_the_last_to_leave_takes_the_key_along() {
 async fn a_call_that_finds_the_lock_held_by_its_lease_does_not_release_it_when_dropped() {
     let site = Site::of(1).await;
     let client = site.client();
-    let lease = grant(client, 60).await;
+    let lease = grant(client, 600).await;
     let held = lock(client, "job", lease).answer().await.unwrap();
     for patience_us in (0..3000).step_by(100) {
         let again = lock(client, "job", lease);
@@ -353,7 +340,7 @@ async fn a_call_that_finds_the_lock_held_by_its_lease_does_not_release_it_when_d
         again.abort().await;
     }
     // Whatever these calls left to remove is removed before what comes after them.
-    let last = grant(client, 60).await;
+    let last = grant(client, 600).await;
     let waiting = lock(client, "job", last);
     until_line_is(client, "job", &[lease, last]).await;
     waiting.abort().await;

@@ -9,9 +9,7 @@ use baton_test_cluster::process::{Cluster, Program, poll_again};
 use tonic::{Code, Status};
 
 use crate::baton;
-
-/// How long a member that was removed may take to leave.
-const LEAVE_TIME: Duration = Duration::from_secs(15);
+use crate::support::{PATIENCE, log, until};
 
 /// Members that do not first have to be connected for seconds.
 fn lenient() -> Program {
@@ -81,7 +79,7 @@ async fn one_comes_and_the_leader_goes_without_a_failed_write() {
         // It is asked itself, and answers before it leaves.
         let left = remove(&leaving, gone).await.expect("it is removed");
         assert_eq!(left.len(), 3);
-        let status = cluster.members[leader].ended(LEAVE_TIME).await;
+        let status = cluster.members[leader].ended(PATIENCE).await;
         assert!(status.expect("it leaves").success());
         let twice = remove(&follower, gone).await.unwrap_err();
         assert_eq!(
@@ -105,7 +103,7 @@ async fn whoever_lost_its_disk_is_replaced_and_starts_with_the_flags_it_always_h
     std::fs::remove_dir_all(cluster.members[2].data_directory()).expect("its disk is gone");
 
     cluster.members[2].start().expect("it runs");
-    let status = cluster.members[2].ended(LEAVE_TIME).await;
+    let status = cluster.members[2].ended(PATIENCE).await;
     assert!(!status.expect("it is refused").success());
     let advice = "run `batonctl member replace NAME`";
     assert!(cluster.members[2].log_tail().contains(advice));
@@ -155,7 +153,7 @@ async fn serves_again(client: &Client) {
 }
 
 async fn is_refused(cluster: &mut Cluster, at: usize, why: &str) {
-    let status = cluster.members[at].ended(LEAVE_TIME).await;
+    let status = cluster.members[at].ended(PATIENCE).await;
     assert!(!status.expect("it ends").success());
     let log = cluster.members[at].log_tail();
     assert!(log.contains(why), "{log}");
@@ -167,8 +165,25 @@ async fn the_first_member_of_a_cluster_that_grew_begins_no_other_when_its_disk_i
     let lost = id_of(&cluster.members[0].client()).await;
     lose(&mut cluster, 0).await;
     for _ in 0..2 {
-        cluster.members[0].start().expect("it runs");
-        is_refused(&mut cluster, 0, "has already served in this cluster").await;
+        // The member waits only briefly for a peer to dial in. If the peers are slower, it starts and is stopped later, as in
+        // `whoever_began_anew_while_all_others_were_away_stops_when_one_comes_back`.
+        until("a peer that dials in during startup", async || {
+            let member = &mut cluster.members[0];
+            std::fs::remove_file(member.log_file()).expect("remove the log");
+            member.start().expect("it runs");
+            assert!(!member.ended(PATIENCE).await.expect("it ends").success());
+            let is_late = log(member).contains("it has lost its data and begun anew");
+            if is_late {
+                std::fs::remove_dir_all(member.data_directory()).expect("remove the data");
+            }
+            !is_late
+        })
+        .await;
+        let output = log(&cluster.members[0]);
+        assert!(
+            output.contains("has already served in this cluster"),
+            "{output}"
+        );
         let left = cluster.members[0].data_directory().exists();
         assert!(!left, "the next start sees the same");
     }
@@ -226,7 +241,7 @@ async fn whoever_was_replaced_with_all_whom_its_flags_name_finds_the_cluster_by_
     let lost = id_of(&cluster.members[0].client()).await;
     remove(&client, lost).await.expect("it leaves");
     for at in [0, 1] {
-        let left = cluster.members[at].ended(LEAVE_TIME).await;
+        let left = cluster.members[at].ended(PATIENCE).await;
         assert!(left.expect("it leaves").success());
     }
     lose(&mut cluster, 0).await;
@@ -280,7 +295,7 @@ async fn a_member_that_was_removed_while_it_was_away_ends_when_it_comes_back() {
     remove(&client, gone).await.expect("it is removed");
     for _ in 0..2 {
         cluster.members[2].start().expect("it starts");
-        let status = cluster.members[2].ended(LEAVE_TIME).await;
+        let status = cluster.members[2].ended(PATIENCE).await;
         assert!(status.expect("it leaves").success());
         let log = cluster.members[2].log_tail();
         assert!(log.contains("this member was removed from the cluster for good"));
@@ -306,7 +321,16 @@ async fn a_learner_has_no_vote_and_no_linearizable_reads_until_it_is_promoted() 
     let read = learner.revision().await.unwrap_err();
     assert_eq!(read.message(), "etcdserver: rpc not supported for learner");
     assert!(learner.status().await.expect("a status").is_learner);
-    promote(&client, id).await.expect("it is in sync");
+    until("the learner to catch up", async || {
+        match promote(&client, id).await {
+            Err(error) if error.message().ends_with("in sync with leader") => false,
+            promoted => {
+                promoted.expect("promote");
+                true
+            }
+        }
+    })
+    .await;
     let twice = promote(&client, id).await.unwrap_err();
     let no_learner = "etcdserver: can only promote a learner member";
     assert_eq!(twice.message(), no_learner);
@@ -343,7 +367,7 @@ async fn whoever_lost_all_others_goes_on_alone_by_force() {
     assert_eq!(names(&client).await, ["m0"]);
 
     cluster.members[1].start().expect("it starts");
-    let status = cluster.members[1].ended(LEAVE_TIME).await;
+    let status = cluster.members[1].ended(PATIENCE).await;
     assert!(status.expect("it is no member any more").success());
     std::fs::remove_dir_all(cluster.members[1].data_directory()).expect("its old data");
     let url = cluster.members[1].peer_url();

@@ -19,7 +19,7 @@ use crate::baton;
 use crate::http_endpoints::{http1, send};
 use crate::rpc_permissions::{ask, guard, log_in};
 
-const TTL: Duration = Duration::from_secs(3);
+const TTL: Duration = Duration::from_secs(4);
 const TXN: &str = "/etcdserverpb.KV/Txn";
 
 /// A user, on a connection to one member.
@@ -167,7 +167,9 @@ async fn acquire(member: &Member) -> impl Future<Output = ()> {
 
 /// Holds locks through every member while transactions with this success branch get heavier, until one outlasts the TTL.
 async fn locks_survive_comparisons(members: usize, success: Vec<pb::RequestOp>) {
+    // A new leader could not renew leases before it has applied the heavy transaction, so a stall must not cause an election.
     let program = baton()
+        .flag("--election-timeout=1900")
         .flag("--bcrypt-cost=4")
         .flag("--value-cache-bytes=0")
         .flag("--max-txn-ops=10000")

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use crate::baton;
 use crate::http_endpoints::metrics;
+use crate::support::until;
 
 const SETTINGS: &str = include_str!("../../../packaging/batond.yaml");
 const ALERTS: &str = include_str!("../../../packaging/alerts.yaml");
@@ -97,7 +98,6 @@ async fn alerts_and_board_use_metrics_that_there_are() {
         .put("key", "value")
         .await
         .expect("put");
-    let page = metrics(&cluster.members[0]).await;
 
     let words = format!("{ALERTS}{BOARD}");
     let words = words.split(|letter: char| !(letter.is_ascii_alphanumeric() || letter == '_'));
@@ -109,13 +109,19 @@ async fn alerts_and_board_use_metrics_that_there_are() {
         })
         .collect();
     assert!(used.contains("etcd_server_has_leader"), "{used:?}");
-    let is_there = |name: &&str| {
-        page.lines()
-            .filter_map(|line| line.strip_prefix(*name))
-            .any(|rest| rest.starts_with(['{', ' ']))
-    };
-    let missing: Vec<_> = used.into_iter().filter(|name| !is_there(name)).collect();
-    assert_eq!(missing, Vec::<&str>::new());
+    // Background tasks register some of the metrics.
+    let mut page = String::new();
+    for name in used {
+        until(name, async || {
+            let mut series = page.lines().filter_map(|line| line.strip_prefix(name));
+            let is_exported = series.any(|rest| rest.starts_with(['{', ' ']));
+            if !is_exported {
+                page = metrics(&cluster.members[0]).await;
+            }
+            is_exported
+        })
+        .await;
+    }
 }
 
 #[test]

@@ -237,7 +237,7 @@ fn holds(path: &Path, secret: &str) -> bool {
 /// CVE-2021-28235, and more: passwords and tokens are in no log, on no page and not on disk.
 #[tokio::test]
 async fn secrets_stay_secret() {
-    let site = Guarded::start(&["--log-level=debug"]).await;
+    let mut site = Guarded::start(&["--log-level=debug"]).await;
     let password = "Correct-Horse-7";
     let add = pb::AuthUserAddRequest {
         name: "ann".into(),
@@ -259,7 +259,7 @@ async fn secrets_stay_secret() {
         .unwrap_err();
     secrets.push("Wrong-Horse-8".to_owned());
 
-    let member = &site.cluster.members[0];
+    let member = &mut site.cluster.members[0];
     let debug = http1(member, "GET", "/debug/vars").await;
     assert_eq!(
         (debug.status, debug.body.trim_end()),
@@ -272,6 +272,8 @@ async fn secrets_stay_secret() {
             "{page}"
         );
     }
+    // Stopping flushes the server log, and no file disappears during the search.
+    member.terminate().await.expect("stop");
     for place in [member.log_file(), member.data_directory()] {
         for secret in &secrets {
             let letters = secret.split('.').next().unwrap_or_default();

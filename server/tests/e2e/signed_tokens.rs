@@ -29,7 +29,9 @@ async fn put(member: &Member, token: &str) -> Result<(), Status> {
 
 #[tokio::test]
 async fn a_token_is_good_for_all_members_until_users_or_roles_change() {
-    let program = baton().flag(format!("--auth-token=jwt,sign-method=RS256,priv-key={KEY}"));
+    let program = baton()
+        .flag("--bcrypt-cost=4")
+        .flag(format!("--auth-token=jwt,sign-method=RS256,priv-key={KEY}"));
     let cluster = Cluster::start(&program, 3).await.expect("a cluster");
     let [first, second, third] = &cluster.members[..] else {
         panic!("a cluster of three")

@@ -9,7 +9,7 @@ use baton_proto::mvccpb::{Event, KeyValue};
 use baton_proto::v3electionpb as election;
 use baton_proto::v3lockpb as lock;
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use baton_test_cluster::watcher::{Stream, create_request};
 use bytes::Bytes;
 use pb::range_request::{SortOrder, SortTarget};
@@ -20,6 +20,32 @@ use crate::baton;
 
 /// What turns a hang into a failure.
 pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Returns a server whose followers do not campaign when the leader stalls, for tests that depend on who the leader is.
+pub fn stable_leader() -> Program {
+    baton().flag("--election-timeout=4000")
+}
+
+/// Polls until `condition` holds.
+pub async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    let reached = tokio::time::timeout(PATIENCE, async {
+        while !condition().await {
+            poll_again().await;
+        }
+    });
+    assert!(reached.await.is_ok(), "timed out waiting for: {what}");
+}
+
+/// Returns the server log of all starts of a member.
+pub fn log(member: &Member) -> String {
+    let log = std::fs::read(member.log_file()).expect("read the server log");
+    String::from_utf8_lossy(&log).into_owned()
+}
+
+/// Waits until the server log contains `text`. The server writes its log asynchronously.
+pub async fn until_logged(member: &Member, text: &str) {
+    until(text, async || log(member).contains(text)).await;
+}
 
 /// A lock call under way. Aborted when it is dropped.
 pub struct Call<T>(JoinHandle<Result<Response<T>, Status>>);

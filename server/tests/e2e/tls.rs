@@ -14,6 +14,7 @@ use tokio::net::{TcpStream, UnixStream};
 
 use crate::baton;
 use crate::file_descriptors::{CROWD, crowd, limited};
+use crate::support::until_logged;
 
 fn flag(name: &str, path: PathBuf) -> String {
     format!("--{name}={}", path.display())
@@ -119,10 +120,10 @@ async fn every_encrypted_listener_lets_in_only_whom_it_should() {
             assert!(!is_in, "{address} lets in who is {what}");
         }
     }
-    let log = std::fs::read_to_string(cluster.members[0].log_file()).expect("a log");
+
     for endpoint in ["client", "peer"] {
         let line = format!("rejected connection on {endpoint} endpoint");
-        assert!(log.contains(&line), "{log}");
+        until_logged(&cluster.members[0], &line).await;
     }
 }
 

@@ -15,7 +15,7 @@ const NAME: &str = "<img src=x onerror=alert(1)>";
 
 /// Has a session stand in line for the lock, as clients of etcd do.
 async fn stand_in_line(member: &Member, session: u8) {
-    let lease = json!({ "ID": session, "TTL": 60 }).to_string();
+    let lease = json!({ "ID": session, "TTL": 600 }).to_string();
     let granted = post(member, "/v3/lease/grant", "", &lease).await;
     assert_eq!(granted.status, 200, "{granted:?}");
     let key = base64(&format!("{NAME}/{session:x}"));
@@ -90,12 +90,11 @@ async fn the_page_shows_who_has_permits_and_takes_them_away() {
     browser
         .evaluate("location.hash = '#/semaphore/imports', null")
         .await;
-    browser
-        .until("document.querySelector('.actions button')")
-        .await;
+
     for button in [".actions button", "dialog .danger"] {
-        let click = format!("document.querySelector('{button}').click()");
-        browser.evaluate(&click).await;
+        let button = format!("document.querySelector('{button}')");
+        browser.until(&button).await;
+        browser.evaluate(&format!("{button}.click()")).await;
     }
     browser.until(&says("0 of 3 permits are taken")).await;
     drop(held);

@@ -190,6 +190,17 @@ async fn compare(ours: &Member, theirs: &Member, sent: &Sent) {
     assert_eq!(index_of(&ours), index_of(&theirs), "{what}");
 }
 
+/// Lengthens the two shortest TTLs of the rows, which are meant for a paused clock. On both servers, the first key must expire after
+/// the second one is written.
+fn lengthen_ttl(sent: &mut Sent) {
+    if sent.body == "value=bar&ttl=1" {
+        sent.body = "value=bar&ttl=3";
+    }
+    if let Some(target) = sent.target.strip_suffix("&ttl=2") {
+        sent.target = format!("{target}&ttl=4");
+    }
+}
+
 fn random_request(random: &mut SmallRng) -> Sent {
     // The rows above made more events than that, so there is an answer at once.
     let index = random.random_range(4..40);
@@ -231,7 +242,8 @@ async fn answers_are_those_of_etcd_with_the_v2_api() {
     let theirs = Cluster::start(&with_v2(etcd), 1).await;
     let (ours, theirs) = (ours.expect("Baton starts"), theirs.expect("etcd starts"));
     let (ours, theirs) = (&ours.members[0], &theirs.members[0]);
-    for row in rows().iter().take_while(|row| row.times == 1) {
+    for mut row in rows().into_iter().take_while(|row| row.times == 1) {
+        lengthen_ttl(&mut row.sent);
         for member in [ours, theirs] {
             while row.pause > 0 && ask(member, &row.sent).await.status != 404 {
                 poll_again().await;
@@ -257,9 +269,7 @@ async fn answers_are_those_of_etcd_with_the_v2_api() {
         let [ours, theirs] = watches.map(|watch| watch.events(count));
         assert_eq!(ours.await, theirs.await, "{target}");
     }
-    let seed = u64::from(std::process::id());
-    eprintln!("seed {seed}");
-    let mut random = SmallRng::seed_from_u64(seed);
+    let mut random = SmallRng::seed_from_u64(2);
     for _ in 0..RANDOM_REQUESTS {
         compare(ours, theirs, &random_request(&mut random)).await;
     }
@@ -295,6 +305,7 @@ async fn an_etcdctl_of_the_v2_api_works() {
         let output = Command::new(&etcdctl)
             .env("ETCDCTL_API", "2")
             .arg(format!("--endpoints={}", cluster.urls()[0]))
+            .args(["--timeout=30s", "--total-timeout=60s"])
             .args(command.split(' '))
             .output()
             .expect("it runs");

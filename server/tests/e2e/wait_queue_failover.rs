@@ -25,7 +25,7 @@ async fn waiters(
     let mut waiters: Vec<(i64, Call<LockResponse>)> = Vec::new();
     for member in members {
         let client = &site.clients[member];
-        let lease = grant(client, 60).await;
+        let lease = grant(client, 600).await;
         waiters.push((lease, lock(client, name, lease)));
         let standing: Vec<i64> = waiters.iter().map(|(lease, _)| *lease).collect();
         until_line_is(client, name, &standing).await;
@@ -85,15 +85,15 @@ async fn waiters_keep_their_places_when_the_leader_is_killed_and_come_back_to_th
 #[tokio::test]
 async fn a_stopping_member_sends_its_waiters_elsewhere_and_leaves_their_keys() {
     let mut site = Site::of(3).await;
-    let holder = grant(&site.clients[0], 60).await;
+    let holder = grant(&site.clients[0], 600).await;
     let held = hold(lock(&site.clients[0], "job", holder)).await;
-    let lease = grant(&site.clients[1], 60).await;
+    let lease = grant(&site.clients[1], 600).await;
     let waiting = lock(&site.clients[1], "job", lease);
     until_line_is(&site.clients[1], "job", &[holder, lease]).await;
     let candidate = campaign(
         &site.clients[1],
         "job",
-        grant(&site.clients[1], 60).await,
+        grant(&site.clients[1], 600).await,
         "v",
     );
     until_line_has(&site.clients[1], "job", 3).await;
@@ -117,9 +117,9 @@ async fn a_stopping_member_sends_its_waiters_elsewhere_and_leaves_their_keys() {
 async fn a_member_that_was_restarted_serves_the_lines_it_finds() {
     let mut site = Site::of(1).await;
     let client = site.client().clone();
-    let holder = grant(&client, 60).await;
+    let holder = grant(&client, 600).await;
     let held = hold(lock(&client, "job", holder)).await;
-    let lease = grant(&client, 60).await;
+    let lease = grant(&client, 600).await;
     let waiting = lock(&client, "job", lease);
     until_line_is(&client, "job", &[holder, lease]).await;
     site.cluster.members[0].kill();
@@ -141,12 +141,12 @@ async fn calls_and_etcdctl_stand_in_one_line() {
     };
     let site = Site::of(1).await;
     let client = site.client();
-    let first = grant(client, 60).await;
+    let first = grant(client, 600).await;
     let held = hold(lock(client, "job", first)).await;
     let mut child = Command::new(etcdctl)
         .env("ETCDCTL_API", "3")
         .arg(format!("--endpoints={}", site.cluster.members[0].address()))
-        .args(["lock", "job"])
+        .args(["--dial-timeout=30s", "lock", "job"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
@@ -154,7 +154,7 @@ async fn calls_and_etcdctl_stand_in_one_line() {
         .spawn()
         .expect("etcdctl runs");
     until_line_has(client, "job", 2).await;
-    let last = grant(client, 60).await;
+    let last = grant(client, 600).await;
     let waiting = lock(client, "job", last);
     until_line_has(client, "job", 3).await;
     unlock(client, &held.get_ref().key).await;
@@ -180,7 +180,7 @@ async fn handovers_of_the_dead(members: usize) -> Vec<Duration> {
             let name = format!("job-{number}");
             let dying = grant(mine, 2).await;
             hold(lock(mine, &name, dying)).await;
-            let next = grant(other, 60).await;
+            let next = grant(other, 600).await;
             let waiting = lock(other, &name, next);
             until_line_is(other, &name, &[dying, next]).await;
             // Each at another moment, so that they are not ended together.

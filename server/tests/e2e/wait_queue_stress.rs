@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::baton;
 use crate::http_endpoints::metrics;
 use crate::support::{
-    Call, PATIENCE, Site, campaign, grant, line, lock, standing, unlock, until_line_has,
+    Call, PATIENCE, Site, campaign, grant, line, lock, standing, unlock, until, until_line_has,
     until_line_is,
 };
 
@@ -45,12 +45,13 @@ async fn ten_thousand_waiting_calls_that_end_together_leave_a_lock_that_works() 
     let connections: Vec<Client> = (0..CONNECTIONS)
         .map(|_| site.cluster.members[0].client())
         .collect();
-    let waiting: Vec<Call<LockResponse>> = leases
-        .iter()
-        .zip(connections.iter().cycle())
-        .map(|(lease, client)| lock(client, "job", *lease))
-        .collect();
-    until_line_has(client, "job", count + 1).await;
+    let mut waiting = Vec::new();
+    // In batches, so that no enqueue waits for longer than the request timeout.
+    for batch in leases.chunks((count / 8).max(1)) {
+        let batch = batch.iter().zip(connections.iter().cycle());
+        waiting.extend(batch.map(|(lease, client)| lock(client, "job", *lease)));
+        until_line_has(client, "job", waiting.len() + 1).await;
+    }
     eprintln!("{count} wait after {:?}", started.elapsed());
     let started = Instant::now();
     drop(waiting);
@@ -172,21 +173,11 @@ async fn calls_dropped_at_any_moment_leave_keys_only_where_a_grant_was_sent() {
     let answered: Vec<Option<i64>> = storm.filter_map(std::future::ready).collect().await;
     let holders: Vec<i64> = answered.iter().copied().flatten().collect();
     assert_eq!(holders.len(), keepers);
-    let settled = async {
-        loop {
-            let sent = delivered(&site.cluster.members[0]).await - answered.len();
-            if line(client, "storm").await.len() == holders.len() + sent {
-                return sent;
-            }
-            baton_test_cluster::process::poll_again().await;
-        }
-    };
-    let sent = tokio::time::timeout(PATIENCE, settled).await;
-    let sent = sent.expect("only what was granted is left");
-    eprintln!(
-        "{count} calls: {} answered, {sent} dropped with a grant on its way",
-        answered.len()
-    );
+    until("one key per holder and per undelivered grant", async || {
+        let granted = delivered(&site.cluster.members[0]).await;
+        line(client, "storm").await.len() + answered.len() == holders.len() + granted
+    })
+    .await;
     let standing = standing(client, "storm").await;
     assert!(holders.iter().all(|holder| standing.contains(holder)));
 }

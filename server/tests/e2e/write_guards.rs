@@ -36,12 +36,12 @@ async fn a_holder_that_lost_its_lock_is_told_who_has_it_and_writes_nothing() {
     assert_eq!(code, Code::FailedPrecondition);
     assert!(text.contains("nobody holds it"), "{text}");
 
-    let first = grant(client, 60).await;
+    let first = grant(client, 600).await;
     let held = lock(client, "locks/job", first).answer().await;
     let stale = token(&held.expect("the lock"));
     assert_eq!(put(client, Some(stale)).await.0, Code::Ok);
     revoke(client, first).await;
-    let second = grant(client, 60).await;
+    let second = grant(client, 600).await;
     let held = lock(client, "locks/job", second).answer().await;
     let now = token(&held.expect("the lock"));
     let (code, text) = put(client, Some(stale)).await;
@@ -95,7 +95,7 @@ async fn who_held_a_lock_is_known_after_a_compaction() {
     baton.keep_history(keep).await.expect("it is recorded");
     let mut tokens = Vec::new();
     for _ in 0..2 {
-        let session = grant(client, 60).await;
+        let session = grant(client, 600).await;
         let held = lock(client, "job", session).answer().await;
         tokens.push((session, token(&held.expect("the lock"))));
         revoke(client, session).await;
