@@ -48,8 +48,8 @@ struct State {
     revision: i64,
     pairs: BTreeMap<Bytes, KeyValue>,
     /// For each subscriber, the keys with unreported changes and the pairs that it last saw.
-    readers: BTreeMap<u64, BTreeMap<Bytes, Option<KeyValue>>>,
-    next_reader: u64,
+    subscribers: BTreeMap<u64, BTreeMap<Bytes, Option<KeyValue>>>,
+    next_subscriber: u64,
 }
 
 /// The contents of a [`Cache`] at one revision.
@@ -103,7 +103,7 @@ impl Cache {
         });
         let mut backoff = Backoff::new();
         let watcher = loop {
-            match shared.begin().await {
+            match shared.list_and_watch().await {
                 Ok(watcher) => break watcher,
                 Err(WatchError::Failed(error)) => return Err(error),
                 // Compacted between the read and the watch.
@@ -140,18 +140,18 @@ impl Cache {
 
     /// Subscribes to changes. The first batch reports every existing key.
     pub fn changes(&self) -> Changes {
-        let mut reader = 0;
+        let mut subscriber = 0;
         self.state().send_if_modified(|state| {
-            reader = state.next_reader;
-            state.next_reader += 1;
+            subscriber = state.next_subscriber;
+            state.next_subscriber += 1;
             let all = state.pairs.keys().map(|key| (key.clone(), None));
-            state.readers.insert(reader, all.collect());
+            state.subscribers.insert(subscriber, all.collect());
             false
         });
         Changes {
             cache: self.clone(),
             state: self.state().subscribe(),
-            reader,
+            subscriber,
             is_new: true,
         }
     }
@@ -167,12 +167,12 @@ impl Cache {
         let mut state = shared.state.subscribe();
         let mut backoff = Backoff::new();
         loop {
-            let shown = async {
+            let cached = async {
                 let _ = state.wait_for(|state| state.revision >= revision).await;
             };
             tokio::select! {
                 biased;
-                () = shown => return Ok(()),
+                () = cached => return Ok(()),
                 () = backoff.pause() => {}
             }
             // The revision may have changed only keys outside the prefix, which produces no watch event.
@@ -181,7 +181,9 @@ impl Cache {
                 .limit(1)
                 .keys_only();
             match shared.client.get(newest).await {
-                Ok(newest) => shared.state.send_modify(|state| state.compare(&newest)),
+                Ok(newest) => shared
+                    .state
+                    .send_modify(|state| state.advance_if_current(&newest)),
                 Err(error) if is_transient(&error) => tracing::debug!("a cache waits: {error}"),
                 Err(error) => return Err(error),
             }
@@ -200,8 +202,8 @@ impl State {
             Some(pair) => self.pairs.insert(key.clone(), pair),
             None => self.pairs.remove(&key),
         };
-        for untold in self.readers.values_mut() {
-            match untold.entry(key.clone()) {
+        for pending in self.subscribers.values_mut() {
+            match pending.entry(key.clone()) {
                 Entry::Vacant(entry) => drop(entry.insert(before.clone())),
                 // Created and deleted before the subscriber saw it. Keeping such keys would leak memory.
                 Entry::Occupied(entry) if is_gone && entry.get().is_none() => drop(entry.remove()),
@@ -226,29 +228,29 @@ impl State {
         self.revision = revision;
     }
 
-    fn hear(&mut self, news: Notification) {
-        for event in news.events {
+    fn apply(&mut self, notification: Notification) {
+        for event in notification.events {
             let kind = event.r#type();
             if let Some(pair) = event.kv {
                 let key = pair.key.clone();
                 self.set(key, (kind == EventType::Put).then_some(pair));
             }
         }
-        self.revision = self.revision.max(news.revision);
+        self.revision = self.revision.max(notification.revision);
     }
 
     /// Advances to the revision of `newest` if the cache is current. `newest` has the key count and the last modified key: if the
     /// count matches and that key is not newer than the cache, no key was put or deleted.
-    fn compare(&mut self, newest: &pb::RangeResponse) {
+    fn advance_if_current(&mut self, newest: &pb::RangeResponse) {
         let is_older = |pair: &KeyValue| pair.mod_revision <= self.revision;
         if newest.count == self.pairs.len() as i64 && newest.kvs.iter().all(is_older) {
             self.revision = self.revision.max(revision(newest.header.as_ref()));
         }
     }
 
-    fn take(&mut self, reader: u64) -> Change {
-        let untold = self.readers.get_mut(&reader).map(std::mem::take);
-        let keys = untold.unwrap_or_default().into_iter();
+    fn take(&mut self, subscriber: u64) -> Change {
+        let pending = self.subscribers.get_mut(&subscriber).map(std::mem::take);
+        let keys = pending.unwrap_or_default().into_iter();
         let keys = keys.map(|(key, before)| KeyChange {
             now: self.pairs.get(&key).cloned(),
             key,
@@ -263,7 +265,7 @@ impl State {
 
 impl Shared {
     /// Loads all keys and starts a watch at the next revision.
-    async fn begin(&self) -> Result<Watcher, WatchError> {
+    async fn list_and_watch(&self) -> Result<Watcher, WatchError> {
         let response = self.client.get(Get::prefix(&self.prefix)).await?;
         let revision = revision(response.header.as_ref());
         self.state
@@ -276,8 +278,8 @@ impl Shared {
 async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
     loop {
         let mut error = match watcher.next().await {
-            Ok(news) => {
-                shared.state.send_modify(|state| state.hear(news));
+            Ok(notification) => {
+                shared.state.send_modify(|state| state.apply(notification));
                 continue;
             }
             Err(error) => error,
@@ -290,7 +292,7 @@ async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
         }
         let mut backoff = Backoff::new();
         watcher = loop {
-            error = match shared.begin().await {
+            error = match shared.list_and_watch().await {
                 Ok(watcher) => break watcher,
                 Err(error) => error,
             };
@@ -304,7 +306,7 @@ async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
 pub struct Changes {
     cache: Cache,
     state: watch::Receiver<State>,
-    reader: u64,
+    subscriber: u64,
     is_new: bool,
 }
 
@@ -335,7 +337,7 @@ impl Changes {
     fn take(&self) -> Change {
         let mut change = None;
         self.cache.state().send_if_modified(|state| {
-            change = Some(state.take(self.reader));
+            change = Some(state.take(self.subscriber));
             false
         });
         change.unwrap_or_else(|| unreachable!("it was called"))
@@ -345,7 +347,7 @@ impl Changes {
 impl Drop for Changes {
     fn drop(&mut self) {
         self.cache.state().send_if_modified(|state| {
-            state.readers.remove(&self.reader);
+            state.subscribers.remove(&self.subscriber);
             false
         });
     }
@@ -363,7 +365,7 @@ mod tests {
         }
     }
 
-    fn told(state: &mut State) -> Vec<(Option<i64>, Option<i64>)> {
+    fn take_revisions(state: &mut State) -> Vec<(Option<i64>, Option<i64>)> {
         let revision = |pair: Option<KeyValue>| pair.map(|pair| pair.mod_revision);
         let keys = state.take(0).keys.into_iter();
         keys.map(|key| (revision(key.before), revision(key.now)))
@@ -371,29 +373,29 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_is_told_the_difference_and_nothing_of_what_came_and_went() {
+    fn a_subscriber_gets_coalesced_changes_without_short_lived_keys() {
         let mut state = State::default();
         state.replace(vec![pair("a", 2), pair("b", 3), pair("c", 4)], 4);
-        state.readers.insert(0, BTreeMap::new());
+        state.subscribers.insert(0, BTreeMap::new());
         state.set("a".into(), Some(pair("a", 5)));
         state.set("a".into(), Some(pair("a", 6)));
         state.set("x".into(), Some(pair("x", 7)));
         state.set("x".into(), None);
-        assert_eq!(state.readers[&0].len(), 1);
+        assert_eq!(state.subscribers[&0].len(), 1);
         state.replace(vec![pair("a", 6), pair("b", 3), pair("d", 9)], 9);
         assert_eq!(
-            told(&mut state),
+            take_revisions(&mut state),
             [(Some(2), Some(6)), (Some(4), None), (None, Some(9))]
         );
-        assert_eq!(told(&mut state), []);
+        assert_eq!(take_revisions(&mut state), []);
     }
 
     #[test]
-    fn it_is_as_new_as_the_store_only_if_no_key_was_put_or_deleted_since() {
-        let shown = |count, mod_revision| {
+    fn the_revision_advances_only_if_no_key_was_put_or_deleted() {
+        let cached = |count, mod_revision| {
             let mut state = State::default();
             state.replace(vec![pair("a", 2), pair("b", 3)], 4);
-            state.compare(&pb::RangeResponse {
+            state.advance_if_current(&pb::RangeResponse {
                 header: Some(pb::ResponseHeader {
                     revision: 9,
                     ..Default::default()
@@ -404,8 +406,8 @@ mod tests {
             });
             state.revision
         };
-        assert_eq!(shown(2, 3), 9);
-        assert_eq!(shown(1, 3), 4, "deleted");
-        assert_eq!(shown(2, 5), 4, "put");
+        assert_eq!(cached(2, 3), 9);
+        assert_eq!(cached(1, 3), 4, "deleted");
+        assert_eq!(cached(2, 5), 4, "put");
     }
 }

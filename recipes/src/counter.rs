@@ -10,7 +10,7 @@ use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 use tokio::sync::Mutex;
 
-use crate::dedup::{Lanes, Once};
+use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::task::run_detached;
 use crate::{Error, Session};
@@ -115,7 +115,7 @@ impl Inner {
         let _turn = self.turn.lock().await;
         let session = self.session.shared();
         let read = || session.client.get(Get::key(&self.key));
-        let response = session.until_answered("to read a counter", read).await?;
+        let response = session.retry("to read a counter", read).await?;
         let mut found = response.kvs.into_iter().next();
         loop {
             let added = counter::add(&self.key, found.as_ref(), much);
@@ -124,8 +124,8 @@ impl Inner {
                 request: or_get(request, &self.key),
             };
             match self.lanes.run(session, txn, false).await? {
-                Once::Done(_) => return Ok(sum),
-                Once::NotDone(response) => found = pairs(&response, 0).first().cloned(),
+                TxnOutcome::Done(_) => return Ok(sum),
+                TxnOutcome::NotDone(response) => found = pairs(&response, 0).first().cloned(),
             }
         }
     }

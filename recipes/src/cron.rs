@@ -15,9 +15,9 @@ use crate::wall_clock::{now, system_time};
 use crate::{Error, Grant, Mutex, MutexGuard, Name, Session};
 
 /// Maximum delay, in seconds, with which [`Missed::Skip`] still starts a run.
-const LATE: u64 = 30;
+const START_DELAY_MAX: u64 = 30;
 /// Bounds each sleep, because the wall clock can jump.
-const LONGEST_SLEEP: Duration = Duration::from_secs(30);
+const SLEEP_MAX: Duration = Duration::from_secs(30);
 
 /// A cron schedule: `minute hour day month weekday`, such as `*/5 * * * *` for every five minutes. An optional sixth field at the
 /// front gives the seconds. Aliases such as `@hourly` and `@daily` are supported.
@@ -195,11 +195,9 @@ impl Cron {
             request: cron::initialize(&key, now().as_secs()),
         };
         let read = || shared.client.get(Get::key(&key));
-        let mut found = shared.until_answered("to look for a time", read).await?.kvs;
+        let mut found = shared.retry("to look for a time", read).await?.kvs;
         if found.is_empty() {
-            let response = shared
-                .txn_until_answered("to set a beginning", &txn)
-                .await?;
+            let response = shared.retry_txn("to set a beginning", &txn).await?;
             found = (0..2)
                 .flat_map(|index| pairs(&response, index).to_vec())
                 .collect();
@@ -217,7 +215,7 @@ impl Cron {
         tokio::select! {
             biased;
             reason = self.session.lost() => Err(Error::Lost(reason)),
-            () = tokio::time::sleep(left.min(LONGEST_SLEEP)) => Ok(()),
+            () = tokio::time::sleep(left.min(SLEEP_MAX)) => Ok(()),
         }
     }
 }
@@ -236,7 +234,7 @@ fn due_at(schedule: &Schedule, missed: Missed, started: u64, now: u64) -> Due {
     match missed {
         Missed::RunAll => Due::Now(next),
         Missed::RunLast => Due::Now(last),
-        Missed::Skip if now - last <= LATE => Due::Now(last),
+        Missed::Skip if now - last <= START_DELAY_MAX => Due::Now(last),
         Missed::Skip => schedule.after(now).map_or(Due::Never, Due::At),
     }
 }
@@ -287,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_kept_once() {
+    fn a_scheduled_time_runs_once() {
         assert_eq!(hourly(Missed::Skip, 0), Due::At(MIDNIGHT + 3600));
         assert_eq!(hourly(Missed::Skip, 3599), Due::At(MIDNIGHT + 3600));
         for missed in [Missed::Skip, Missed::RunLast, Missed::RunAll] {
@@ -296,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_becomes_of_missed_times_is_chosen() {
+    fn missed_runs_follow_the_policy() {
         let late = 3 * 3600 + 600;
         assert_eq!(hourly(Missed::Skip, late), Due::At(MIDNIGHT + 4 * 3600));
         assert_eq!(hourly(Missed::RunLast, late), Due::Now(MIDNIGHT + 3 * 3600));
@@ -304,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_makes_no_sense_is_refused_with_advice() {
+    fn an_invalid_pattern_is_rejected_with_a_remedy() {
         let error = |pattern| Schedule::utc(pattern).unwrap_err().to_string();
         assert!(error("every day").contains("minute, hour, day, month, weekday"));
         assert!(error("0 0 30 2 *").contains("fits no time to come"));

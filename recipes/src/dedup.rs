@@ -18,7 +18,7 @@ use crate::{Error, LossReason};
 
 /// The outcome of a deduplicated transaction.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Once {
+pub(crate) enum TxnOutcome {
     /// The conditions held, and the transaction committed at this revision.
     Done(i64),
     /// A condition failed. Contains the response of the failure branch.
@@ -69,21 +69,21 @@ impl Lanes {
         session: &Shared,
         txn: Txn,
         must_be_known: bool,
-    ) -> Result<Once, Error> {
-        let ran = self.run_and_tell(session, txn, must_be_known).await;
-        ran.map(|(once, _)| once)
+    ) -> Result<TxnOutcome, Error> {
+        let ran = self.run_with_response(session, txn, must_be_known).await;
+        ran.map(|(outcome, _)| outcome)
     }
 
     /// Like [`run`](Self::run), but also returns the response of the attempt that committed, unless that response was lost.
     ///
     /// # Errors
     /// The same as [`run`](Self::run).
-    pub(crate) async fn run_and_tell(
+    pub(crate) async fn run_with_response(
         &self,
         session: &Shared,
         txn: Txn,
         must_be_known: bool,
-    ) -> Result<(Once, Option<pb::TxnResponse>), Error> {
+    ) -> Result<(TxnOutcome, Option<pb::TxnResponse>), Error> {
         let mut lane = self.idle.lock().pop().unwrap_or_else(|| Lane::new(session));
         let result = lane.run(session, txn, must_be_known).await;
         // After an unknown outcome the lane's version is uncertain, so the lane cannot be reused.
@@ -99,8 +99,8 @@ impl Lanes {
 
 impl Lane {
     /// Returns a put of the lane's key, which increments its version.
-    fn raise(&self, session: &Shared, what_ran: &str) -> Put {
-        Put::new(&self.key, what_ran).lease(session.id.lease())
+    fn increment(&self, session: &Shared, outcome: &str) -> Put {
+        Put::new(&self.key, outcome).lease(session.id.lease())
     }
 
     async fn run(
@@ -108,17 +108,17 @@ impl Lane {
         session: &Shared,
         txn: Txn,
         must_be_known: bool,
-    ) -> Result<(Once, Option<pb::TxnResponse>), Error> {
+    ) -> Result<(TxnOutcome, Option<pb::TxnResponse>), Error> {
         let is_next = Compare::version(&self.key, CompareResult::Equal, self.used);
         let lane = txn.request.failure.len();
         // A failure increments the version too, so that a duplicate still in flight cannot commit later.
         let not_done = Txn::new()
             .when(is_next.clone())
-            .then(self.raise(session, NOT_DONE))
+            .then(self.increment(session, NOT_DONE))
             .or_else(Get::key(&self.key));
         let txn = txn
             .when(is_next)
-            .then(self.raise(session, DONE))
+            .then(self.increment(session, DONE))
             .or_else(not_done);
         let mut lost = session.lost();
         let mut backoff = Backoff::new();
@@ -170,7 +170,7 @@ impl Lane {
         };
         if response.succeeded {
             self.used += 1;
-            let done = Once::Done(revision(response.header.as_ref()));
+            let done = TxnOutcome::Done(revision(response.header.as_ref()));
             return Ok((done, Some(response)));
         }
         let Some(counted) = nested(&response, lane) else {
@@ -179,7 +179,7 @@ impl Lane {
         };
         if counted.succeeded {
             self.used += 1;
-            return Ok((Once::NotDone(response), None));
+            return Ok((TxnOutcome::NotDone(response), None));
         }
         let ran = pairs(counted, 0).first();
         let Some(ran) = ran.filter(|ran| ran.version == self.used + 1) else {
@@ -188,12 +188,12 @@ impl Lane {
             return Err(unknown_or(unknown, Error::Lost(LossReason::Revoked)));
         };
         self.used += 1;
-        let once = if ran.value == DONE {
-            Once::Done(ran.mod_revision)
+        let outcome = if ran.value == DONE {
+            TxnOutcome::Done(ran.mod_revision)
         } else {
-            Once::NotDone(response)
+            TxnOutcome::NotDone(response)
         };
-        Ok((once, None))
+        Ok((outcome, None))
     }
 }
 

@@ -10,7 +10,7 @@ use baton_recipes_core::double_barrier::{EnterStep, Layout, LeaveStep, State, Un
 use parking_lot::Mutex as Lock;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::dedup::{Lanes, Once};
+use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
@@ -416,7 +416,7 @@ impl MemberKey {
             inner
                 .layout
                 .register(state, &inner.me, inner.members.size(), session.id.lease());
-        if let Once::Done(revision) = inner.lanes.run(session, Txn { request }, true).await? {
+        if let TxnOutcome::Done(revision) = inner.lanes.run(session, Txn { request }, true).await? {
             self.written = Some(revision);
         }
         Ok(())
@@ -457,7 +457,7 @@ impl Inner {
     async fn state(&self) -> Result<(State, i64), Error> {
         let client = self.session.client();
         let all = || client.get(Get::prefix(self.layout.prefix()));
-        let response = self.session().until_answered("to look", all).await?;
+        let response = self.session().retry("to look", all).await?;
         let state = State::parse(&self.layout, &response.kvs).map_err(|pair| {
             let key = String::from_utf8_lossy(&pair.key);
             baton_client::Error::Malformed(format!(

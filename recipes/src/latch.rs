@@ -59,7 +59,7 @@ impl CountdownLatch {
         check_segment("name that arrives", who)?;
         let request = self.keys().arrive(who, self.count);
         self.client.txn(Txn { request }).await?;
-        Ok(self.look().await?.0)
+        Ok(self.read_missing().await?.0)
     }
 
     /// Returns the number of participants that have not arrived yet.
@@ -67,11 +67,11 @@ impl CountdownLatch {
     /// # Errors
     /// [`Error::Invalid`] if the latch has a different count, [`Error::Client`] if there is no response.
     pub async fn missing(&self) -> Result<u32, Error> {
-        Ok(self.look().await?.0)
+        Ok(self.read_missing().await?.0)
     }
 
     /// Returns the number of missing participants and the revision of the read.
-    async fn look(&self) -> Result<(u32, i64), Error> {
+    async fn read_missing(&self) -> Result<(u32, i64), Error> {
         let txn = Txn::new()
             .then(Get::key(self.keys().count_key()))
             .then(Get::prefix(self.keys().arrivals_prefix()).keys_only());
@@ -102,7 +102,7 @@ impl CountdownLatch {
     /// Any failure of the first read. After that, only permanent errors, such as a mismatched count.
     pub async fn wait(&self) -> Result<(), Error> {
         let mut backoff = Backoff::new();
-        let (mut missing, mut seen) = self.look().await?;
+        let (mut missing, mut seen) = self.read_missing().await?;
         while missing > 0 {
             match self.arrivals(missing, seen).await {
                 Ok(()) => {}
@@ -113,9 +113,9 @@ impl CountdownLatch {
                 Err(error) => return Err(watch_failure(error).into()),
             }
             (missing, seen) = loop {
-                match self.look().await {
+                match self.read_missing().await {
                     Err(Error::Client(error)) if is_transient(&error) => backoff.pause().await,
-                    look => break look?,
+                    result => break result?,
                 }
             };
         }

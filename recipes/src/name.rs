@@ -29,7 +29,7 @@ impl Name {
     /// [`Error::Invalid`] if this is not a valid name of a lock or an election.
     pub(crate) fn check(&self) -> Result<(), Error> {
         let name = &*self.0;
-        let fault = match name::check_path(name) {
+        let error = match name::check_path(name) {
             Err(NameError::Empty) => "is empty: give it at least one character",
             _ if name.contains('\0') => "contains a NUL character: leave it out",
             Err(NameError::Slash) => {
@@ -37,7 +37,7 @@ impl Name {
             }
             Ok(()) => return check_unreserved(name).map_err(Error::Invalid),
         };
-        Err(Error::Invalid(format!("the name {name:?} {fault}")))
+        Err(Error::Invalid(format!("the name {name:?} {error}")))
     }
 
     /// Returns the prefix of the wait queue's keys.
@@ -113,17 +113,17 @@ impl fmt::Debug for Name {
 mod tests {
     use super::*;
 
-    fn fault(name: &str) -> String {
+    fn error(name: &str) -> String {
         Name::from(name).check().unwrap_err().to_string()
     }
 
     #[test]
-    fn a_name_that_would_collide_with_the_layout_is_refused_with_what_to_do() {
-        assert!(fault("").contains("at least one character"));
-        assert!(fault("a\0b").contains("NUL"));
-        assert!(fault("a/").contains("leave the last '/' out"));
-        assert!(fault("baton.recipes").contains("choose another"));
-        assert!(fault("baton.recipes/sessions").contains("choose another"));
+    fn a_name_that_collides_with_the_layout_is_rejected_with_a_remedy() {
+        assert!(error("").contains("at least one character"));
+        assert!(error("a\0b").contains("NUL"));
+        assert!(error("a/").contains("leave the last '/' out"));
+        assert!(error("baton.recipes").contains("choose another"));
+        assert!(error("baton.recipes/sessions").contains("choose another"));
     }
 
     #[test]
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_a_sessions_if_it_is_named_after_its_lease() {
+    fn a_key_belongs_to_a_session_if_it_is_named_after_its_lease() {
         let session_of = |key: &'static str, lease| {
             Name::from("a").session_of(&KeyValue {
                 key: key.into(),
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_etcds_clients_use_are_taken() {
+    fn names_that_etcds_clients_use_are_accepted() {
         for name in [
             "a",
             "orders/42",

@@ -45,17 +45,17 @@ impl Presence {
             value,
             ttl,
             lease: None,
-            lasts: ttl,
+            granted_ttl: ttl,
             renewed: BootInstant::now(),
             seen: 0,
-            is_there: false,
+            is_written: false,
             waiting: vec![reply],
             alarm: Alarm::new(),
             backoff: Backoff::new(),
         };
         tokio::spawn(keeper.run(receiver));
         let presence = Self { commands };
-        answered(response).await?;
+        await_reply(response).await?;
         Ok(presence)
     }
 
@@ -63,18 +63,18 @@ impl Presence {
     pub(crate) fn set(&self, value: Bytes) -> impl Future<Output = Result<(), Error>> + use<> {
         let (reply, response) = oneshot::channel();
         let _ = self.commands.send(Command::Set(value, reply));
-        answered(response)
+        await_reply(response)
     }
 
     /// Revokes the lease, and returns once the key is deleted.
     pub(crate) async fn end(self) -> Result<(), Error> {
         let (reply, response) = oneshot::channel();
         let _ = self.commands.send(Command::End(reply));
-        answered(response).await
+        await_reply(response).await
     }
 }
 
-async fn answered(response: oneshot::Receiver<Result<(), ClientError>>) -> Result<(), Error> {
+async fn await_reply(response: oneshot::Receiver<Result<(), ClientError>>) -> Result<(), Error> {
     // The keeper task drops a reply channel only if the runtime shuts down.
     let response = response
         .await
@@ -89,13 +89,13 @@ struct Keeper {
     ttl: Duration,
     lease: Option<i64>,
     /// The granted TTL, which can exceed the requested one.
-    lasts: Duration,
+    granted_ttl: Duration,
     /// When the last successful renewal was sent.
     renewed: BootInstant,
     /// Last known mod revision of the key.
     seen: i64,
     /// Whether the key is stored with the current value and lease.
-    is_there: bool,
+    is_written: bool,
     /// Callers to notify once the key is written.
     waiting: Vec<Reply>,
     alarm: Alarm,
@@ -110,7 +110,7 @@ impl Keeper {
                 command = commands.recv() => match command {
                     Some(Command::Set(value, reply)) => {
                         self.value = value;
-                        self.is_there = false;
+                        self.is_written = false;
                         self.waiting.push(reply);
                     }
                     Some(Command::End(reply)) => {
@@ -129,8 +129,8 @@ impl Keeper {
 
     /// Writes the key if necessary, and otherwise waits for the next renewal and sends it. Cancel safe.
     async fn keep(&mut self) {
-        let error = if self.is_there {
-            self.alarm.at(self.renewed.plus(self.lasts / 3)).await;
+        let error = if self.is_written {
+            self.alarm.at(self.renewed.plus(self.granted_ttl / 3)).await;
             match self.renew().await {
                 Ok(()) => return,
                 Err(error) => error,
@@ -138,7 +138,7 @@ impl Keeper {
         } else {
             match self.put().await {
                 Ok(()) => {
-                    self.is_there = true;
+                    self.is_written = true;
                     self.backoff = Backoff::new();
                     for reply in self.waiting.drain(..) {
                         let _ = reply.send(Ok(()));
@@ -170,7 +170,7 @@ impl Keeper {
                 "the lease of a key expired: putting it again"
             );
             self.lease = None;
-            self.is_there = false;
+            self.is_written = false;
         }
         Ok(())
     }
@@ -185,7 +185,7 @@ impl Keeper {
                     let granted = self.client.grant(self.ttl, 0).await?;
                     self.renewed = sent;
                     let seconds = u64::try_from(granted.ttl).unwrap_or(0).max(1);
-                    self.lasts = Duration::from_secs(seconds);
+                    self.granted_ttl = Duration::from_secs(seconds);
                     *self.lease.insert(granted.id)
                 }
             };
@@ -217,7 +217,7 @@ impl Keeper {
     async fn end(&self) -> Result<(), ClientError> {
         match self.lease {
             Some(lease) => {
-                let over = BootInstant::now().plus(self.lasts);
+                let over = BootInstant::now().plus(self.granted_ttl);
                 revoke(&self.client, lease, over).await
             }
             None => Ok(()),

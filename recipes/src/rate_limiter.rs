@@ -39,7 +39,7 @@ impl RateLimiter {
         per: Duration,
     ) -> Result<Self, Error> {
         let name = name.as_ref();
-        let fault = match per.checked_div(permits) {
+        let reason = match per.checked_div(permits) {
             _ if name.is_empty() => "needs a name",
             None | Some(Duration::ZERO) => "needs permits, and a time for them",
             Some(interval) => {
@@ -54,7 +54,7 @@ impl RateLimiter {
                 });
             }
         };
-        Err(Error::Invalid(format!("a rate limiter {fault}")))
+        Err(Error::Invalid(format!("a rate limiter {reason}")))
     }
 
     /// Sets the burst size: the number of permits that can be acquired at once after an idle period. The minimum is 1.

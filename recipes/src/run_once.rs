@@ -71,8 +71,8 @@ impl RunOnce {
         if let Some(result) = self.result().await? {
             return Ok(result);
         }
-        let line = Name::from(run_once::lock(&self.name));
-        let turn: Acquire<MutexGuard> = Acquire::new(&self.session, &line, Kind::Once);
+        let lock = Name::from(run_once::lock(&self.name));
+        let turn: Acquire<MutexGuard> = Acquire::new(&self.session, &lock, Kind::Once);
         let turn = turn.await?;
         // Another caller may have completed the task during the wait.
         if let Some(result) = self.result().await? {
@@ -94,7 +94,7 @@ impl RunOnce {
                 other => Ok(other),
             }
         };
-        session.until_answered("to keep a result", keep).await??;
+        session.retry("to keep a result", keep).await??;
         Ok(result)
     }
 

@@ -9,7 +9,7 @@ use tokio::net::unix::pipe::Receiver;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// Polling interval when no suspend-aware timer is available.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Limits the timerfds per process, so that they cannot exhaust its file descriptors.
 #[cfg(target_os = "linux")]
@@ -53,7 +53,7 @@ impl Alarm {
                 return;
             }
             if !self.timer_fired(left).await {
-                tokio::time::sleep(left.min(LOOK)).await;
+                tokio::time::sleep(left.min(POLL_INTERVAL)).await;
             }
         }
     }
@@ -94,7 +94,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn an_alarm_can_be_set_again_and_never_rings_early() {
+    async fn an_alarm_is_reusable_and_never_fires_early() {
         let mut alarm = Alarm::new();
         for _ in 0..3 {
             let at = BootInstant::now().plus(Duration::from_millis(5));
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn without_a_timer_the_clock_is_looked_at() {
+    async fn an_alarm_without_a_timerfd_polls_the_clock() {
         let mut alarm = Alarm::new();
         #[cfg(target_os = "linux")]
         {

@@ -13,7 +13,7 @@ use baton_client::{Client, Compare, Delete, Get, Op, Put, Txn};
 use bytes::Bytes;
 use parking_lot::Mutex as Lock;
 
-use crate::dedup::{Lanes, Once};
+use crate::dedup::{Lanes, TxnOutcome};
 use crate::response::revision;
 use crate::{Error, Session};
 
@@ -129,7 +129,7 @@ impl Transactions {
             });
         }
         let done = self.lanes.run(self.session.shared(), txn, false).await?;
-        Ok(matches!(done, Once::Done(_)))
+        Ok(matches!(done, TxnOutcome::Done(_)))
     }
 }
 

@@ -15,11 +15,11 @@ impl Name {
     /// # Errors
     /// [`Error::Invalid`] with the offending key and a remedy.
     pub fn check_writes(&self, session: SessionId, txn: &Txn) -> Result<(), Error> {
-        self.check_writes_beside(&self.waiter(session), session, txn)
+        self.check_writes_for_key(&self.waiter(session), session, txn)
     }
 
     /// Like [`check_writes`](Self::check_writes), for a holder whose key is `own`.
-    pub(crate) fn check_writes_beside(
+    pub(crate) fn check_writes_for_key(
         &self,
         own: &str,
         session: SessionId,
@@ -68,12 +68,12 @@ impl Name {
     fn check_delete(&self, own: &str, delete: &pb::DeleteRangeRequest) -> Result<(), Error> {
         let prefix = self.prefix();
         let (key, end) = (&delete.key, &delete.range_end);
-        let reaches_line = match &end[..] {
+        let overlaps_queue = match &end[..] {
             b"" => key.starts_with(prefix.as_bytes()) && key != own,
             b"\0" => *key < prefix_end(&prefix),
             end => *key < prefix_end(&prefix) && end > prefix.as_bytes(),
         };
-        if !reaches_line {
+        if !overlaps_queue {
             return Ok(());
         }
         Err(Error::Invalid(format!(
@@ -96,19 +96,19 @@ mod tests {
     use super::*;
 
     /// Returns the error, if any, for an operation of session `1f` while it holds the lock `orders/42`.
-    fn fault(op: impl Into<Op>) -> Option<String> {
+    fn error(op: impl Into<Op>) -> Option<String> {
         let name = Name::from("orders/42");
         let checked = name.check_writes(SessionId::from_lease(0x1f), &Txn::new().then(op));
         checked.err().map(|error| error.to_string())
     }
 
     #[test]
-    fn a_put_into_the_line_is_refused_with_what_to_do() {
-        let fault = fault(Put::new("orders/42/state", "paid")).unwrap();
-        assert!(fault.contains("\"orders/42/state\""), "{fault}");
+    fn a_put_into_the_wait_queue_is_rejected_with_a_remedy() {
+        let error = error(Put::new("orders/42/state", "paid")).unwrap();
+        assert!(error.contains("\"orders/42/state\""), "{error}");
         assert!(
-            fault.contains("does not begin with \"orders/42/\""),
-            "{fault}"
+            error.contains("does not begin with \"orders/42/\""),
+            "{error}"
         );
     }
 
@@ -116,37 +116,37 @@ mod tests {
     fn a_put_is_found_wherever_it_is_in_a_transaction() {
         let put = Put::new("orders/42/state", "paid");
         let inner = Txn::new().when(Compare::absent("a")).or_else(put);
-        assert!(fault(Txn::new().then(Get::key("a")).then(inner)).is_some());
+        assert!(error(Txn::new().then(Get::key("a")).then(inner)).is_some());
     }
 
     #[test]
-    fn what_lies_beside_the_line_may_be_written_and_deleted() {
-        assert_eq!(fault(Put::new("orders/42", "paid")), None);
-        assert_eq!(fault(Put::new("orders/421/state", "paid")), None);
-        assert_eq!(fault(Delete::key("orders/42")), None);
-        assert_eq!(fault(Delete::range("orders/4", "orders/42/")), None);
-        assert_eq!(fault(Delete::range("orders/420", "\0")), None);
-        assert_eq!(fault(Get::prefix("orders/42/")), None);
+    fn keys_outside_the_wait_queue_may_be_written_and_deleted() {
+        assert_eq!(error(Put::new("orders/42", "paid")), None);
+        assert_eq!(error(Put::new("orders/421/state", "paid")), None);
+        assert_eq!(error(Delete::key("orders/42")), None);
+        assert_eq!(error(Delete::range("orders/4", "orders/42/")), None);
+        assert_eq!(error(Delete::range("orders/420", "\0")), None);
+        assert_eq!(error(Get::prefix("orders/42/")), None);
     }
 
     #[test]
-    fn a_deletion_that_reaches_into_the_line_is_refused() {
+    fn a_deletion_that_overlaps_the_wait_queue_is_rejected() {
         for delete in [
             Delete::key("orders/42/2a"),
             Delete::prefix("orders/"),
             Delete::range("orders/42/3", "orders/42/4"),
             Delete::range("a", "\0"),
         ] {
-            let fault = fault(delete).unwrap();
-            assert!(fault.contains("stands in line"), "{fault}");
+            let error = error(delete).unwrap();
+            assert!(error.contains("stands in line"), "{error}");
         }
     }
 
     #[test]
     fn the_holders_own_key_may_be_changed_with_its_lease_and_deleted() {
         let own = || Put::new("orders/42/1f", "busy");
-        assert_eq!(fault(own().lease(0x1f)), None);
-        assert_eq!(fault(Delete::key("orders/42/1f")), None);
-        assert!(fault(own()).unwrap().contains("without its lease"));
+        assert_eq!(error(own().lease(0x1f)), None);
+        assert_eq!(error(Delete::key("orders/42/1f")), None);
+        assert!(error(own()).unwrap().contains("without its lease"));
     }
 }

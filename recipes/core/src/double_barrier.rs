@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stale_ready_lets_nobody_in() {
+    fn a_stale_ready_key_admits_no_member() {
         assert_eq!(ready(&[]).enter_step("a", 1, 3, false), EnterStep::Finish);
     }
 
@@ -512,7 +512,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_stays_until_the_others_have_left_and_they_watch_it_alone() {
+    fn the_first_member_leaves_last_and_the_others_watch_only_its_key() {
         let all = ready(&["a", "b", "c"]);
         assert_eq!(all.leave_step("a", 1, 0), LeaveStep::MarkLeft);
         assert_eq!(
@@ -531,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn where_the_last_died_inside_those_who_left_end_the_generation() {
+    fn members_that_left_end_the_generation_if_the_last_member_crashed() {
         assert_eq!(
             left(ready(&[]), &["a", "b"]).leave_step("a", 1, 0),
             LeaveStep::Finish

@@ -254,7 +254,7 @@ impl<T: DeserializeOwned> Source<T> {
         let revision = snapshot.revision;
         let texts = self.texts(snapshot)?;
         let value = Arc::new(self.value(&texts)?);
-        self.keep_copy(revision, &texts).await;
+        self.save_last_good(revision, &texts).await;
         let fault = None;
         Ok((
             texts,
@@ -266,7 +266,7 @@ impl<T: DeserializeOwned> Source<T> {
         ))
     }
 
-    async fn keep_copy(&self, revision: i64, texts: &Texts) {
+    async fn save_last_good(&self, revision: i64, texts: &Texts) {
         if let Some(copy) = &self.last_good {
             copy.write(revision, texts).await;
         }
@@ -314,7 +314,7 @@ impl<T: DeserializeOwned> Source<T> {
                         revision,
                         fault: None,
                     });
-                    self.keep_copy(revision, &texts).await;
+                    self.save_last_good(revision, &texts).await;
                     used = texts;
                 }
                 Err(fault) => {

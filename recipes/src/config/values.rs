@@ -11,13 +11,13 @@ use serde::forward_to_deserialize_any;
 use super::Texts;
 
 /// Maximum number of segments in a key. It bounds the deserializer's recursion; real types are never nested this deeply.
-const DEPTH: usize = 32;
+const DEPTH_MAX: usize = 32;
 
 /// Deserializes the keys into `T`.
 ///
 /// # Errors
-/// A [`Fault`] that names the offending key.
-pub(super) fn read<T: DeserializeOwned>(texts: &Texts) -> Result<T, Fault> {
+/// A [`DecodeError`] that names the offending key.
+pub(super) fn read<T: DeserializeOwned>(texts: &Texts) -> Result<T, DecodeError> {
     let mut group = Group::new();
     for (key, text) in texts {
         insert(&mut group, key, text)?;
@@ -27,12 +27,12 @@ pub(super) fn read<T: DeserializeOwned>(texts: &Texts) -> Result<T, Fault> {
 
 /// A deserialization error and the key that caused it.
 #[derive(Debug, PartialEq)]
-pub(super) struct Fault {
+pub(super) struct DecodeError {
     key: String,
     why: String,
 }
 
-impl Fault {
+impl DecodeError {
     fn within(mut self, part: &str) -> Self {
         self.key = match self.key.is_empty() {
             true => part.to_owned(),
@@ -42,15 +42,15 @@ impl Fault {
     }
 }
 
-impl fmt::Display for Fault {
+impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.key, self.why)
     }
 }
 
-impl std::error::Error for Fault {}
+impl std::error::Error for DecodeError {}
 
-impl serde::de::Error for Fault {
+impl serde::de::Error for DecodeError {
     fn custom<T: fmt::Display>(why: T) -> Self {
         Self {
             key: String::new(),
@@ -67,10 +67,16 @@ enum Node<'de> {
 
 type Group<'de> = BTreeMap<&'de str, Node<'de>>;
 
-fn insert<'de>(mut group: &mut Group<'de>, key: &'de str, text: &'de str) -> Result<(), Fault> {
-    let fault = |why: &str| Err(Fault::custom(why).within(key));
-    if key.split('/').count() > DEPTH {
-        return Err(Fault::custom(format!("a key has more than {DEPTH} parts")));
+fn insert<'de>(
+    mut group: &mut Group<'de>,
+    key: &'de str,
+    text: &'de str,
+) -> Result<(), DecodeError> {
+    let error = |why: &str| Err(DecodeError::custom(why).within(key));
+    if key.split('/').count() > DEPTH_MAX {
+        return Err(DecodeError::custom(format!(
+            "a key has more than {DEPTH_MAX} parts"
+        )));
     }
     let (parents, name) = key.rsplit_once('/').map_or(("", key), |split| split);
     for parent in parents.split('/').filter(|_| key.contains('/')) {
@@ -79,20 +85,20 @@ fn insert<'de>(mut group: &mut Group<'de>, key: &'de str, text: &'de str) -> Res
             .or_insert_with(|| Node::Group(Group::new()));
         match node {
             Node::Group(inner) => group = inner,
-            Node::Text(_) => return fault("there is a value at the beginning of this key, too"),
+            Node::Text(_) => return error("there is a value at the beginning of this key, too"),
         }
     }
     match group.insert(name, Node::Text(text)) {
         None => Ok(()),
-        Some(_) => fault("there are keys that go on behind this one, too"),
+        Some(_) => error("there are keys that go on behind this one, too"),
     }
 }
 
 /// Returns a parse error that quotes the value, truncated to 40 characters.
-fn misread(text: &str, error: &dyn fmt::Display) -> Fault {
+fn parse_error(text: &str, error: &dyn fmt::Display) -> DecodeError {
     let shown: String = text.chars().take(40).collect();
     let more = if shown.len() < text.len() { "…" } else { "" };
-    Fault::custom(format!("{shown:?}{more}: {error}"))
+    DecodeError::custom(format!("{shown:?}{more}: {error}"))
 }
 
 /// Parses the whole of `text` as JSON.
@@ -101,20 +107,20 @@ fn json<'de, T>(
     read: impl FnOnce(
         &mut serde_json::Deserializer<serde_json::de::StrRead<'de>>,
     ) -> serde_json::Result<T>,
-) -> Result<T, Fault> {
+) -> Result<T, DecodeError> {
     let mut json = serde_json::Deserializer::from_str(text);
     let value = read(&mut json).and_then(|value| json.end().map(|()| value));
-    value.map_err(|error| misread(text, &error))
+    value.map_err(|error| parse_error(text, &error))
 }
 
 macro_rules! from_text {
     ($($method:ident $visit:ident $type:ty;)*) => {
         $(
-            fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+            fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
                 match self {
                     Node::Text(text) => match text.trim().parse::<$type>() {
                         Ok(value) => visitor.$visit(value),
-                        Err(error) => Err(misread(text, &error)),
+                        Err(error) => Err(parse_error(text, &error)),
                     },
                     group => group.deserialize_any(visitor),
                 }
@@ -126,7 +132,7 @@ macro_rules! from_text {
 macro_rules! from_json {
     ($($method:ident($($argument:ident: $type:ty),*);)*) => {
         $(
-            fn $method<V: Visitor<'de>>(self, $($argument: $type,)* visitor: V) -> Result<V::Value, Fault> {
+            fn $method<V: Visitor<'de>>(self, $($argument: $type,)* visitor: V) -> Result<V::Value, DecodeError> {
                 match self {
                     Node::Text(text) => json(text, |json| json.$method($($argument,)* visitor)),
                     group => group.deserialize_any(visitor),
@@ -139,7 +145,7 @@ macro_rules! from_json {
 macro_rules! from_string {
     ($($method:ident)*) => {
         $(
-            fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+            fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
                 match self {
                     Node::Text(text) => visitor.visit_borrowed_str(text),
                     group => group.deserialize_any(visitor),
@@ -150,7 +156,7 @@ macro_rules! from_string {
 }
 
 impl<'de> Deserializer<'de> for Node<'de> {
-    type Error = Fault;
+    type Error = DecodeError;
 
     from_text! {
         deserialize_bool visit_bool bool;
@@ -183,17 +189,17 @@ impl<'de> Deserializer<'de> for Node<'de> {
     forward_to_deserialize_any! { unit unit_struct ignored_any }
 
     /// Without a type hint, parses the value as JSON and falls back to a string.
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         match self {
             Self::Text(text) => match serde_json::from_str::<serde_json::Value>(text) {
-                Ok(value) => value.deserialize_any(visitor).map_err(Fault::custom),
+                Ok(value) => value.deserialize_any(visitor).map_err(DecodeError::custom),
                 Err(_) => visitor.visit_borrowed_str(text),
             },
             Self::Group(group) => visitor.visit_map(Members::new(group)),
         }
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Fault> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {
         visitor.visit_some(self)
     }
 
@@ -201,7 +207,7 @@ impl<'de> Deserializer<'de> for Node<'de> {
         self,
         _: &'static str,
         visitor: V,
-    ) -> Result<V::Value, Fault> {
+    ) -> Result<V::Value, DecodeError> {
         visitor.visit_newtype_struct(self)
     }
 
@@ -210,7 +216,7 @@ impl<'de> Deserializer<'de> for Node<'de> {
         name: &'static str,
         variants: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Fault> {
+    ) -> Result<V::Value, DecodeError> {
         match self {
             Self::Text(text) if text.trim_start().starts_with('{') => {
                 json(text, |json| json.deserialize_enum(name, variants, visitor))
@@ -238,25 +244,28 @@ impl<'de> Members<'de> {
 }
 
 impl<'de> MapAccess<'de> for Members<'de> {
-    type Error = Fault;
+    type Error = DecodeError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
         &mut self,
         seed: K,
-    ) -> Result<Option<K::Value>, Fault> {
+    ) -> Result<Option<K::Value>, DecodeError> {
         let Some((name, node)) = self.rest.next() else {
             return Ok(None);
         };
         self.value = Some((name, node));
         let key = seed.deserialize(Node::Text(name));
-        key.map(Some).map_err(|fault| fault.within(name))
+        key.map(Some).map_err(|error| error.within(name))
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Fault> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(
+        &mut self,
+        seed: V,
+    ) -> Result<V::Value, DecodeError> {
         let Some((name, node)) = self.value.take() else {
-            return Err(Fault::custom("a value was asked for before its key"));
+            return Err(DecodeError::custom("a value was asked for before its key"));
         };
-        seed.deserialize(node).map_err(|fault| fault.within(name))
+        seed.deserialize(node).map_err(|error| error.within(name))
     }
 }
 
@@ -297,11 +306,11 @@ mod tests {
         let texts = texts
             .iter()
             .map(|(key, text)| ((*key).to_owned(), (*text).to_owned()));
-        read(&texts.collect()).map_err(|fault| fault.to_string())
+        read(&texts.collect()).map_err(|error| error.to_string())
     }
 
     #[test]
-    fn the_type_says_what_a_text_is() {
+    fn values_are_parsed_by_their_target_type() {
         let limit = |rate| Limit {
             rate,
             is_hard: true,
@@ -332,14 +341,14 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_names_the_key() {
-        let fault = |texts: &[(&str, &str)]| settings(texts).unwrap_err();
-        assert!(fault(&[("workers", "ten")]).starts_with("workers: \"ten\": "));
-        assert!(fault(&[("limits/ann/rate", "x")]).starts_with("limits/ann/rate: "));
-        assert!(fault(&[("hosts", "a, b")]).starts_with("hosts: \"a, b\": "));
-        assert!(fault(&[]).contains("missing field `workers`"));
-        assert!(fault(&[("workers", "1"), ("wrokers", "2")]).starts_with("wrokers: unknown field"));
-        assert!(fault(&[("a", "1"), ("a/b", "2")]).starts_with("a/b: there is a value"));
-        assert!(fault(&[(&"/".repeat(1_000_000), "")]).ends_with("more than 32 parts"));
+    fn an_error_names_the_key() {
+        let error = |texts: &[(&str, &str)]| settings(texts).unwrap_err();
+        assert!(error(&[("workers", "ten")]).starts_with("workers: \"ten\": "));
+        assert!(error(&[("limits/ann/rate", "x")]).starts_with("limits/ann/rate: "));
+        assert!(error(&[("hosts", "a, b")]).starts_with("hosts: \"a, b\": "));
+        assert!(error(&[]).contains("missing field `workers`"));
+        assert!(error(&[("workers", "1"), ("wrokers", "2")]).starts_with("wrokers: unknown field"));
+        assert!(error(&[("a", "1"), ("a/b", "2")]).starts_with("a/b: there is a value"));
+        assert!(error(&[(&"/".repeat(1_000_000), "")]).ends_with("more than 32 parts"));
     }
 }

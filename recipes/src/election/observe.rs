@@ -234,14 +234,14 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_there_since_no_revision_is_no_leader_but_nonsense() {
+    fn a_leader_key_without_a_create_revision_is_malformed() {
         let mut reported = Reported::Nothing;
         let error = reported.update(&Name::from("e"), pair("e/1", 0, 0), 9);
         assert!(matches!(error, Err(baton_client::Error::Malformed(_))));
     }
 
     #[test]
-    fn an_observer_is_told_what_is_and_then_only_news() {
+    fn an_observer_gets_the_current_state_and_then_only_changes() {
         let reads = vec![None, None, pair("e/1", 3, 3), pair("e/1", 3, 3), None];
         assert_eq!(
             reported(reads),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_session_that_stands_again_is_elected_anew() {
+    fn a_session_that_campaigns_again_is_a_new_leader() {
         let reads = vec![pair("e/1", 3, 3), pair("e/1", 6, 6)];
         assert_eq!(reported(reads), ["elected", "elected"]);
     }

@@ -215,7 +215,7 @@ async fn serve_hold(
 
 /// Runs the transaction of [`Command::EndBy`]. Returns `None` if the hold continues.
 async fn end_by(shared: &Shared, txn: Txn, token: Token) -> Result<Option<i64>, Error> {
-    let response = shared.txn_until_answered("to hand over", &txn).await?;
+    let response = shared.retry_txn("to hand over", &txn).await?;
     let at = revision(response.header.as_ref());
     if response.succeeded {
         return Ok(Some(at));

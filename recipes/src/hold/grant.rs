@@ -127,7 +127,7 @@ impl Grant {
         let session = self.inner.session.id();
         let held = self.inner.names.iter().zip(&self.inner.fences);
         for (name, fence) in held {
-            name.check_writes_beside(&fence.key, session, txn)?;
+            name.check_writes_for_key(&fence.key, session, txn)?;
         }
         Ok(())
     }

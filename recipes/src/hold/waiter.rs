@@ -314,9 +314,7 @@ impl Waiter {
                     .when(Compare::created_at(key, token.revision()))
                     .then(Put::new(key, value).lease(self.shared.id.lease()));
             }
-            self.shared
-                .txn_until_answered("to set a value", &txn)
-                .await?;
+            self.shared.retry_txn("to set a value", &txn).await?;
         }
         self.refresh(&mut progress, None).await?;
         Ok(progress)
@@ -344,7 +342,7 @@ impl Waiter {
                 .client
                 .txn(self.refresh_txn(progress.token, false))
         };
-        let response = self.shared.until_answered("to look", request).await?;
+        let response = self.shared.retry("to look", request).await?;
         self.apply_refresh(progress, response)
     }
 
@@ -387,21 +385,21 @@ impl Waiter {
         if progress.step == Step::Hold {
             return Ok(0);
         }
-        let mut most = 0;
+        let mut longest = 0;
         for position in &self.positions {
             let read = Get::range(&position.queue.0, &position.queue.1)
                 .max_create_revision(progress.token.revision() - 1)
                 .keys_only();
             let request = || self.shared.client.get(read.clone());
-            let response = self.shared.until_answered("to count", request).await?;
+            let response = self.shared.retry("to count", request).await?;
             let others: BTreeSet<_> = response
                 .kvs
                 .iter()
                 .map(|other| other.create_revision)
                 .collect();
-            most = most.max(others.len());
+            longest = longest.max(others.len());
         }
-        Ok(most as u64)
+        Ok(longest as u64)
     }
 
     /// Waits until the waiter has acquired in every queue. If the future is dropped, call [`leave`](Self::leave).
@@ -470,7 +468,7 @@ impl Waiter {
     async fn wake_successor(&self, progress: &Progress) {
         let request = put_again(&self.positions[0].key, progress.token.revision());
         let txn = Txn { request };
-        let notified = self.shared.txn_until_answered("to tell the next", &txn);
+        let notified = self.shared.retry_txn("to tell the next", &txn);
         if let Err(error) = notified.await {
             tracing::debug!(
                 key = self.key(),
@@ -528,11 +526,7 @@ impl Waiter {
     /// Finds out whether the key was deleted alone or with its lease.
     async fn removal_error(&self) -> Error {
         let renewal = || self.shared.client.renew(self.shared.id.lease());
-        match self
-            .shared
-            .until_answered("to ask for the lease", renewal)
-            .await
-        {
+        match self.shared.retry("to ask for the lease", renewal).await {
             Ok(Some(_)) => Error::Lost(LossReason::Removed),
             Ok(None) => {
                 self.shared.check_now();

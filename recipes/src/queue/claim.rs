@@ -15,7 +15,7 @@ use super::finish::Finished;
 use super::handle::{Queue, malformed, now};
 use super::job::Job;
 use super::scan::Scan;
-use crate::dedup::Once;
+use crate::dedup::TxnOutcome;
 use crate::hold::Kind;
 use crate::retry::{Backoff, is_transient_watch};
 use crate::task::run_detached;
@@ -53,9 +53,10 @@ impl Queue {
         if let TryClaim::Jobs(jobs) = self.try_claim(limit, true).await? {
             return Ok(jobs);
         }
-        let line = Name::from(self.inner.keys.line());
+        let wait_queue = Name::from(self.inner.keys.line());
         loop {
-            let turn: Acquire<MutexGuard> = Acquire::new(&self.inner.session, &line, Kind::Queue);
+            let turn: Acquire<MutexGuard> =
+                Acquire::new(&self.inner.session, &wait_queue, Kind::Queue);
             let turn = tokio::select! {
                 biased;
                 turn = turn.into_future() => turn?,
@@ -221,8 +222,11 @@ impl Queue {
             }
             false => claims.fold(Txn::new(), Txn::then),
         };
-        let (once, response) = inner.lanes.run_and_tell(inner.session(), txn, true).await?;
-        let Once::Done(revision @ 1..) = once else {
+        let (outcome, response) = inner
+            .lanes
+            .run_with_response(inner.session(), txn, true)
+            .await?;
+        let TxnOutcome::Done(revision @ 1..) = outcome else {
             return Err(malformed("a claim without conditions was not done"));
         };
         let Some(response) = response else {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::handle::Queue;
 use super::id::JobId;
 use crate::Error;
-use crate::dedup::Once;
+use crate::dedup::TxnOutcome;
 use crate::task::run_detached;
 use crate::wall_clock::system_time;
 
@@ -105,13 +105,11 @@ impl Queue {
             for id in ids {
                 let key = inner.keys.path(Dir::Dead, id.as_str());
                 let get = || inner.session.client().get(Get::key(&key));
-                let found = session
-                    .until_answered("to look for a dead job", get)
-                    .await?;
+                let found = session.retry("to look for a dead job", get).await?;
                 if let Some(entry) = found.kvs.first() {
                     let request = transition(&inner.keys, id.as_str(), entry);
-                    let once = inner.lanes.run(session, Txn { request }, false).await?;
-                    count += u64::from(matches!(once, Once::Done(_)));
+                    let outcome = inner.lanes.run(session, Txn { request }, false).await?;
+                    count += u64::from(matches!(outcome, TxnOutcome::Done(_)));
                 }
             }
             Ok(count)

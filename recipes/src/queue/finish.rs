@@ -7,7 +7,7 @@ use baton_recipes_core::txn::response::pairs;
 use super::handle::Inner;
 use super::id::JobId;
 use crate::Error;
-use crate::dedup::Once;
+use crate::dedup::TxnOutcome;
 use crate::response::revision;
 
 /// The result of finishing a batch of jobs.
@@ -40,8 +40,8 @@ impl Inner {
                 .run(self.session(), Txn { request }, true)
                 .await?
             {
-                Once::Done(at) => return Ok(Finished::At(at)),
-                Once::NotDone(response) => response,
+                TxnOutcome::Done(at) => return Ok(Finished::At(at)),
+                TxnOutcome::NotDone(response) => response,
             };
             let is_lost = |index: &usize| jobs[*index].is_lost(&response, *index);
             let lost: Vec<usize> = (0..jobs.len()).filter(is_lost).collect();
@@ -64,7 +64,7 @@ impl Inner {
         }
         let response = self
             .session()
-            .txn_until_answered("to look for the next of a group", &txn)
+            .retry_txn("to look for the next of a group", &txn)
             .await?;
         let revision = revision(response.header.as_ref());
         for (index, job) in grouped.into_iter().enumerate() {

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::handle::{Inner, Queue, after, malformed};
 use super::id::JobId;
 use crate::Error;
-use crate::dedup::Once;
+use crate::dedup::TxnOutcome;
 use crate::name::check_segment;
 use crate::task::run_detached;
 use crate::wall_clock::{millis, since_1970};
@@ -183,8 +183,11 @@ impl Inner {
             txn = txn.then(Op { op });
             ids.push(id);
         }
-        let (once, response) = self.lanes.run_and_tell(self.session(), txn, false).await?;
-        if let Once::NotDone(_) = once {
+        let (outcome, response) = self
+            .lanes
+            .run_with_response(self.session(), txn, false)
+            .await?;
+        if let TxnOutcome::NotDone(_) = outcome {
             return Err(malformed("a push without conditions was not done"));
         }
         let owners = match response {
@@ -217,7 +220,7 @@ impl Inner {
         }
         let response = self
             .session()
-            .txn_until_answered("to look for a job's key", &txn)
+            .retry_txn("to look for a job's key", &txn)
             .await?;
         let mut indexes = 0..;
         let owners = keys.map(|key| {

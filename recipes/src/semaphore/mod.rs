@@ -50,8 +50,8 @@ impl Session {
 
 fn check_limit(limit: u32) -> Result<(), Error> {
     if limit == 0 {
-        let fault = "a semaphore without permits would let nobody in: give it one or more";
-        return Err(Error::Invalid(fault.to_owned()));
+        let reason = "a semaphore without permits would let nobody in: give it one or more";
+        return Err(Error::Invalid(reason.to_owned()));
     }
     Ok(())
 }
@@ -253,7 +253,7 @@ impl Permit {
         let key = semaphore::slots_key(semaphore, token.revision());
         loop {
             let read = || session.client.get(Get::prefix(&all));
-            let response = session.until_answered("to look for slots", read).await?;
+            let response = session.retry("to look for slots", read).await?;
             let next = revision(response.header.as_ref()) + 1;
             let mut taken = BTreeSet::new();
             for pair in response.kvs {
@@ -274,7 +274,7 @@ impl Permit {
                 .when(is_unchanged.over(prefix_end(&all)))
                 .then(Put::new(&key, text.join(" ")).lease(session.id.lease()))
                 .or_else(Get::key(own).keys_only());
-            let response = session.txn_until_answered("to take slots", &txn).await?;
+            let response = session.retry_txn("to take slots", &txn).await?;
             if response.succeeded {
                 return Ok(slots);
             }

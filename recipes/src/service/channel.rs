@@ -10,7 +10,7 @@ use super::{Instance, Instances, Service, Status};
 use crate::Error;
 
 /// Maximum number of connections to one instance.
-const MOST: u64 = 8;
+const CONNECTIONS_MAX: u64 = 8;
 
 /// Identifies a connection by instance ID and index.
 type Key = (String, u64);
@@ -74,11 +74,11 @@ async fn connect(
                 wanted.insert((instance.id.clone(), number), instance);
             }
         }
-        let mut news = Vec::new();
+        let mut updates = Vec::new();
         connected.retain(|key, _| {
             let stays = wanted.contains_key(key);
             if !stays {
-                news.push(Change::Remove(key.clone()));
+                updates.push(Change::Remove(key.clone()));
             }
             stays
         });
@@ -87,7 +87,7 @@ async fn connect(
                 continue;
             }
             match endpoint(instance) {
-                Ok(endpoint) => news.push(Change::Insert(key.clone(), endpoint)),
+                Ok(endpoint) => updates.push(Change::Insert(key.clone(), endpoint)),
                 Err(error) => {
                     tracing::warn!(
                         address = instance.address,
@@ -97,7 +97,7 @@ async fn connect(
             }
             connected.insert(key, instance.address.clone());
         }
-        for change in news {
+        for change in updates {
             if changes.send(change).await.is_err() {
                 return;
             }
@@ -116,18 +116,18 @@ fn connections(instances: &[Instance]) -> Vec<u64> {
         Status::Ready => u64::from(instance.weight),
         _ => 0,
     };
-    let most = instances.iter().map(weight).max().unwrap_or(0).max(1);
+    let max_weight = instances.iter().map(weight).max().unwrap_or(0).max(1);
     let scaled = instances.iter().map(weight).map(|weight| match weight {
         0 => 0,
-        weight => (weight * MOST / most).max(1),
+        weight => (weight * CONNECTIONS_MAX / max_weight).max(1),
     });
     let scaled: Vec<u64> = scaled.collect();
-    let common = scaled.iter().copied().fold(0, common_divisor).max(1);
+    let common = scaled.iter().copied().fold(0, gcd).max(1);
     scaled.into_iter().map(|number| number / common).collect()
 }
 
-fn common_divisor(a: u64, b: u64) -> u64 {
-    if b == 0 { a } else { common_divisor(b, a % b) }
+fn gcd(a: u64, b: u64) -> u64 {
+    if b == 0 { a } else { gcd(b, a % b) }
 }
 
 #[cfg(test)]

@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_instance_is_read_as_it_was_stored() {
+    fn an_instance_round_trips_through_its_stored_form() {
         let instance = Instance::new("10.0.0.7:8080")
             .id("a")
             .weight(3)

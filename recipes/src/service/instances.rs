@@ -28,7 +28,7 @@ pub struct Instances {
 struct View {
     instances: Vec<Instance>,
     /// Cumulative weights, parallel to `instances`. An instance that is not ready adds 0.
-    shares: Vec<u64>,
+    cumulative_weights: Vec<u64>,
 }
 
 impl std::fmt::Debug for Instances {
@@ -43,13 +43,13 @@ impl Instances {
     pub(super) async fn open(client: &Client, name: &str) -> Result<Self, Error> {
         let prefix = discovery::prefix(name);
         let mut changes = Cache::open(client, &prefix).await?.changes();
-        let mut found = Found {
+        let mut registry = Registry {
             prefix,
             instances: BTreeMap::new(),
         };
-        found.take(changes.next().await);
-        let (sender, view) = watch::channel(found.view());
-        let task = Task::spawn(follow(found, changes, sender));
+        registry.apply(changes.next().await);
+        let (sender, view) = watch::channel(registry.view());
+        let task = Task::spawn(follow(registry, changes, sender));
         Ok(Self {
             view,
             _task: Arc::new(task),
@@ -79,20 +79,26 @@ impl Instances {
 
 impl View {
     fn pick(&self, random: u64) -> Option<&Instance> {
-        let total = self.shares.last().copied().filter(|total| *total > 0)?;
+        let total = self
+            .cumulative_weights
+            .last()
+            .copied()
+            .filter(|total| *total > 0)?;
         let share = random % total;
-        let at = self.shares.partition_point(|until| *until <= share);
+        let at = self
+            .cumulative_weights
+            .partition_point(|until| *until <= share);
         self.instances.get(at)
     }
 }
 
-struct Found {
+struct Registry {
     prefix: String,
     instances: BTreeMap<String, Instance>,
 }
 
-impl Found {
-    fn take(&mut self, change: Change) {
+impl Registry {
+    fn apply(&mut self, change: Change) {
         for key in change.keys {
             let id = discovery::id(&self.prefix, &key.key);
             let now = key.now.as_ref();
@@ -110,23 +116,23 @@ impl Found {
 
     fn view(&self) -> View {
         let mut total = 0;
-        let shares = self.instances.values().map(|instance| {
+        let cumulative_weights = self.instances.values().map(|instance| {
             if instance.status == Status::Ready {
                 total += u64::from(instance.weight);
             }
             total
         });
         View {
-            shares: shares.collect(),
+            cumulative_weights: cumulative_weights.collect(),
             instances: self.instances.values().cloned().collect(),
         }
     }
 }
 
-async fn follow(mut found: Found, mut changes: Changes, view: watch::Sender<View>) {
+async fn follow(mut registry: Registry, mut changes: Changes, view: watch::Sender<View>) {
     loop {
-        found.take(changes.next().await);
-        let new = found.view();
+        registry.apply(changes.next().await);
+        let new = registry.view();
         view.send_if_modified(|view| {
             let is_new = *view != new;
             *view = new;
@@ -141,18 +147,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_ready_instance_is_picked_as_often_as_it_weighs() {
+    fn ready_instances_are_picked_in_proportion_to_their_weights() {
         let instances = [
             Instance::new("a"),
             Instance::new("b").weight(0),
             Instance::new("c").weight(3),
             Instance::new("d").weight(9).status(Status::Draining),
         ];
-        let found = Found {
+        let registry = Registry {
             prefix: String::new(),
             instances: instances.map(|it| (it.id.clone(), it)).into(),
         };
-        let view = found.view();
+        let view = registry.view();
         let picked = (0..8).map(|random| &*view.pick(random).unwrap().id);
         assert_eq!(picked.collect::<String>(), "acccaccc");
         assert_eq!(View::default().pick(0), None);

@@ -335,7 +335,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_that_took_most_of_the_time_to_live_leaves_only_the_rest_of_it() {
+    fn the_deadline_counts_from_when_the_renewal_was_sent() {
         let ttl = Duration::from_secs(100);
         let margin = margin_of(ttl, None).unwrap();
         let now = BootInstant::now();
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn the_margin_is_a_tenth_and_never_less_than_the_clocks_need() {
+    fn the_default_margin_is_a_tenth_of_the_ttl_and_at_least_200_ms() {
         let margin = |seconds| margin_of(Duration::from_secs(seconds), None).unwrap();
         assert_eq!(margin(60), Duration::from_secs(6));
         assert_eq!(margin(1), Duration::from_millis(200));

@@ -147,21 +147,17 @@ impl Shared {
         Get::key(keys::session(self.id.0)).keys_only()
     }
 
-    /// Retries an idempotent transaction. See [`until_answered`](Self::until_answered).
-    pub(crate) async fn txn_until_answered(
-        &self,
-        what: &str,
-        txn: &Txn,
-    ) -> Result<pb::TxnResponse, Error> {
+    /// Retries an idempotent transaction. See [`retry`](Self::retry).
+    pub(crate) async fn retry_txn(&self, what: &str, txn: &Txn) -> Result<pb::TxnResponse, Error> {
         let request = || self.client.txn(txn.clone());
-        self.until_answered(what, request).await
+        self.retry(what, request).await
     }
 
     /// Retries an idempotent request for as long as its errors are [transient](is_transient).
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ends first, [`Error::Client`] for a permanent error.
-    pub(crate) async fn until_answered<T, F>(
+    pub(crate) async fn retry<T, F>(
         &self,
         what: &str,
         mut request: impl FnMut() -> F,

@@ -152,7 +152,7 @@ impl Coordinator {
         value: Option<Bytes>,
     ) -> Result<Held, RpcError> {
         let waiting = Waiting::new(kind);
-        let end = metadata::stream_end(self.core.clone(), metadata::requires_leader(request));
+        let end = metadata::stream_end(self.core().clone(), metadata::requires_leader(request));
         let held = tokio::select! {
             biased;
             held = self.enter_and_wait(caller, kind, name, lease, value) => held,
@@ -180,7 +180,7 @@ impl Coordinator {
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<(Waiter, i64, i64), RpcError> {
-        self.make_room(name, value.as_ref()).await?;
+        self.admit_waiter(name, value.as_ref()).await?;
         let lease = match lease {
             0 => Box::pin(self.orphan_lease(caller, name)).await?,
             lease => lease,
@@ -199,7 +199,7 @@ impl Coordinator {
     }
 
     /// Applies admission control to a new waiter's key.
-    pub(crate) async fn make_room(
+    pub(crate) async fn admit_waiter(
         &self,
         name: &[u8],
         value: Option<&Bytes>,
@@ -225,7 +225,7 @@ impl Coordinator {
             error => error.into(),
         })?;
         // The caller may have lost its permission during the wait.
-        let state = self.core.state().read();
+        let state = self.core().state().read();
         for key in waiter.keys() {
             state.may_write(Some(caller), key)?;
         }
@@ -251,8 +251,12 @@ impl Coordinator {
 }
 
 impl Held {
-    /// Builds the response with the fencing token. The hold is released unless the response is sent.
     pub(crate) fn answer<T>(self, message: T) -> Response<T> {
+        self.respond(message)
+    } // TEMP-ALIAS
+
+    /// Builds the response with the fencing token. The hold is released unless the response is sent.
+    pub(crate) fn respond<T>(self, message: T) -> Response<T> {
         let Self {
             waiter, waiting, ..
         } = self;

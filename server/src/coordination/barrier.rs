@@ -53,7 +53,7 @@ pub(crate) async fn wait(
     key: &Bytes,
     responses: &Responses<pb::WaitAtBarrierResponse>,
 ) -> Result<(), RpcError> {
-    let core = &coordinator.core;
+    let core = coordinator.core();
     let read = RangeRequest {
         key: key.clone(),
         ..RangeRequest::default()

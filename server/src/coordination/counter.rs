@@ -26,7 +26,7 @@ pub(crate) async fn count(
     check_segment(&request.counter)?;
     let key = counter::key(&request.counter);
     if request.add == 0 {
-        coordinator.core.read_barrier().await?;
+        coordinator.core().read_barrier().await?;
         let value = counter::value(read(coordinator, caller, &key).await?.as_ref())?;
         return Ok(pb::CountResponse {
             value,

@@ -42,7 +42,7 @@ async fn describe(coordinator: &Coordinator, caller: &Caller, cycle: &[Wait]) ->
             ..RangeRequest::default()
         };
         let (mut who, mut what) = (String::new(), "something else".to_owned());
-        if let Ok((range, _)) = scan::range(&coordinator.core, caller, &own).await {
+        if let Ok((range, _)) = scan::range(coordinator.core(), caller, &own).await {
             what = format!("{:?}", format!("{:.100}", wait.name));
             let value = range.kvs.first().map(|pair| &pair.value[..]);
             let value = String::from_utf8_lossy(value.unwrap_or_default());

@@ -60,7 +60,7 @@ impl Coordinator {
     }
 
     /// Runs `work` unless the call is a retry, in which case the remembered [note](with_note) is the response.
-    pub(crate) async fn once<A: Message + Default>(
+    pub(crate) async fn deduplicate<A: Message + Default>(
         &self,
         caller: &Caller,
         work: impl Future<Output = Result<A, RpcError>>,
@@ -69,31 +69,31 @@ impl Coordinator {
             .await
     }
 
-    /// Like [`once`](Self::once), but `again` builds the response of a retry from the remembered result.
+    /// Like [`deduplicate`](Self::deduplicate), but `replay` builds the response of a retry from the remembered result.
     pub(crate) async fn deduplicate_with<A>(
         &self,
         caller: &Caller,
-        again: impl Fn(Remembered) -> Option<A>,
+        replay: impl Fn(Remembered) -> Option<A>,
         work: impl Future<Output = Result<A, RpcError>>,
     ) -> Result<A, RpcError> {
         if caller.retry_id.is_empty() {
             return work.await;
         }
         let first = || {
-            let first = self.core.state().read().recall(caller)?;
-            let answer = first.map(|first| again(first).ok_or(RpcError::AnswerTooLong));
-            answer.transpose()
+            let first = self.core().state().read().recall(caller)?;
+            let response = first.map(|first| replay(first).ok_or(RpcError::AnswerTooLong));
+            response.transpose()
         };
-        if let Some(answer) = first()? {
-            return Ok(answer);
+        if let Some(response) = first()? {
+            return Ok(response);
         }
         // This member may only now have applied the first attempt. If so, whatever `work` found, such as a deleted job, is
         // the effect of that attempt.
-        let answer = work.await;
+        let response = work.await;
         match first() {
             Ok(Some(first)) => Ok(first),
-            Err(error) if answer.is_err() => Err(error),
-            Ok(None) | Err(_) => answer,
+            Err(error) if response.is_err() => Err(error),
+            Ok(None) | Err(_) => response,
         }
     }
 }
@@ -103,7 +103,7 @@ pub(crate) fn txn<N: Message + Default>(
     first: Remembered,
 ) -> Option<(N, baton_proto::etcdserverpb::TxnResponse)> {
     match first.response {
-        Some(Response::Txn(answer)) => Some((N::decode(first.note).ok()?, answer)),
+        Some(Response::Txn(response)) => Some((N::decode(first.note).ok()?, response)),
         _ => None,
     }
 }

@@ -51,7 +51,8 @@ impl<T: PartialEq + Clone> Directory<T> {
     }
 
     async fn read(&self, coordinator: &Coordinator, caller: &Caller) -> Result<T, RpcError> {
-        let (range, _) = scan::range(&coordinator.core, caller, &txn::prefix(&self.prefix)).await?;
+        let (range, _) =
+            scan::range(coordinator.core(), caller, &txn::prefix(&self.prefix)).await?;
         Ok((self.response)(&self.prefix, &range.kvs))
     }
 
@@ -61,7 +62,7 @@ impl<T: PartialEq + Clone> Directory<T> {
         coordinator: &Coordinator,
         caller: &Caller,
     ) -> Result<T, RpcError> {
-        coordinator.core.read_barrier().await?;
+        coordinator.core().read_barrier().await?;
         self.read(coordinator, caller).await
     }
 
@@ -73,8 +74,8 @@ impl<T: PartialEq + Clone> Directory<T> {
         responses: &Responses<T>,
     ) -> Result<(), RpcError> {
         let keys = KeyRange::new(self.prefix.clone(), txn::prefix_end(&self.prefix));
-        let changes = ChangeListener::of_range(&coordinator.core, &keys);
-        coordinator.core.read_barrier().await?;
+        let changes = ChangeListener::of_range(coordinator.core(), &keys);
+        coordinator.core().read_barrier().await?;
         let caller = &coordinator.established(caller)?;
         let mut sent = None;
         loop {

@@ -38,7 +38,7 @@ impl<'a> CallAttempt<'a> {
             false => {
                 coordinator
                     .wait_queues
-                    .say_taken_over([name].iter(), lease)
+                    .mark_taken_over([name].iter(), lease)
                     .await?
             }
         };
@@ -51,13 +51,18 @@ impl<'a> CallAttempt<'a> {
 
     /// Whether a later attempt has registered.
     pub(crate) fn is_superseded(&self) -> bool {
-        let written_at = self.coordinator.core.state().read().mod_revision(&self.key);
+        let written_at = self
+            .coordinator
+            .core()
+            .state()
+            .read()
+            .mod_revision(&self.key);
         written_at.is_some_and(|at| at > self.revision)
     }
 
     /// Returns once a later attempt has registered.
     pub(crate) async fn superseded(&self) {
-        let changes = ChangeListener::of_keys(&self.coordinator.core, [self.key.clone()]);
+        let changes = ChangeListener::of_keys(self.coordinator.core(), [self.key.clone()]);
         while !self.is_superseded() {
             changes.next().await;
         }

@@ -20,7 +20,7 @@ pub(crate) async fn follow(
     prefix: &str,
     responses: &Responses<pb::FollowResponse>,
 ) -> Result<(), RpcError> {
-    let core = &coordinator.core;
+    let core = coordinator.core();
     if prefix.is_empty() {
         return Err(RpcError::KeyNotProvided);
     }

@@ -24,7 +24,7 @@ pub(crate) async fn keep(
         return Err(RpcError::HistoryTooLong);
     }
     let history = KeepHistory { count };
-    coordinator.core.propose(caller, history).await?;
+    coordinator.core().propose(caller, history).await?;
     Ok(())
 }
 
@@ -40,24 +40,26 @@ pub(crate) async fn read(
         false => KeyRange::directory(check_lock(lock.clone())?.as_bytes()),
     };
     let (key, range_end) = keys.bounds_on_wire();
-    let line = RangeRequest {
+    let range = RangeRequest {
         key,
         range_end,
         ..RangeRequest::default()
     };
-    coordinator.core.read_barrier().await?;
-    let state = coordinator.core.state().read();
-    state.may_read(Some(caller), &line)?;
-    let is_asked_for = |hold: &StoredHold| lock.is_empty() || hold.lock == lock;
+    coordinator.core().read_barrier().await?;
+    let state = coordinator.core().state().read();
+    state.may_read(Some(caller), &range)?;
+    let is_requested = |hold: &StoredHold| lock.is_empty() || hold.lock == lock;
     let holds = state.holds_after(after);
-    let holds = holds.filter(|(_, hold)| is_asked_for(hold)).take(PAGE);
+    let holds = holds.filter(|(_, hold)| is_requested(hold)).take(PAGE);
     Ok(pb::HistoryResponse {
-        holds: holds.map(|(number, hold)| past(number, hold)).collect(),
+        holds: holds
+            .map(|(number, hold)| past_hold(number, hold))
+            .collect(),
         count: state.holds_kept(),
     })
 }
 
-fn past(number: u64, hold: &StoredHold) -> pb::PastHold {
+fn past_hold(number: u64, hold: &StoredHold) -> pb::PastHold {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     pb::PastHold {
         number,

@@ -49,7 +49,7 @@ async fn record_arrival(
         who => who,
     };
     check_segment(&who)?;
-    coordinator.core.read_barrier().await?;
+    coordinator.core().read_barrier().await?;
     loop {
         let (count, created) = agreed_count(coordinator, caller, latch, request.count).await?;
         let txn = latch.arrive_and_count(&who, count, created);
@@ -83,13 +83,14 @@ pub(crate) async fn wait(
     let latch = Latch(&request.latch);
     let all = txn::prefix(&latch.prefix());
     let changes =
-        ChangeListener::of_range(&coordinator.core, &KeyRange::new(all.key, all.range_end));
-    coordinator.core.read_barrier().await?;
+        ChangeListener::of_range(coordinator.core(), &KeyRange::new(all.key, all.range_end));
+    coordinator.core().read_barrier().await?;
     let caller = &coordinator.established(caller)?;
     let mut sent = None;
     while sent != Some(0) {
         let (count, _) = agreed_count(coordinator, caller, latch, request.count).await?;
-        let (arrivals, _) = scan::range(&coordinator.core, caller, &latch.count_arrivals()).await?;
+        let (arrivals, _) =
+            scan::range(coordinator.core(), caller, &latch.count_arrivals()).await?;
         let missing = missing(count, arrivals.count);
         if sent != Some(missing) {
             sent = Some(missing);

@@ -114,7 +114,7 @@ impl Observer {
                 self.auth_revision.mark_unchanged();
                 let all = wait_queue::first_created(&self.directory);
                 self.coordinator
-                    .core
+                    .core()
                     .state()
                     .read()
                     .may_read(Some(&self.caller), &all)?;
@@ -147,7 +147,7 @@ impl Observer {
             Some(revision) => match self.first_at(revision).await {
                 // Skip to the oldest revision that can still be read.
                 Err(RpcError::Compacted) => {
-                    self.at = Some(self.coordinator.core.state().read().compact_revision());
+                    self.at = Some(self.coordinator.core().state().read().compact_revision());
                     return Ok(());
                 }
                 found => found,
@@ -158,7 +158,7 @@ impl Observer {
             Some(kv) => (kv.key.clone(), Bytes::new()),
             None => self.directory.bounds_on_wire(),
         };
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let spec = WatcherSpec {
             keys: Watched::new(key, range_end).ok_or(RpcError::KeyNotProvided)?,
             start_revision: revision + 1,
@@ -183,20 +183,20 @@ impl Observer {
         if self.sent != seen {
             self.sent = seen;
             self.outbox.push_back(LeaderResponse {
-                header: Some(header::at(&self.coordinator.core, revision)),
+                header: Some(header::at(self.coordinator.core(), revision)),
                 kv: Some(kv),
             });
         }
     }
 
     async fn range(&self, request: &RangeRequest) -> Result<(Option<KeyValue>, i64), RpcError> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let (range, revision) = scan::range(core, &self.caller, request).await?;
         Ok((range.kvs.into_iter().next(), revision))
     }
 
     async fn first_now(&self) -> Result<(Option<KeyValue>, i64), RpcError> {
-        self.coordinator.core.read_barrier().await?;
+        self.coordinator.core().read_barrier().await?;
         self.range(&wait_queue::first_created(&self.directory))
             .await
     }
@@ -223,7 +223,7 @@ impl Observer {
     /// Derives the leader at a past revision from the ring of recent revisions, which is cheap and survives compaction. The
     /// leader was either the current first key or a key deleted since. Returns `None` if the ring does not reach back that far.
     fn recent_first_at(&self, revision: i64) -> Option<First> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let state = core.state().read();
         let now = state.revision();
         let first = state.first_created(&self.directory);
@@ -267,11 +267,11 @@ impl Observer {
         let Some(watch) = &mut self.watch else {
             return Ok(());
         };
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let source = Source {
             state: core.state(),
             history: core.history(),
-            pins: self.coordinator.core.pins(),
+            pins: self.coordinator.core().pins(),
         };
         let leader = watch.leader;
         match watch.cursor.read(&watch.watcher, source).await {

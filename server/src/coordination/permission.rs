@@ -18,7 +18,7 @@ impl Coordinator {
     ///
     /// Call this after a read barrier or a committed write, so that a lagging member does not accept a revoked token.
     pub(crate) fn established(&self, caller: &Caller) -> Result<Caller, RpcError> {
-        self.core.is_still(caller)?;
+        self.core().is_still(caller)?;
         Ok(Caller {
             auth_revision: 0,
             ..caller.clone()
@@ -36,7 +36,7 @@ impl Coordinator {
         loop {
             let is_enabled = *revision.borrow_and_update() != 0;
             if is_enabled {
-                let checked = self.core.state().try_read().map(|state| check(&state));
+                let checked = self.core().state().try_read().map(|state| check(&state));
                 match checked {
                     Some(Ok(())) => {}
                     Some(Err(error)) => return error.into(),

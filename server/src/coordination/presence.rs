@@ -20,13 +20,13 @@ pub(crate) struct Presence {
 }
 
 /// A registered key, which is deleted on drop.
-pub(crate) struct Present {
+pub(crate) struct Registration {
     pub(crate) key: Bytes,
     /// The registration lasts while the key is attached to this lease. Other clients may change the value, for example to
     /// drain an instance.
     lease: i64,
     pub(crate) claim: Claim,
-    stay: KeyRef,
+    key_ref: KeyRef,
 }
 
 fn member_key(directory: String, member: &str) -> Result<Bytes, RpcError> {
@@ -60,12 +60,12 @@ impl Presence {
     }
 
     /// Writes the key, replacing any previous registration.
-    pub(crate) async fn begin(
+    pub(crate) async fn register(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         lease: i64,
-    ) -> Result<Present, RpcError> {
+    ) -> Result<Registration, RpcError> {
         let put = PutRequest {
             key: self.key.clone(),
             value: self.value.clone(),
@@ -75,17 +75,17 @@ impl Presence {
         let (coordinator, caller, key) = (coordinator.clone(), caller.clone(), self.key.clone());
         // A separate task, so that the key is deleted again if the call is cancelled during the write.
         let putting = tokio::spawn(pausable(async move {
-            let answer = coordinator.rpc.write(&caller, put).await?;
-            let mod_revision = answer.header.map_or(0, |header| header.revision);
+            let response = coordinator.rpc.write(&caller, put).await?;
+            let mod_revision = response.header.map_or(0, |header| header.revision);
             let claim = Claim {
                 create_revision: mod_revision,
                 mod_revision,
                 held_before: false,
             };
-            Ok(Present {
+            Ok(Registration {
                 lease,
                 claim,
-                stay: coordinator.wait_queues.own(&key, claim),
+                key_ref: coordinator.wait_queues.own(&key, claim),
                 key,
             })
         }));
@@ -93,11 +93,11 @@ impl Presence {
     }
 }
 
-impl Present {
+impl Registration {
     /// Waits until the key is deleted or replaced.
     pub(crate) async fn ended(&mut self, coordinator: &Coordinator) {
-        let core = &coordinator.core;
-        let news = ChangeListener::of_keys(core, [self.key.clone()]);
+        let core = coordinator.core();
+        let changes = ChangeListener::of_keys(core, [self.key.clone()]);
         loop {
             let changed = self.changed(&core.state().read());
             let Some(mod_revision) = changed else {
@@ -106,12 +106,12 @@ impl Present {
             let resumed_at = core.state().read().mod_revision(&taken_over(&self.key));
             if resumed_at.is_some_and(|at| at > self.claim.create_revision) {
                 // The lease is unchanged, but the key now belongs to the call that resumed the registration.
-                return self.stay.keep();
+                return self.key_ref.keep();
             }
             // The deletion on drop compares the mod revision, so keep it current.
             self.claim.mod_revision = mod_revision;
-            self.stay.entered(self.claim);
-            news.next().await;
+            self.key_ref.entered(self.claim);
+            changes.next().await;
         }
     }
 

@@ -27,7 +27,7 @@ struct Retained {
 impl Retention {
     pub(crate) fn new(coordinator: &Coordinator, lease: i64, keys: &[Bytes]) -> Self {
         let retain = |key: &Bytes| {
-            let create_revision = coordinator.core.state().read().create_revision(key);
+            let create_revision = coordinator.core().state().read().create_revision(key);
             Retained {
                 key: key.clone(),
                 create_revision,
@@ -42,7 +42,7 @@ impl Retention {
 
     /// Retains the keys for `time`. Ends early if one of them is released, which frees the others, or if the member stops.
     pub(crate) async fn expire_after(self, coordinator: &Coordinator, time: Duration) {
-        let core = &coordinator.core;
+        let core = coordinator.core();
         let released = async {
             let changes = ChangeListener::of_keys(core, self.keys.iter().map(|it| it.key.clone()));
             while self.is_held(&core.state().read()) {

@@ -14,7 +14,7 @@ use crate::base::clock::uptime;
 use crate::rpc::error::RpcError;
 
 /// Number of renewals per TTL.
-const RENEWALS: u32 = 3;
+const RENEWALS_PER_TTL: u32 = 3;
 
 /// A lease, and a lower bound on its remaining lifetime.
 pub(crate) struct Session {
@@ -46,10 +46,10 @@ impl Session {
             if !planted(Mutant::SessionUnrenewed) && coordinator.rpc.renew(resumed).await? == 0 {
                 return Err(RpcError::LeaseNotFound);
             }
-            let ttl = || coordinator.core.lease_view().ttl(resumed);
+            let ttl = || coordinator.core().lease_view().ttl(resumed);
             // Another member may have granted it a moment ago.
             if ttl().is_none() {
-                coordinator.core.read_barrier().await?;
+                coordinator.core().read_barrier().await?;
             }
             (resumed, ttl().ok_or(RpcError::LeaseNotFound)?)
         };
@@ -74,7 +74,7 @@ impl Session {
     pub(crate) async fn keep(&self, coordinator: &Coordinator, renewed: impl Fn()) -> &'static str {
         loop {
             // Renew sooner if the last renewal was slow.
-            sleep((self.ttl / RENEWALS).min(self.safe_for() / 2)).await;
+            sleep((self.ttl / RENEWALS_PER_TTL).min(self.safe_for() / 2)).await;
             let sent_at = uptime();
             if planted(Mutant::HoldUnrenewed) {
                 *self.until.lock() = deadline(sent_at, self.ttl);

@@ -24,7 +24,7 @@ pub(crate) async fn add(
         prefix: prefix.into(),
         lock: lock.into(),
     };
-    coordinator.core.propose(caller, guard).await?;
+    coordinator.core().propose(caller, guard).await?;
     Ok(())
 }
 
@@ -35,13 +35,13 @@ pub(crate) async fn remove(
 ) -> Result<(), RpcError> {
     let prefix = request.prefix.into();
     let guard = RemoveGuard { prefix };
-    coordinator.core.propose(caller, guard).await?;
+    coordinator.core().propose(caller, guard).await?;
     Ok(())
 }
 
 pub(crate) async fn list(coordinator: &Coordinator) -> Result<Vec<pb::Guard>, RpcError> {
-    coordinator.core.read_barrier().await?;
-    let state = coordinator.core.state().read();
+    coordinator.core().read_barrier().await?;
+    let state = coordinator.core().state().read();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let guards = state.guards().map(|(prefix, lock)| pb::Guard {
         prefix: text(prefix),

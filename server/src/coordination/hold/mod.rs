@@ -24,7 +24,7 @@ use tonic::Status;
 use super::Coordinator;
 use super::acquire::{Kind, Waiting};
 use super::job_queue::{ClaimedJob, Worker};
-use super::presence::Present;
+use super::presence::Registration;
 use super::retention::Retention;
 use super::session::{ENDED, Session};
 use super::wait_queue::{self, ChangeListener, KeyRef, Position, WaitError, Waiter};
@@ -83,7 +83,7 @@ pub(crate) struct HeldJob {
 enum Acquired {
     Waiter(Waiter),
     Claim(HeldJob),
-    Present(Present),
+    Registration(Registration),
 }
 
 impl Acquired {
@@ -91,7 +91,7 @@ impl Acquired {
         match self {
             Self::Waiter(waiter) => waiter.keys().cloned().collect(),
             Self::Claim(held) => vec![held.key.clone()],
-            Self::Present(present) => vec![present.key.clone()],
+            Self::Registration(registration) => vec![registration.key.clone()],
         }
     }
 
@@ -99,7 +99,7 @@ impl Acquired {
         match self {
             Self::Waiter(waiter) => waiter.create_revision,
             Self::Claim(held) => held.create_revision,
-            Self::Present(present) => present.claim.create_revision,
+            Self::Registration(registration) => registration.claim.create_revision,
         }
     }
 }
@@ -110,7 +110,7 @@ impl From<ClaimedJob> for HeldJob {
             key: taken.claim,
             create_revision: taken.job.fencing_token,
             job: Some(taken.job),
-            _key_ref: taken.stay,
+            _key_ref: taken.key_ref,
         }
     }
 }
@@ -142,12 +142,12 @@ impl Hold {
         let is_joined = request.session != 0;
         if is_joined {
             // This member must have applied the session's existing keys.
-            coordinator.core.read_barrier().await?;
+            coordinator.core().read_barrier().await?;
         }
         // Check permissions before granting a lease.
         for key in &target.keys(request.session) {
             coordinator
-                .core
+                .core()
                 .state()
                 .read()
                 .may_write(Some(&caller), key)?;
@@ -186,7 +186,7 @@ impl Hold {
     fn resumed_keys(&self) -> Vec<Bytes> {
         let lease = self.session.lease;
         let target = self.target.keys(lease);
-        let state = self.coordinator.core.state().read();
+        let state = self.coordinator.core().state().read();
         let is_resumed =
             |key: &&Bytes| target.contains(key) || state.create_revision(key) == Some(self.resumed);
         let keys = state.lease(lease).into_iter().flat_map(|it| &it.keys);
@@ -309,24 +309,24 @@ impl Hold {
             key: keys.first().cloned().unwrap_or_default(),
             job: match &mut held {
                 Acquired::Claim(held) => held.job.take(),
-                Acquired::Waiter(_) | Acquired::Present(_) => None,
+                Acquired::Waiter(_) | Acquired::Registration(_) => None,
             },
         };
         self.send(responses, Event::Held(reported)).await;
         waiting.granted();
         drop(waiting);
-        let line = &self.coordinator.wait_queues;
+        let wait_queues = &self.coordinator.wait_queues;
         match &mut held {
-            Acquired::Waiter(waiter) => line.wake_successor(waiter),
+            Acquired::Waiter(waiter) => wait_queues.wake_successor(waiter),
             Acquired::Claim(_) => {}
-            Acquired::Present(present) => {
-                present.ended(&self.coordinator).await;
+            Acquired::Registration(registration) => {
+                registration.ended(&self.coordinator).await;
                 return Ok(self.loss_reason());
             }
         }
         tokio::select! {
             biased;
-            () = line.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.loss_reason()),
+            () = wait_queues.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.loss_reason()),
             () = sleep_or_pending(self.time_limit) => Ok("its time limit is over"),
             error = self.forward_release_requests(responses, fencing_token) => Err(error),
         }
@@ -338,9 +338,9 @@ impl Hold {
         responses: &Responses,
         fencing_token: i64,
     ) -> RpcError {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let keys = self.target.release_requests(self.session.lease);
-        let news = ChangeListener::of_keys(core, keys.iter().cloned());
+        let changes = ChangeListener::of_keys(core, keys.iter().cloned());
         // Requests older than the fencing token were meant for an earlier hold of this session.
         let mut reported = vec![fencing_token; keys.len()];
         loop {
@@ -360,12 +360,12 @@ impl Hold {
                     self.send(responses, Event::ReleaseRequested(asked)).await;
                 }
             }
-            news.next().await;
+            changes.next().await;
         }
     }
 
     fn loss_reason(&self) -> &'static str {
-        let state = self.coordinator.core.state().read();
+        let state = self.coordinator.core().state().read();
         match (state.lease(self.session.lease), &self.target) {
             (None, _) => ENDED,
             (Some(_), Target::Job { .. }) => "the job was acknowledged, or somebody took it away",
@@ -401,17 +401,17 @@ impl Hold {
                 let key = std::iter::once(presence.key.clone());
                 coordinator.wait_queues.take_over(key, lease).await?;
             }
-            let present = presence.begin(coordinator, caller, lease).await?;
-            return Ok(Acquired::Present(present));
+            let registration = presence.register(coordinator, caller, lease).await?;
+            return Ok(Acquired::Registration(registration));
         }
         if self.is_try()
             && let Target::Job { queue, .. } = &self.target
         {
-            coordinator.core.read_barrier().await?;
+            coordinator.core().read_barrier().await?;
             // If the session is already queued, own its key so that it is deleted with this call.
             let _waiter = match coordinator
                 .wait_queues
-                .is_in(&self.target.positions(lease, 0))
+                .any_exists(&self.target.positions(lease, 0))
             {
                 true => Some(self.enter().await?),
                 false => None,
@@ -456,7 +456,7 @@ impl Hold {
         if let Some(taken) = left.into_iter().next() {
             return Ok(Acquired::Claim(taken.into()));
         }
-        let news = queue.listen(coordinator, &self.caller);
+        let changes = queue.listen(coordinator, &self.caller);
         let mut is_reported = false;
         loop {
             if let Some(taken) = queue.claim(coordinator, &worker, 1).await?.pop() {
@@ -469,7 +469,7 @@ impl Hold {
             }
             tokio::select! {
                 biased;
-                news = news.next() => news?,
+                changed = changes.next() => changed?,
                 () = &mut timeout => return Err(RpcError::NoAvailableJob),
             }
         }
@@ -488,7 +488,7 @@ impl Hold {
         tokio::select! {
             biased;
             turn = &mut turn => return turn,
-            () = waiter.has_to_wait() => {}
+            () = waiter.blocked() => {}
         }
         // A resumed waiter holds nothing that the client could rely on.
         self.retention.lock().take();
@@ -528,24 +528,27 @@ impl Hold {
 
     async fn enter(&self) -> Result<Waiter, RpcError> {
         let coordinator = &self.coordinator;
-        let positions = self.positions(&coordinator.core.state().read());
+        let positions = self.positions(&coordinator.core().state().read());
         let value = (!self.value.is_empty()).then(|| self.value.clone());
         for position in &positions {
-            coordinator.make_room(&position.key, value.as_ref()).await?;
+            coordinator
+                .admit_waiter(&position.key, value.as_ref())
+                .await?;
         }
-        let (line, lease) = (&coordinator.wait_queues, self.session.lease);
+        let (wait_queues, lease) = (&coordinator.wait_queues, self.session.lease);
         let entering = async {
             if self.is_joined {
                 let keys = positions.iter().map(|position| position.key.clone());
                 let keys = keys.chain(self.target.leader_key(lease));
-                line.take_over(keys, lease).await?;
+                wait_queues.take_over(keys, lease).await?;
             }
             if self.is_try() {
                 if let Target::Permits { .. } = self.target {
                     // Free permits are counted locally, so the state must be current.
-                    coordinator.core.read_barrier().await?;
+                    coordinator.core().read_barrier().await?;
                 }
-                let entered = line.try_for_call(&self.caller, positions.clone(), lease, value);
+                let entered =
+                    wait_queues.try_for_call(&self.caller, positions.clone(), lease, value);
                 let entered = entered.await;
                 if self.is_joined && matches!(entered, Err(WaitError::NotFree)) {
                     // The session may be blocked by itself.
@@ -556,13 +559,13 @@ impl Hold {
                 }
                 return Ok(entered?);
             }
-            let entered = line.enter_for_call(&self.caller, positions, lease, value);
+            let entered = wait_queues.enter_for_call(&self.caller, positions, lease, value);
             Ok::<_, RpcError>(entered.await?)
         };
         let waiter = match self.wait_timeout {
             None => entering.await?,
             Some(wait_timeout) => {
-                let timeout = coordinator.core.identity().request_timeout;
+                let timeout = coordinator.core().identity().request_timeout;
                 let entered = tokio::time::timeout(wait_timeout.max(timeout), entering).await;
                 entered.map_err(|_| RpcError::Timeout)??
             }

@@ -9,7 +9,7 @@ use baton_recipes_core::txn::{delete, nested};
 use baton_recipes_core::wait_queue::txn::{force_release, put_if_created, request_release};
 use baton_recipes_core::wait_queue::{election, semaphore};
 
-use super::{Of, QueueSnapshot, candidates, semaphore_directory};
+use super::{QueueName, QueueSnapshot, candidates, semaphore_directory};
 use crate::coordination::dedup::with_note;
 use crate::coordination::{Coordinator, wait_queue};
 use crate::core::admission::txn_cost;
@@ -22,13 +22,13 @@ const REQUEST_BATCH_MAX: usize = 100;
 
 impl Coordinator {
     /// Deletes the holder or waiter with this fencing token, if there is one.
-    pub(crate) async fn free(
+    pub(crate) async fn force_release(
         &self,
         caller: &Caller,
-        of: Of,
+        of: QueueName,
         fencing_token: i64,
     ) -> Result<pb::ReleaseResponse, RpcError> {
-        let core = &self.core;
+        let core = self.core();
         let (name, directory, is_semaphore) = of.resolve()?;
         core.state()
             .read()
@@ -63,7 +63,7 @@ impl Coordinator {
     pub(crate) async fn ask_to_release(
         &self,
         caller: &Caller,
-        of: Of,
+        of: QueueName,
         reason: String,
         fencing_token: i64,
     ) -> Result<pb::AskToReleaseResponse, RpcError> {
@@ -89,7 +89,7 @@ impl Coordinator {
             self.rpc.admission.space(txn_cost(&txn)).await?;
             self.rpc.admission.backlog()?;
             let responses = self
-                .core
+                .core()
                 .propose(INTERNAL_CALLER, txn)
                 .await?
                 .response
@@ -133,7 +133,7 @@ impl Coordinator {
     pub(crate) async fn proclaim(
         &self,
         caller: &Caller,
-        of: Of,
+        of: QueueName,
         fencing_token: i64,
         value: String,
     ) -> Result<(), RpcError> {
@@ -163,7 +163,7 @@ impl Coordinator {
         if election.is_empty() {
             return Err(RpcError::NoElection);
         }
-        let of = Of::Election(election.clone());
+        let of = QueueName::Election(election.clone());
         let snapshot = QueueSnapshot::read_for_write(self, caller, of).await?;
         let leader = snapshot.pairs.first();
         let leader = leader.filter(|leader| leader.create_revision == fencing_token);

@@ -20,7 +20,7 @@ use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// The lock, election or semaphore that a request names.
-pub(crate) enum Of {
+pub(crate) enum QueueName {
     Lock(String),
     Election(String),
     Semaphore(String),
@@ -28,7 +28,7 @@ pub(crate) enum Of {
 
 macro_rules! of {
     ($($request:ident)*) => {$(
-        impl From<Option<pb::$request::Of>> for Of {
+        impl From<Option<pb::$request::Of>> for QueueName {
             fn from(of: Option<pb::$request::Of>) -> Self {
                 match of {
                     Some(pb::$request::Of::Lock(name)) => Self::Lock(name),
@@ -62,7 +62,7 @@ struct QueueSnapshot {
     limit: Option<u32>,
 }
 
-impl Of {
+impl QueueName {
     /// Validates the name. Returns the [snapshot's name](QueueSnapshot::name), the queue, and whether it is a semaphore's.
     fn resolve(self) -> Result<(String, KeyRange, bool), RpcError> {
         let exclusive = |name: String| {
@@ -82,8 +82,12 @@ impl Of {
 }
 
 impl QueueSnapshot {
-    async fn read(coordinator: &Coordinator, caller: &Caller, of: Of) -> Result<Self, RpcError> {
-        let core = &coordinator.core;
+    async fn read(
+        coordinator: &Coordinator,
+        caller: &Caller,
+        of: QueueName,
+    ) -> Result<Self, RpcError> {
+        let core = coordinator.core();
         let (name, directory, is_semaphore) = of.resolve()?;
         core.read_barrier().await?;
         let limit = match is_semaphore {
@@ -117,11 +121,11 @@ impl QueueSnapshot {
     async fn read_for_write(
         coordinator: &Coordinator,
         caller: &Caller,
-        of: Of,
+        of: QueueName,
     ) -> Result<Self, RpcError> {
         let snapshot = Self::read(coordinator, caller, of).await?;
         let prefix = Bytes::from(keys::prefix(&snapshot.name));
-        let state = coordinator.core.state().read();
+        let state = coordinator.core().state().read();
         state.may_write(Some(caller), &prefix)?;
         drop(state);
         Ok(snapshot)
@@ -164,7 +168,7 @@ async fn candidates(
         range_end,
         ..RangeRequest::default()
     };
-    let (range, _) = scan::range(&coordinator.core, caller, &all).await?;
+    let (range, _) = scan::range(coordinator.core(), caller, &all).await?;
     let mut found = range.kvs;
     found.sort_by_key(|pair| (priority_of(&pair.key), pair.create_revision));
     Ok(found)
@@ -172,12 +176,12 @@ async fn candidates(
 
 impl Coordinator {
     /// Returns the holders and waiters of a queue, and an election's candidates with a priority.
-    pub(crate) async fn standing(
+    pub(crate) async fn list_queue(
         &self,
         caller: &Caller,
-        of: Of,
+        of: QueueName,
     ) -> Result<pb::LineResponse, RpcError> {
-        let is_election = matches!(of, Of::Election(_));
+        let is_election = matches!(of, QueueName::Election(_));
         let snapshot = QueueSnapshot::read(self, caller, of).await?;
         let candidates = match is_election {
             true => self.candidates_of(caller, &snapshot).await?,
@@ -207,7 +211,7 @@ impl Coordinator {
     pub(crate) async fn is_valid(
         &self,
         caller: &Caller,
-        of: Of,
+        of: QueueName,
         fencing_token: i64,
     ) -> Result<bool, RpcError> {
         let snapshot = QueueSnapshot::read(self, caller, of).await?;

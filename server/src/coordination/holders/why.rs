@@ -5,7 +5,7 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_state_machine::KeyRange;
 
-use super::{Of, QueueSnapshot};
+use super::{QueueName, QueueSnapshot};
 use crate::coordination::Coordinator;
 use crate::coordination::wait_queue::Wait;
 use crate::core::scan;
@@ -16,17 +16,21 @@ const SHOWN_MAX: usize = 100;
 
 impl Coordinator {
     /// Returns a queue's holders and waiters, and the waits that involve their sessions elsewhere.
-    pub(crate) async fn why(&self, caller: &Caller, of: Of) -> Result<pb::WhyResponse, RpcError> {
+    pub(crate) async fn why(
+        &self,
+        caller: &Caller,
+        of: QueueName,
+    ) -> Result<pb::WhyResponse, RpcError> {
         let snapshot = QueueSnapshot::read(self, caller, of).await?;
-        let line = &self.wait_queues;
-        let since_ms = |revision| line.since(revision).as_millis();
+        let wait_queues = &self.wait_queues;
+        let since_ms = |revision| wait_queues.since(revision).as_millis();
         let since_ms = |revision| u64::try_from(since_ms(revision)).unwrap_or(u64::MAX);
         let shown = snapshot.pairs.iter().take(SHOWN_MAX);
         let places = shown.enumerate().map(|(at, pair)| {
             let mut since = pair.create_revision;
             if at == 0 && snapshot.limit.is_none() {
                 let directory = KeyRange::directory(snapshot.name.as_bytes());
-                since = line.first_since(&directory, since);
+                since = wait_queues.first_since(&directory, since);
             }
             pb::Place {
                 since_ms: since_ms(since),
@@ -87,7 +91,7 @@ impl Coordinator {
             key: wait.key.clone(),
             ..RangeRequest::default()
         };
-        let (range, _) = scan::range(&self.core, caller, &own).await.ok()?;
+        let (range, _) = scan::range(self.core(), caller, &own).await.ok()?;
         let value = range.kvs.first().map(|pair| &pair.value[..]);
         Some(pb::Wait {
             session: wait.session,

@@ -74,7 +74,7 @@ impl Queue {
             queue: self,
             coordinator,
             caller,
-            changes: ChangeListener::of_range(&coordinator.core, &KeyRange::new(start, end)),
+            changes: ChangeListener::of_range(coordinator.core(), &KeyRange::new(start, end)),
         }
     }
 
@@ -83,7 +83,7 @@ impl Queue {
         let shared = &coordinator.job_queues;
         let spread = shared.spread.get();
         let mut head = shared.head(self);
-        let mut before = head.reserve(self, &coordinator.core, limit * spread);
+        let mut before = head.reserve(self, coordinator.core(), limit * spread);
         let batch = match before.len().div_ceil(limit).clamp(1, spread) {
             1 => 0,
             batches => random(coordinator) % batches as u64,
@@ -116,7 +116,7 @@ impl Queue {
     ) -> Result<Head, RpcError> {
         let first = {
             let mut head = coordinator.job_queues.head(self);
-            let mut first = head.reserve(self, &coordinator.core, 1);
+            let mut first = head.reserve(self, coordinator.core(), 1);
             head.unreserve(first.clone());
             first.pop()
         };
@@ -130,7 +130,7 @@ impl Queue {
         coordinator: &Coordinator,
         caller: &Caller,
     ) -> Result<Option<u64>, RpcError> {
-        let (core, delayed) = (&coordinator.core, self.range(Dir::Later));
+        let (core, delayed) = (coordinator.core(), self.range(Dir::Later));
         if core.state().read().by_directory(&delayed).next().is_none() {
             return Ok(None);
         }
@@ -156,14 +156,14 @@ impl Queue {
         let _promoting = coordinator.job_queues.promoting.lock().await;
         while is_due(self.next_due(coordinator, caller).await?) {
             let first = self.keys.first(Dir::Later, BATCH_MAX);
-            let (range, _) = scan::range(&coordinator.core, caller, &first).await?;
+            let (range, _) = scan::range(coordinator.core(), caller, &first).await?;
             let now = now();
             let ops = range.kvs.iter().filter_map(|entry| {
                 let (due, id) = self.keys.parse_later(&entry.key)?;
                 (due <= now).then(|| promote(&self.keys, &id, entry))
             });
             let txn = txn::when(Vec::new(), ops.collect());
-            coordinator.core.propose(caller, txn).await?;
+            coordinator.core().propose(caller, txn).await?;
         }
         Ok(())
     }

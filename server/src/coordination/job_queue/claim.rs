@@ -30,7 +30,7 @@ pub(crate) struct Worker {
 pub(crate) struct ClaimedJob {
     pub claim: Bytes,
     pub job: pb::Job,
-    pub stay: KeyRef,
+    pub key_ref: KeyRef,
 }
 
 impl Queue {
@@ -93,7 +93,7 @@ impl Queue {
         is_wanted: impl Fn(i64) -> bool,
     ) -> Result<Vec<ClaimedJob>, RpcError> {
         let mut held: Vec<Candidate> = {
-            let state = coordinator.core.state().read();
+            let state = coordinator.core().state().read();
             let keys = state.lease(worker.lease).map(|lease| &lease.keys);
             keys.into_iter()
                 .flatten()
@@ -132,7 +132,7 @@ impl Queue {
             .iter()
             .map(|job| txn::nested(job.claim(&self.keys, claimant)));
         let txn = txn::when(Vec::new(), claims.collect());
-        let committed = coordinator.core.propose(&worker.caller, txn).await?;
+        let committed = coordinator.core().propose(&worker.caller, txn).await?;
         let (mut jobs, mut won) = (Vec::new(), 0);
         for (index, candidate) in candidates.iter().enumerate() {
             let claimed = response::nested(&committed.response, index)
@@ -145,7 +145,7 @@ impl Queue {
                 mod_revision: committed.revision,
                 held_before: false,
             };
-            let stay = coordinator.wait_queues.own(&claim, revisions);
+            let key_ref = coordinator.wait_queues.own(&claim, revisions);
             // A resumed claim is not a new attempt.
             if candidate.is_available()
                 && let Some(dead) = claimed.exhausted(worker.attempts, now())
@@ -157,11 +157,15 @@ impl Queue {
                 )];
                 self.finish(coordinator, &worker.caller, dead, |_| ())
                     .await?;
-                stay.keep();
+                key_ref.keep();
                 continue;
             }
             let job = claimed.into_proto();
-            jobs.push(ClaimedJob { claim, job, stay });
+            jobs.push(ClaimedJob {
+                claim,
+                job,
+                key_ref,
+            });
         }
         Ok((jobs, won))
     }

@@ -28,8 +28,8 @@ impl Queue {
             limit => limit as usize,
         };
         let request = dead_letters(&self.keys, Some(after).filter(|id| !id.is_empty()), limit);
-        coordinator.core.read_barrier().await?;
-        let (entries, _) = scan::range(&coordinator.core, caller, &request).await?;
+        coordinator.core().read_barrier().await?;
+        let (entries, _) = scan::range(coordinator.core(), caller, &request).await?;
         let mut dead = Vec::new();
         for entry in entries.kvs {
             let Some(id) = self.keys.id(Dir::Dead, &entry.key) else {
@@ -77,7 +77,7 @@ impl Queue {
         transition: fn(&Keys, &str, &KeyValue) -> TxnRequest,
     ) -> Result<u32, RpcError> {
         self.authorize(coordinator, caller)?;
-        coordinator.core.read_barrier().await?;
+        coordinator.core().read_barrier().await?;
         let mut count = 0;
         for (number, id) in ids.iter().enumerate() {
             let caller = part(caller, number);

@@ -134,7 +134,7 @@ impl Queue {
         if !id::is_valid(id) || token <= 0 {
             return Err(RpcError::JobNotHeld);
         }
-        let core = &coordinator.core;
+        let core = coordinator.core();
         let [claim, attempt, plain] =
             [Dir::Claim, Dir::Attempt, Dir::Job].map(|dir| self.keys.key(dir, id));
         let is_held = || core.state().read().create_revision(&claim) == Some(token);
@@ -184,7 +184,7 @@ impl Queue {
             for job in &mut jobs {
                 if let Some(request) = job.successor_request(&self.keys) {
                     let (group, revision) =
-                        scan::range(&coordinator.core, caller, &request).await?;
+                        scan::range(coordinator.core(), caller, &request).await?;
                     job.set_successor(&self.keys, &group.kvs, revision);
                 }
             }

@@ -98,7 +98,7 @@ pub(crate) async fn take(
     let starting = async {
         // This member may lag. If the queue is still empty after a read barrier, respond without granting a lease.
         if !queue.has_work(coordinator, &caller).await? {
-            coordinator.core.read_barrier().await?;
+            coordinator.core().read_barrier().await?;
             if request.wait_ms == 0 && !queue.has_work(coordinator, &caller).await? {
                 return Ok(None);
             }
@@ -174,7 +174,7 @@ pub(crate) async fn take(
     reply.safe_ms = millis(session.safe_for());
     let (claims, jobs): (Vec<_>, _) = claimed
         .into_iter()
-        .map(|claimed| (claimed.stay, claimed.job))
+        .map(|claimed| (claimed.key_ref, claimed.job))
         .unzip();
     reply.jobs = jobs;
     let mut response = Response::new(reply);
@@ -241,15 +241,18 @@ async fn wait(
 ) -> Result<Vec<ClaimedJob>, RpcError> {
     let position = Position::exclusive(queue.line().as_bytes(), worker.lease);
     let value = Some(worker.value.clone());
-    coordinator.make_room(&position.key, value.as_ref()).await?;
+    coordinator
+        .admit_waiter(&position.key, value.as_ref())
+        .await?;
     // The lease may still have a waiter key from a call whose member stopped. This call takes the key over, in a task so that
     // the key is removed even if the call is cancelled.
-    let (line, for_task) = (coordinator.wait_queues.clone(), worker.clone());
+    let (wait_queues, for_task) = (coordinator.wait_queues.clone(), worker.clone());
     let entering = tokio::spawn(pausable(async move {
         let Worker { caller, lease, .. } = for_task;
-        line.take_over([position.key.clone()].into_iter(), lease)
+        wait_queues
+            .take_over([position.key.clone()].into_iter(), lease)
             .await?;
-        let waiter = line.enter_for_call(&caller, vec![position], lease, value);
+        let waiter = wait_queues.enter_for_call(&caller, vec![position], lease, value);
         Ok::<_, RpcError>(waiter.await?)
     }));
     let waiter = entering.await.map_err(|_| RpcError::Stopped)??;

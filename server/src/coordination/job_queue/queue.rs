@@ -34,7 +34,7 @@ impl Queue {
         coordinator: &Coordinator,
         caller: &Caller,
     ) -> Result<(), RpcError> {
-        Ok(self.may_write(&coordinator.core.state().read(), caller)?)
+        Ok(self.may_write(&coordinator.core().state().read(), caller)?)
     }
 
     pub(super) fn may_write(&self, state: &State, caller: &Caller) -> Result<(), ApplyError> {

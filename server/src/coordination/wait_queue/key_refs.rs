@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_a_client_was_told_of_stays() {
+    fn a_key_that_was_granted_to_a_client_is_kept() {
         let mut fixture = Fixture::new();
         let key_ref = fixture.enter(5, 5);
         key_ref.keep();
@@ -284,7 +284,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_whose_outcome_is_not_known_yet_counts_as_there() {
+    fn a_call_with_an_unknown_outcome_counts_as_a_reference() {
         let mut fixture = Fixture::new();
         let entering = fixture.join();
         drop(fixture.enter(5, 5));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_held_by_a_call_that_is_not_answered_yet_was_not_held_before() {
+    fn a_key_held_by_a_pending_call_does_not_count_as_held_before() {
         for finder_first in [true, false] {
             let mut fixture = Fixture::new();
             let (maker, finder) = if finder_first {
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_one_call_keeps_the_key_whatever_becomes_of_the_other() {
+    fn a_response_to_one_call_keeps_the_key_regardless_of_the_other_call() {
         let mut fixture = Fixture::new();
         let (maker, finder) = (fixture.enter(5, 5), fixture.find_held(5, 8));
         finder.keep();
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_about_an_older_key_does_not_keep_a_younger_one() {
+    fn a_response_for_an_older_key_does_not_keep_a_newer_one() {
         let mut fixture = Fixture::new();
         let old = fixture.enter(5, 5);
         let young = fixture.enter(9, 9);

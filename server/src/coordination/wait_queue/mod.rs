@@ -153,7 +153,7 @@ impl WaitQueues {
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<Waiter, WaitError> {
-        if self.is_in(&positions) {
+        if self.any_exists(&positions) {
             return self.enter_for_call(caller, positions, lease, value).await;
         }
         let is_free: Vec<_> = positions.iter().flat_map(if_free).collect();
@@ -181,7 +181,7 @@ impl WaitQueues {
     }
 
     /// Whether any of these keys exists.
-    pub fn is_in(&self, positions: &[Position]) -> bool {
+    pub fn any_exists(&self, positions: &[Position]) -> bool {
         let state = self.core.state().read();
         let mut keys = positions.iter().map(|position| &position.key);
         keys.any(|key| state.create_revision(key).is_some())
@@ -249,14 +249,14 @@ impl WaitQueues {
         if !exists {
             return Ok(());
         }
-        self.say_taken_over(keys.iter(), lease).await.map(drop)
+        self.mark_taken_over(keys.iter(), lease).await.map(drop)
     }
 
     /// Writes a [taken-over marker](keys::taken_over) for each key, and returns the revision.
     ///
     /// # Errors
     /// The proposal was rejected, or its outcome is unknown.
-    pub async fn say_taken_over(
+    pub async fn mark_taken_over(
         &self,
         keys: impl Iterator<Item = &Bytes>,
         lease: i64,

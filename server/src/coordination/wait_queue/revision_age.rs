@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn however_long_it_has_run_no_revision_seems_older_than_it_is() {
+    async fn samples_stay_bounded_and_never_overestimate_an_age() {
         let ages = RevisionAges::default();
         for revision in 0..10_000 {
             ages.record(revision);

@@ -59,7 +59,7 @@ impl Waiter {
     }
 
     /// Resolves when a concurrent wait finds that the waiter cannot acquire yet.
-    pub async fn has_to_wait(&self) {
+    pub async fn blocked(&self) {
         self.blocked.notified().await;
     }
 
