@@ -1,7 +1,5 @@
 //! etcd API behaviour that is too new for the differential test's etcd to check.
 
-use std::time::Duration;
-
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::Cluster;
@@ -14,22 +12,7 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 
 use crate::baton;
-use crate::support::{stable_leader, until};
-
-async fn single() -> Cluster {
-    Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts")
-}
-
-/// The next response; panics if there is none within half a minute.
-async fn next(stream: &mut Stream) -> pb::WatchResponse {
-    let message = tokio::time::timeout(Duration::from_secs(30), stream.responses.message()).await;
-    message
-        .expect("a response in time")
-        .expect("a working stream")
-        .expect("an open stream")
-}
+use crate::support::{next_response, stable_leader, start_single, until};
 
 fn told(status: &Status) -> (Code, &str) {
     (status.code(), status.message())
@@ -59,7 +42,7 @@ async fn streamed(client: &Client, request: pb::RangeRequest) -> Vec<pb::RangeRe
 
 #[tokio::test]
 async fn a_streamed_range_is_the_range_in_parts_and_the_last_has_the_rest() {
-    let cluster = single().await;
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     for number in 0..45 {
         client.put(format!("k{number:02}"), "v").await.expect("put");
@@ -104,7 +87,7 @@ async fn a_streamed_range_is_the_range_in_parts_and_the_last_has_the_rest() {
 
 #[tokio::test]
 async fn a_streamed_range_refuses_what_has_no_key_order() {
-    let cluster = single().await;
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     let refusals = [
         (
@@ -140,7 +123,7 @@ async fn a_streamed_range_refuses_what_has_no_key_order() {
 
 #[tokio::test]
 async fn an_unknown_sort_order_is_refused_in_a_transaction_too() {
-    let cluster = single().await;
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     let range = pb::RangeRequest {
         sort_order: 7,
@@ -161,7 +144,7 @@ async fn an_unknown_sort_order_is_refused_in_a_transaction_too() {
 
 #[tokio::test]
 async fn a_downgrade_is_validated_as_by_etcd_and_never_enabled() {
-    let cluster = single().await;
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     let downgrade = async |action: DowngradeAction, version: &str| {
         let request = pb::DowngradeRequest {
@@ -193,7 +176,7 @@ async fn a_downgrade_is_validated_as_by_etcd_and_never_enabled() {
 
 #[tokio::test]
 async fn what_a_member_says_of_itself_is_what_tools_expect() {
-    let cluster = single().await;
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     client.put("k", "v").await.expect("put");
     let status = client.status().await.expect("status");
@@ -268,7 +251,7 @@ async fn leadership_is_moved_by_the_leader_to_a_voter_only() {
 
 #[tokio::test]
 async fn a_watch_of_a_negative_revision_is_refused_as_it_is_created() {
-    let cluster = single().await;
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     let create = create_request(pb::WatchCreateRequest {
         key: "k".into(),
@@ -276,7 +259,7 @@ async fn a_watch_of_a_negative_revision_is_refused_as_it_is_created() {
         ..pb::WatchCreateRequest::default()
     });
     let mut stream = Stream::open(&client, create).await.expect("a stream");
-    let response = next(&mut stream).await;
+    let response = next_response(&mut stream).await;
     assert!(response.created && response.canceled);
     assert_eq!(response.watch_id, -1);
     assert_eq!(
@@ -304,11 +287,11 @@ async fn a_quiet_watch_is_told_of_progress_by_the_clock_if_it_wants_to() {
     let wanted = stream.requests.try_send(create(true, 6));
     wanted.expect("the stream takes requests");
     for _ in 0..2 {
-        assert!(next(&mut stream).await.created);
+        assert!(next_response(&mut stream).await.created);
     }
     let revision = client.put("elsewhere", "v").await.expect("put");
     loop {
-        let response = next(&mut stream).await;
+        let response = next_response(&mut stream).await;
         assert_eq!((response.watch_id, response.events.len()), (6, 0));
         if response.header.expect("a header").revision == revision {
             break;
@@ -348,7 +331,7 @@ async fn a_client_that_wants_a_leader_is_refused_where_there_is_none() {
 
 #[tokio::test]
 async fn a_client_version_that_is_no_text_is_refused() {
-    let cluster = single().await;
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     let mut request = Request::new(all_of("k", "l"));
     let version = MetadataValue::try_from(&b"3.\xff"[..]).expect("opaque bytes");

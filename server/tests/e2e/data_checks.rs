@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::baton;
-use crate::support::{PATIENCE, log, until, until_logged};
+use crate::support::{PATIENCE, id_of, log, until, until_logged};
 
 /// The revision of the only write to `k`.
 const WRITTEN: i64 = 2;
@@ -119,11 +119,6 @@ async fn value(member: &Member) -> Option<Bytes> {
     };
     let response = member.client().kv().range(request).await.ok()?;
     Some(response.into_inner().kvs.pop()?.value)
-}
-
-async fn id_of(member: &Member) -> u64 {
-    let status = member.client().status().await.expect("a status");
-    status.header.expect("a header").member_id
 }
 
 #[tokio::test]
@@ -290,7 +285,7 @@ async fn etcds_periodic_check_works_on_its_own() {
 async fn without_a_majority_the_cluster_refuses_requests_until_one_member_is_kept() {
     let mut cluster = start(baton(), 2).await;
     let client = cluster.members[0].client();
-    let id = id_of(&cluster.members[1]).await;
+    let id = id_of(&cluster.members[1].client()).await;
     tamper(&mut cluster.members[1], altered_value).await;
     cluster.members[1].start().expect("a start");
     until_alarms(&client, &[0]).await;

@@ -5,7 +5,7 @@ use baton_test_cluster::dns::Dns;
 use baton_test_cluster::process::{Cluster, Member};
 
 use crate::baton;
-use crate::lifecycle::refusal;
+use crate::support::startup_error;
 
 /// Starts all with `flags` in place of a list, and waits until they serve together.
 async fn form(cluster: &mut Cluster, flags: &[String]) {
@@ -84,7 +84,7 @@ async fn a_member_that_dns_does_not_name_once_is_refused() {
     ] {
         let name = format!("--discovery-srv-name={name}");
         let flags = by_dns(&dns, &["--initial-cluster=", &name]);
-        let text = refusal(cluster.members[0].command_with(&flags)).await;
+        let text = startup_error(cluster.members[0].command_with(&flags)).await;
         assert!(text.contains(why), "{text}");
         assert!(!cluster.members[0].data_directory().exists());
     }
@@ -105,13 +105,13 @@ async fn members_find_each_other_through_another_cluster() {
 
     let late = Cluster::new(&baton(), 1).expect("a directory");
     let late_flags = [&["--initial-cluster=".to_owned()], &flags[..]].concat();
-    let text = refusal(late.members[0].command_with(&late_flags)).await;
+    let text = startup_error(late.members[0].command_with(&late_flags)).await;
     assert!(text.contains("has its 3 members"), "{text}");
     assert!(!late.members[0].data_directory().exists());
 
     // What was lost is not taken for new.
     cluster.members[2].kill();
     std::fs::remove_dir_all(cluster.members[2].data_directory()).expect("its disk is gone");
-    let text = refusal(cluster.members[2].command_with(&late_flags)).await;
+    let text = startup_error(cluster.members[2].command_with(&late_flags)).await;
     assert!(text.contains("batonctl member replace"), "{text}");
 }

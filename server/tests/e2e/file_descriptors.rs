@@ -5,9 +5,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::baton;
-use crate::http_endpoints::{metrics, value};
-use crate::lifecycle::refusal;
-use crate::support::{PATIENCE, until};
+use crate::support::http::{metrics, value};
+use crate::support::{PATIENCE, startup_error, until};
 
 /// The server after the shell's `ulimit` commands in `limits`.
 pub fn limited(limits: &str) -> Program {
@@ -104,7 +103,7 @@ async fn refused_clients_are_counted_and_served_once_others_have_left() {
 #[tokio::test]
 async fn a_limit_that_is_too_low_is_refused_with_one_that_suffices() {
     let cluster = Cluster::new(&limited("ulimit -n 64"), 1).expect("a directory");
-    let text = refusal(cluster.members[0].command()).await;
+    let text = startup_error(cluster.members[0].command()).await;
     let (_, rest) = text
         .split_once("LimitNOFILE=")
         .unwrap_or_else(|| panic!("no limit is named: {text}"));

@@ -1,6 +1,6 @@
 //! The JSON gateway to the gRPC services.
 
-use baton_test_cluster::process::{Cluster, Member, Program};
+use baton_test_cluster::process::{Cluster, Program};
 use baton_test_cluster::skip;
 use futures_util::{SinkExt, StreamExt};
 use http_body_util::BodyExt;
@@ -12,7 +12,9 @@ use tonic::transport::Endpoint;
 use tower::ServiceExt;
 
 use crate::baton;
-use crate::http_endpoints::{Page, send};
+use crate::support::auth::enable_auth_over_http;
+use crate::support::http::{Page, post, send};
+use crate::support::start_single;
 
 /// Paths and requests that every etcd from 3.4 on answers alike.
 const EXCHANGES: &[(&str, &str)] = &[
@@ -66,11 +68,6 @@ const EXCHANGES: &[(&str, &str)] = &[
     ("/v3/lock/unlock", "{}"),
 ];
 
-pub async fn post(member: &Member, path: &str, headers: &str, body: &str) -> Page {
-    let headers = format!("{headers}Content-Length: {}\r\n", body.len());
-    send(member, "POST", path, &headers, body).await
-}
-
 /// The JSON values of a page, without what differs between clusters.
 fn values(page: &Page) -> Vec<Value> {
     let values = serde_json::Deserializer::from_str(&page.body).into_iter::<Value>();
@@ -110,7 +107,7 @@ async fn answers_are_those_of_etcd() {
 
 #[tokio::test]
 async fn a_refusal_says_why_to_old_and_new_clients() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     let page = post(member, "/v3/kv/range", "", r#"{"key":"a key"}"#).await;
     assert_eq!(page.status, 400);
@@ -144,7 +141,7 @@ async fn a_refusal_says_why_to_old_and_new_clients() {
 
 #[tokio::test]
 async fn a_watch_tells_of_each_change_in_a_line() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     let channel = Endpoint::from_shared(member.url()).expect("a URL");
     let channel = channel.connect().await.expect("a connection");
@@ -179,15 +176,7 @@ async fn users_give_their_token_in_a_header() {
         .await
         .expect("it starts");
     let member = &cluster.members[0];
-    for (path, body) in [
-        ("/v3/auth/user/add", r#"{"name":"root","password":"1"}"#),
-        ("/v3/auth/role/add", r#"{"name":"root"}"#),
-        ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
-        ("/v3/auth/enable", ""),
-    ] {
-        let page = post(member, path, "", body).await;
-        assert_eq!(page.status, 200, "{path}: {page:?}");
-    }
+    enable_auth_over_http(member).await;
     let put = async |headers: &str| {
         let page = post(member, "/v3/kv/put", headers, r#"{"key":"Zm9v"}"#).await;
         let refusal: Value = serde_json::from_str(&page.body).expect("JSON");
@@ -218,7 +207,7 @@ async fn users_give_their_token_in_a_header() {
 
 #[tokio::test]
 async fn a_call_over_a_websocket_lasts_until_the_client_closes_it() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     let open = async |path: &str| {
         let stream = TcpStream::connect(member.address())

@@ -13,8 +13,8 @@ use tonic::{Code, Request, Status};
 
 use crate::baton;
 use crate::hold::{Call, lock};
-use crate::rpc_permissions::{ask, guard, log_in};
-use crate::support::{PATIENCE, Site};
+use crate::support::auth::{ask, guard, log_in, with_token};
+use crate::support::{PATIENCE, Site, until};
 
 /// May read and write `k/` and nothing else.
 const USER: &str = "both";
@@ -53,10 +53,7 @@ impl Server {
     }
 
     fn as_user<T>(&self, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        let token = self.user.parse().expect("ASCII");
-        request.metadata_mut().insert("token", token);
-        request
+        with_token(&self.user, message)
     }
 
     async fn hold(&self, request: HoldRequest) -> Call {
@@ -110,13 +107,7 @@ impl Server {
     }
 
     async fn until_gone(&self, key: &[u8]) {
-        let gone = async {
-            while self.exists(key).await {
-                poll_again().await;
-            }
-        };
-        let gone = tokio::time::timeout(PATIENCE, gone).await;
-        gone.expect("the key is removed");
+        until("the key's removal", async || !self.exists(key).await).await;
     }
 }
 

@@ -7,8 +7,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Member};
 use batond::base::feature_level::LEVEL;
 use http_body_util::BodyExt;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+
 use tonic::transport::Endpoint;
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -16,85 +15,8 @@ use tonic_health::pb::health_client::HealthClient;
 use tower::ServiceExt;
 
 use crate::baton;
-use crate::support::{PATIENCE, until};
-
-/// A response as text.
-#[derive(Debug)]
-pub struct Page {
-    pub status: u16,
-    /// In lower case.
-    pub headers: String,
-    pub body: String,
-}
-
-/// Makes one HTTP/1.1 request without a body.
-pub async fn http1(member: &Member, method: &str, path: &str) -> Page {
-    send(member, method, path, "", "").await
-}
-
-/// Makes one HTTP/1.1 request, with further `headers` in lines, and reads until the server closes.
-pub async fn send(member: &Member, method: &str, path: &str, headers: &str, body: &str) -> Page {
-    let mut stream = TcpStream::connect(member.address())
-        .await
-        .expect("a connection");
-    let request = format!(
-        "{method} {path} HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n{headers}\r\n{body}",
-        member.address()
-    );
-    stream
-        .write_all(request.as_bytes())
-        .await
-        .expect("the request goes out");
-    let mut text = String::new();
-    let reading = stream.read_to_string(&mut text);
-    tokio::time::timeout(PATIENCE, reading)
-        .await
-        .expect("an end")
-        .expect("a response");
-    let (head, body) = text
-        .split_once("\r\n\r\n")
-        .unwrap_or_else(|| panic!("no response: {text:?}"));
-    let status = head
-        .split(' ')
-        .nth(1)
-        .and_then(|code| code.parse().ok())
-        .expect("a status");
-    let headers = head.to_lowercase();
-    let body = if headers.contains("transfer-encoding: chunked") {
-        unchunked(body)
-    } else {
-        body.to_owned()
-    };
-    Page {
-        status,
-        headers,
-        body,
-    }
-}
-
-/// The metrics page of a member.
-pub async fn metrics(member: &Member) -> String {
-    http1(member, "GET", "/metrics").await.body
-}
-
-/// Waits until `series` has a value that satisfies `condition`. The server updates some metrics after it has responded.
-async fn until_metric(member: &Member, series: &str, condition: impl Fn(f64) -> bool) {
-    let is_reached = async || find_value(&metrics(member).await, series).is_some_and(&condition);
-    until(series, is_reached).await;
-}
-
-fn unchunked(mut rest: &str) -> String {
-    let mut whole = String::new();
-    while let Some((length, data)) = rest.split_once("\r\n") {
-        let length = usize::from_str_radix(length.trim(), 16).expect("a chunk length");
-        whole.push_str(&data[..length]);
-        rest = data[length..].trim_start_matches("\r\n");
-        if length == 0 {
-            break;
-        }
-    }
-    whole
-}
+use crate::support::http::{Page, http1, metrics, until_metric, value};
+use crate::support::{start_single, until};
 
 /// Makes one GET over HTTP/2 with prior knowledge.
 async fn http2(member: &Member, path: &str) -> Page {
@@ -138,9 +60,7 @@ async fn raise_no_space(cluster: &Cluster) {
 
 #[tokio::test]
 async fn health_says_true_over_both_protocols() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     for path in ["/health", "/health?serializable=true"] {
         for page in [http1(member, "GET", path).await, http2(member, path).await] {
@@ -155,9 +75,7 @@ async fn health_says_true_over_both_protocols() {
 
 #[tokio::test]
 async fn health_turns_false_under_an_alarm_unless_that_is_excluded() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     raise_no_space(&cluster).await;
     let page = http1(member, "GET", "/health").await;
@@ -220,9 +138,7 @@ async fn a_member_without_a_leader_still_serves_says_grpc_health() {
 
 #[tokio::test]
 async fn liveness_and_readiness_list_their_checks() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     for path in [
         "/livez",
@@ -251,9 +167,7 @@ async fn liveness_and_readiness_list_their_checks() {
 
 #[tokio::test]
 async fn full_space_does_not_make_a_member_unready() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     raise_no_space(&cluster).await;
     assert_eq!(
         http1(&cluster.members[0], "GET", "/readyz").await.status,
@@ -263,9 +177,7 @@ async fn full_space_does_not_make_a_member_unready() {
 
 #[tokio::test]
 async fn version_names_server_cluster_and_storage() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     for page in [
         http1(member, "GET", "/version").await,
@@ -287,9 +199,7 @@ async fn version_names_server_cluster_and_storage() {
 
 #[tokio::test]
 async fn metrics_count_puts_under_etcds_names() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     member.client().put("k", "1").await.expect("put");
     member.client().put("k", "2").await.expect("put");
@@ -314,22 +224,9 @@ async fn metrics_count_puts_under_etcds_names() {
     }
 }
 
-/// What a series without labels, or with these, stands at.
-pub fn value(page: &str, series: &str) -> f64 {
-    find_value(page, series).unwrap_or_else(|| panic!("no series {series} in\n{page}"))
-}
-
-fn find_value(page: &str, series: &str) -> Option<f64> {
-    page.lines()
-        .find_map(|line| line.strip_prefix(series)?.strip_prefix(' '))
-        .and_then(|value| value.parse().ok())
-}
-
 #[tokio::test]
 async fn what_a_member_did_and_how_long_it_took_is_in_its_metrics() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     let client = member.client();
     client.put("key", "value").await.expect("put");
@@ -388,9 +285,7 @@ fn range_of(key: &'static str) -> pb::RangeRequest {
 
 #[tokio::test]
 async fn other_methods_than_get_are_refused_and_unknown_paths_not_found() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     for path in ["/health", "/version"] {
         let page = http1(member, "POST", path).await;

@@ -3,8 +3,8 @@
 use baton_test_cluster::process::Member;
 use serde_json::{Value, json};
 
-use crate::gateway::post;
 use crate::support::Site;
+use crate::support::http::post;
 
 /// A call with this name.
 pub async fn named(member: &Member, path: &str, name: &str, body: &Value) -> (u16, Value) {

@@ -2,7 +2,6 @@
 
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Program, poll_again};
@@ -12,28 +11,7 @@ use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 
 use crate::baton;
-
-/// What a server that has to refuse its start says, after it has ended with a failure.
-pub async fn refusal(mut command: Command) -> String {
-    let directory = tempfile::tempdir().expect("a directory");
-    let file = directory.path().join("output");
-    let output = std::fs::File::create(&file).expect("a file");
-    command
-        .stdout(output.try_clone().expect("a handle"))
-        .stderr(output)
-        .stdin(Stdio::null());
-    let mut child = tokio::process::Command::from(command)
-        .kill_on_drop(true)
-        .spawn()
-        .expect("the server runs");
-    let ended = tokio::time::timeout(Duration::from_secs(30), child.wait()).await;
-    let text = std::fs::read_to_string(file).expect("its output");
-    let status = ended
-        .unwrap_or_else(|_| panic!("it was not refused: {text}"))
-        .expect("a status");
-    assert!(!status.success(), "it ended as if all were well: {text}");
-    text
-}
+use crate::support::{start_single, startup_error, until_logged};
 
 async fn value_of(cluster: &Cluster, key: &'static str) -> Option<Bytes> {
     let request = pb::RangeRequest {
@@ -52,9 +30,7 @@ async fn value_of(cluster: &Cluster, key: &'static str) -> Option<Bytes> {
 
 #[tokio::test]
 async fn a_terminated_server_ends_with_success_and_its_successor_has_its_data() {
-    let mut cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let mut cluster = start_single().await;
     let revision = cluster.members[0]
         .client()
         .put("k", "v")
@@ -81,9 +57,7 @@ async fn a_terminated_server_ends_with_success_and_its_successor_has_its_data() 
 
 #[tokio::test]
 async fn a_killed_server_has_every_acknowledged_write_when_it_is_back() {
-    let mut cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     for number in 0..50 {
         client.put("k", number.to_string()).await.expect("put");
@@ -96,9 +70,7 @@ async fn a_killed_server_has_every_acknowledged_write_when_it_is_back() {
 
 #[tokio::test]
 async fn member_and_cluster_ids_are_the_same_after_a_restart() {
-    let mut cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let mut cluster = start_single().await;
     let before = cluster.members[0]
         .client()
         .status()
@@ -128,9 +100,7 @@ async fn ids_are_those_etcd_computes_from_the_same_flags() {
         skip("etcd is not installed");
         return;
     };
-    let mut cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let mut cluster = start_single().await;
     let ours = cluster.members[0]
         .client()
         .status()
@@ -163,7 +133,7 @@ async fn ids_are_those_etcd_computes_from_the_same_flags() {
     let theirs = loop {
         match client.status().await {
             Ok(status) => break status.header.expect("a header"),
-            Err(_) => baton_test_cluster::process::poll_again().await,
+            Err(_) => poll_again().await,
         }
     };
     assert_eq!(
@@ -174,9 +144,7 @@ async fn ids_are_those_etcd_computes_from_the_same_flags() {
 
 #[tokio::test]
 async fn a_second_server_on_the_same_directory_is_refused() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let address = format!(
         "http://127.0.0.1:{}",
         baton_test_cluster::process::free_port()
@@ -185,7 +153,7 @@ async fn a_second_server_on_the_same_directory_is_refused() {
         format!("--listen-client-urls={address}"),
         format!("--advertise-client-urls={address}"),
     ];
-    let text = refusal(cluster.members[0].command_with(&flags)).await;
+    let text = startup_error(cluster.members[0].command_with(&flags)).await;
     let directory = cluster.members[0].data_directory();
     assert!(
         text.contains(&directory.display().to_string()),
@@ -214,9 +182,7 @@ async fn identity(cluster: &Cluster) -> (u64, u64, Vec<String>) {
 
 #[tokio::test]
 async fn flags_for_a_first_start_are_ignored_once_there_is_data() {
-    let mut cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let mut cluster = start_single().await;
     cluster.members[0]
         .client()
         .put("k", "v")
@@ -269,7 +235,7 @@ async fn a_first_start_refuses_a_cluster_it_cannot_form() {
         ("--discovery-srv=example.org", "Choose one of"),
         ("--discovery-token=t", "must be set"),
     ] {
-        let text = refusal(cluster.members[0].command_with(&[flag.to_owned()])).await;
+        let text = startup_error(cluster.members[0].command_with(&[flag.to_owned()])).await;
         assert!(text.contains(error), "{text}");
         let directory = cluster.members[0].data_directory();
         assert!(!directory.exists(), "{flag} leaves a directory");
@@ -294,7 +260,7 @@ async fn a_client_port_in_use_is_refused_by_name() {
     let cluster = Cluster::new(&baton(), 1).expect("a directory");
     let address = cluster.members[0].address();
     let _taken = TcpListener::bind(&address).expect("the port is free");
-    let text = refusal(cluster.members[0].command()).await;
+    let text = startup_error(cluster.members[0].command()).await;
     assert!(
         text.contains(&address),
         "it does not name the address: {text}"
@@ -306,7 +272,7 @@ async fn a_peer_port_in_use_is_refused_by_name() {
     let cluster = Cluster::new(&baton(), 1).expect("a directory");
     let port = cluster.members[0].peer_port();
     let _taken = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
-    let text = refusal(cluster.members[0].command()).await;
+    let text = startup_error(cluster.members[0].command()).await;
     assert!(
         text.contains(&format!("127.0.0.1:{port}")),
         "it does not name the address: {text}"
@@ -316,7 +282,7 @@ async fn a_peer_port_in_use_is_refused_by_name() {
 #[tokio::test]
 async fn an_unknown_flag_is_refused_by_name() {
     let cluster = Cluster::new(&baton(), 1).expect("a directory");
-    let text = refusal(
+    let text = startup_error(
         cluster.members[0].command_with(&["--listen-cleint-urls=http://127.0.0.1:1".to_owned()]),
     )
     .await;
@@ -354,9 +320,7 @@ async fn a_rolling_restart_keeps_every_write() {
 
 #[tokio::test]
 async fn a_member_stops_at_an_entry_of_a_later_release_and_names_it() {
-    let mut cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let mut cluster = start_single().await;
     cluster.members[0].terminate().await.expect("it leaves");
     let disk = RealDisk::new(cluster.members[0].data_directory().join("member/log"));
     let log = Log::open(disk, LogOptions::default(), Driver::Thread).expect("its log");
@@ -376,7 +340,7 @@ async fn a_member_stops_at_an_entry_of_a_later_release_and_names_it() {
         Box::new(|written| written.expect("it is written")),
     );
     drop(log);
-    let text = refusal(cluster.members[0].command_with(&[])).await;
+    let text = startup_error(cluster.members[0].command_with(&[])).await;
     let names_it = text.contains(&format!("entry {} of the log", id.index));
     assert!(names_it && text.contains("later release"), "{text}");
 }
@@ -411,10 +375,5 @@ async fn changes_that_take_too_long_to_apply_are_logged() {
     let hasty = baton().flag("--warning-apply-duration=1ns");
     let cluster = Cluster::start(&hasty, 1).await.expect("a server");
     cluster.members[0].client().put("k", "v").await.unwrap();
-    while !cluster.members[0]
-        .log_tail()
-        .contains("apply request took too long")
-    {
-        poll_again().await;
-    }
+    until_logged(&cluster.members[0], "apply request took too long").await;
 }

@@ -18,13 +18,7 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::baton;
-
-async fn server() -> Cluster {
-    Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts")
-}
+use crate::support::{PATIENCE, next_response, start_single};
 
 /// Fails unless the same process still takes a put.
 async fn still_serves(cluster: &mut Cluster) {
@@ -67,7 +61,7 @@ async fn post(
         .header("te", "trailers")
         .body(tonic::body::Body::new(Full::new(Bytes::from(body))))
         .expect("a request");
-    let response = tokio::time::timeout(Duration::from_secs(20), channel.oneshot(request)).await;
+    let response = tokio::time::timeout(PATIENCE, channel.oneshot(request)).await;
     let response = response.expect("an answer in time").expect("an answer");
     let http_status = response.status().as_u16();
     let in_headers = response
@@ -96,7 +90,7 @@ const PUT: &str = "/etcdserverpb.KV/Put";
 
 #[tokio::test]
 async fn garbage_on_the_socket_disturbs_nobody() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     for bytes in [
         &b""[..],
         b"\0",
@@ -122,7 +116,7 @@ async fn garbage_on_the_socket_disturbs_nobody() {
 
 #[tokio::test]
 async fn a_message_that_is_no_protobuf_is_refused() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     for message in [
         &b"\xff\xff\xff\xff"[..],
         b"\x0a\xff\xff\xff\xff\x0f",
@@ -141,7 +135,7 @@ async fn a_message_that_is_no_protobuf_is_refused() {
 
 #[tokio::test]
 async fn a_frame_that_ends_early_or_lies_about_its_length_is_refused() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let cases: [&[u8]; 5] = [
         b"",
         b"\0\0",
@@ -161,7 +155,7 @@ async fn a_frame_that_ends_early_or_lies_about_its_length_is_refused() {
 
 #[tokio::test]
 async fn another_content_type_or_an_unknown_method_is_refused() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let good = frame(b"\x0a\x01k\x12\x01v");
     let (http_status, status) = post(&cluster, PUT, "text/plain", good.clone()).await;
     assert!(http_status >= 400 || status.is_some_and(|status| status != "0"));
@@ -180,7 +174,7 @@ async fn another_content_type_or_an_unknown_method_is_refused() {
 
 #[tokio::test]
 async fn a_request_above_the_limit_is_refused_with_etcds_words() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     let put = |length| pb::PutRequest {
         key: Bytes::from_static(b"k"),
@@ -209,7 +203,7 @@ async fn a_request_above_the_limit_is_refused_with_etcds_words() {
 
 #[tokio::test]
 async fn numbers_at_the_ends_of_their_range_are_answered() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     client.put("k", "v").await.expect("put");
     let key = Bytes::from_static(b"k");
@@ -280,22 +274,14 @@ async fn numbers_at_the_ends_of_their_range_are_answered() {
         let mut stream = Stream::open(&client, create_request(create))
             .await
             .expect("a stream");
-        assert!(
-            stream
-                .responses
-                .message()
-                .await
-                .expect("a response")
-                .expect("a response")
-                .created
-        );
+        assert!(next_response(&mut stream).await.created);
     }
     still_serves(&mut cluster).await;
 }
 
 #[tokio::test]
 async fn unknown_enum_numbers_are_answered() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     client.put("a", "1").await.expect("put");
     client.put("b", "2").await.expect("put");
@@ -356,15 +342,7 @@ async fn unknown_enum_numbers_are_answered() {
     let mut stream = Stream::open(&client, create_request(create))
         .await
         .expect("a stream");
-    assert!(
-        stream
-            .responses
-            .message()
-            .await
-            .expect("a response")
-            .expect("a response")
-            .created
-    );
+    assert!(next_response(&mut stream).await.created);
     still_serves(&mut cluster).await;
 }
 
@@ -393,7 +371,7 @@ fn nested(depth: usize) -> pb::TxnRequest {
 
 #[tokio::test]
 async fn deeply_nested_transactions_are_answered() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     client
         .kv()
@@ -408,7 +386,7 @@ async fn deeply_nested_transactions_are_answered() {
 
 #[tokio::test]
 async fn a_transaction_of_many_operations_is_refused() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     let put = |number: usize| {
         let key = Bytes::from(number.to_string());
@@ -434,7 +412,7 @@ async fn a_transaction_of_many_operations_is_refused() {
 #[tokio::test]
 async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
     const WATCHERS: usize = 10_000;
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     let create = || pb::WatchCreateRequest {
         key: Bytes::from_static(b"watched"),
@@ -453,15 +431,7 @@ async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
         }
     });
     for _ in 0..WATCHERS {
-        assert!(
-            stream
-                .responses
-                .message()
-                .await
-                .expect("a response")
-                .expect("a response")
-                .created
-        );
+        assert!(next_response(&mut stream).await.created);
     }
     asking.await.expect("all asked");
     let put = pb::PutRequest {
@@ -471,12 +441,7 @@ async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
     client.kv().put(put).await.expect("put");
     let mut reached = BTreeSet::new();
     while reached.len() < WATCHERS {
-        let message =
-            tokio::time::timeout(Duration::from_secs(60), stream.responses.message()).await;
-        let response = message
-            .expect("in time")
-            .expect("a response")
-            .expect("a response");
+        let response = next_response(&mut stream).await;
         assert_eq!(response.events.len(), 1);
         assert!(
             reached.insert(response.watch_id),
@@ -490,7 +455,7 @@ async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
 #[tokio::test]
 async fn a_hundred_thousand_small_messages_at_once_are_all_answered() {
     const MESSAGES: usize = 100_000;
-    let cluster = server().await;
+    let cluster = start_single().await;
     let endpoint = Endpoint::from_shared(cluster.members[0].url()).expect("a URL");
     let channel = endpoint.connect().await.expect("a connection");
     // Each in a frame of its own, as Go's client sends them.
@@ -525,7 +490,7 @@ async fn a_hundred_thousand_small_messages_at_once_are_all_answered() {
 #[tokio::test]
 async fn odd_requests_on_a_watch_stream_leave_it_working() {
     use pb::watch_request::RequestUnion;
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     let request = |union| pb::WatchRequest {
         request_union: union,
@@ -537,15 +502,7 @@ async fn odd_requests_on_a_watch_stream_leave_it_working() {
     let mut stream = Stream::open(&client, create_request(create))
         .await
         .expect("a stream");
-    assert!(
-        stream
-            .responses
-            .message()
-            .await
-            .expect("a response")
-            .expect("a response")
-            .created
-    );
+    assert!(next_response(&mut stream).await.created);
     let cancel = |watch_id| {
         Some(RequestUnion::CancelRequest(pb::WatchCancelRequest {
             watch_id,
@@ -565,23 +522,13 @@ async fn odd_requests_on_a_watch_stream_leave_it_working() {
             .expect("an open stream");
     }
     client.put("k", "v").await.expect("put");
-    assert_eq!(
-        stream
-            .responses
-            .message()
-            .await
-            .expect("a response")
-            .expect("a response")
-            .events
-            .len(),
-        1
-    );
+    assert_eq!(next_response(&mut stream).await.events.len(), 1);
     still_serves(&mut cluster).await;
 }
 
 #[tokio::test]
 async fn connections_that_say_nothing_do_not_keep_others_out() {
-    let mut cluster = server().await;
+    let mut cluster = start_single().await;
     let mut silent = Vec::new();
     for _ in 0..500 {
         silent.push(

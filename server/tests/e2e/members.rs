@@ -9,7 +9,7 @@ use baton_test_cluster::process::{Cluster, Program, poll_again};
 use tonic::{Code, Status};
 
 use crate::baton;
-use crate::support::{PATIENCE, log, until};
+use crate::support::{PATIENCE, id_of, log, until};
 
 /// Members that do not first have to be connected for seconds.
 fn lenient() -> Program {
@@ -40,11 +40,6 @@ async fn remove(client: &Client, id: u64) -> Result<Vec<pb::Member>, Status> {
 async fn promote(client: &Client, id: u64) -> Result<(), Status> {
     let request = pb::MemberPromoteRequest { id };
     client.cluster().member_promote(request).await.map(drop)
-}
-
-async fn id_of(client: &Client) -> u64 {
-    let status = client.status().await.expect("a status");
-    status.header.expect("a header").member_id
 }
 
 async fn names(client: &Client) -> Vec<String> {

@@ -13,11 +13,10 @@ use baton_test_cluster::process::{Cluster, Member};
 use futures_util::future::{join_all, select_all};
 use prost::Message;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::Request;
 
 use crate::baton;
-use crate::http_endpoints::{http1, send};
-use crate::rpc_permissions::{ask, guard, log_in};
+use crate::support::auth::{ask, guard, log_in, with_token};
+use crate::support::http::{http1, send};
 
 const TTL: Duration = Duration::from_secs(4);
 const TXN: &str = "/etcdserverpb.KV/Txn";
@@ -112,17 +111,26 @@ async fn acquire(member: &Member) -> impl Future<Output = ()> {
     let pb::LeaseGrantResponse { id, .. } = granted.expect("a lease");
     let attach = txn(vec![put(format!("k/lock/{id:x}"), id)]);
     user.call::<_, ()>(TXN, attach).await.expect("a key");
-    let mut hold = Request::new(HoldRequest {
-        what: Some(What::Lock(format!("k/hold-{}", member.name()))),
-        ttl_ms: u32::try_from(TTL.as_millis()).expect("it is short"),
-        ..HoldRequest::default()
-    });
-    let token = user.token.parse().expect("ASCII");
-    hold.metadata_mut().insert("token", token);
+    let hold = with_token(
+        &user.token,
+        HoldRequest {
+            what: Some(What::Lock(format!("k/hold-{}", member.name()))),
+            ttl_ms: u32::try_from(TTL.as_millis()).expect("it is short"),
+            ..HoldRequest::default()
+        },
+    );
     let hold = BatonClient::new(user.channel.clone()).hold(hold).await;
     let mut hold = hold.expect("a stream").into_inner();
-    let held = hold.message().await.expect("no error").expect("a response");
-    assert!(matches!(held.event, Some(Event::Held(_))), "{held:?}");
+    let mut event = None;
+    while event.is_none() {
+        event = hold
+            .message()
+            .await
+            .expect("no error")
+            .expect("a response")
+            .event;
+    }
+    assert!(matches!(event, Some(Event::Held(_))), "{event:?}");
     async move {
         let keep_hold = async {
             loop {

@@ -9,7 +9,7 @@ use batond::config::{self, Action};
 use serde_json::Value;
 
 use crate::baton;
-use crate::http_endpoints::metrics;
+use crate::support::http::metrics;
 use crate::support::until;
 
 const SETTINGS: &str = include_str!("../../../packaging/batond.yaml");

@@ -11,14 +11,13 @@ use baton_test_cluster::process::Cluster;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use prost::Message;
-use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::baton;
-use crate::http_endpoints::http1;
-use crate::rpc_permissions::{USERS, ask, guard, log_in};
-use crate::support::PATIENCE;
+use crate::support::auth::{USERS, ask, guard, log_in, with_token};
+use crate::support::http::http1;
+use crate::support::until;
 
 /// A member whose users have to say who they are.
 struct Guarded {
@@ -68,12 +67,8 @@ impl Guarded {
         self.root("/etcdserverpb.Auth/UserRevokeRole", revoke).await;
     }
 
-    async fn with_token<T>(&self, name: &str, message: T) -> Request<T> {
-        let mut request = Request::new(message);
-        let token = log_in(&self.channel, name).await;
-        let token = AsciiMetadataValue::try_from(token).expect("ASCII");
-        request.metadata_mut().insert("token", token);
-        request
+    async fn as_user<T>(&self, name: &str, message: T) -> Request<T> {
+        with_token(&log_in(&self.channel, name).await, message)
     }
 
     async fn watch(&self, name: &str, key: &'static str) -> BoxStream<'static, WatchResponse> {
@@ -85,7 +80,7 @@ impl Guarded {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
         let requests = stream::iter([request]).chain(stream::pending());
-        let request = self.with_token(name, requests).await;
+        let request = self.as_user(name, requests).await;
         let mut client = self.cluster.members[0].client().watch();
         let answers = client.watch(request).await.expect("a stream").into_inner();
         answers
@@ -106,38 +101,31 @@ impl Guarded {
             name: "k/job".into(),
             lease: granted.id,
         };
-        let request = self.with_token(name, request).await;
+        let request = self.as_user(name, request).await;
         let mut client = self.cluster.members[0].client().lock();
         async move { client.lock(request).await }
     }
 
     /// Returns once as many keys stand in line for the lock.
     async fn until_line_has(&self, count: i64) {
-        let counted = tokio::time::timeout(PATIENCE, self.counted(count)).await;
-        counted.expect("so many stand in line in time");
-    }
-
-    async fn counted(&self, count: i64) {
         let range = || pb::RangeRequest {
             key: "k/job/".into(),
             range_end: "k/job0".into(),
             count_only: true,
             ..pb::RangeRequest::default()
         };
-        loop {
+        until(&format!("a wait queue of {count}"), async || {
             let token = Some(self.root.clone());
-            let asked = ask(
+            let response = ask(
                 self.channel.clone(),
                 "/etcdserverpb.KV/Range",
                 token,
                 range(),
             );
-            let answer: pb::RangeResponse = asked.await.expect("root may read");
-            if answer.count == count {
-                return;
-            }
-            baton_test_cluster::process::poll_again().await;
-        }
+            let response: pb::RangeResponse = response.await.expect("range");
+            response.count == count
+        })
+        .await;
     }
 }
 
@@ -167,7 +155,7 @@ async fn an_observer_is_told_that_it_has_lost_its_right_while_nothing_else_happe
     let request = election::LeaderRequest {
         name: "k/office".into(),
     };
-    let request = site.with_token("reader", request).await;
+    let request = site.as_user("reader", request).await;
     let mut client = site.cluster.members[0].client().election();
     let stream = client.observe(request).await.expect("a stream");
     let mut leaders = stream.into_inner();

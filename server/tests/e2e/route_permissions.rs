@@ -28,7 +28,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::{ServiceExt, service_fn};
 
 use crate::baton;
-use crate::rpc_permissions::{add_user, ask, log_in};
+use crate::support::auth::{add_user, ask, log_in};
 
 /// The callers that may use a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

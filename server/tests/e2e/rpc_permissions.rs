@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use baton_proto::RPCS;
-use baton_proto::authpb::Permission;
-use baton_proto::authpb::permission::Type;
 use baton_proto::etcdserverpb::auth_client::AuthClient;
 use baton_proto::etcdserverpb::request_op::Request as Operation;
 use baton_proto::etcdserverpb::watch_request::RequestUnion;
@@ -16,15 +14,12 @@ use batond::auth::{Jwt, JwtOptions};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use http::uri::PathAndQuery;
 use prost::Message;
-use tonic::client::Grpc;
-use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Status};
-use tonic_prost::ProstCodec;
+use tonic::{Code, Status};
 
 use crate::baton;
+use crate::support::auth::{Caller, add_user, ask, guard, log_in};
 
 /// What a row asks for. The keys concerned lie in `k/` but for those that only root may touch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,29 +35,6 @@ enum Needs {
 }
 
 use Needs::{Being, Everything, Identity, Nothing, Read, ReadAndWrite, Write};
-
-/// Users by what they may do with the keys in `k/`.
-pub const USERS: [(&str, Option<Type>); 4] = [
-    ("none", None),
-    ("reader", Some(Type::Read)),
-    ("writer", Some(Type::Write)),
-    ("both", Some(Type::Readwrite)),
-];
-
-/// Who calls.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caller {
-    /// Without a token.
-    Nobody,
-    /// With a token of no user: made up, or of another cluster.
-    Impostor,
-    /// With the token of a user that was deleted.
-    Former,
-    /// With a token of root whose time is over.
-    Late,
-    User(&'static str),
-    Root,
-}
 
 /// Why a call is refused, if it is.
 fn refusal(caller: Caller, needs: Needs) -> Option<&'static str> {
@@ -107,31 +79,6 @@ struct Row {
     /// Makes the call with a token. The number is fresh, and for calls about leases that of one to which the key `k/{number}`
     /// is attached.
     call: Box<dyn Fn(Channel, Option<String>, i64) -> Answer>,
-}
-
-/// Sends one message, and waits for the first answer: the same on the wire for calls of any kind.
-pub async fn ask<Q, A>(
-    channel: Channel,
-    path: &'static str,
-    token: Option<String>,
-    message: Q,
-) -> Result<A, Status>
-where
-    Q: Message + Send + Sync + 'static,
-    A: Message + Default + Send + Sync + 'static,
-{
-    let mut request = Request::new(futures_util::stream::iter([message]));
-    if let Some(token) = token {
-        let token = AsciiMetadataValue::try_from(token).expect("ASCII");
-        request.metadata_mut().insert("token", token);
-    }
-    let mut grpc = Grpc::new(channel);
-    grpc.ready().await.expect("the server runs");
-    let path = PathAndQuery::from_static(path);
-    let codec = ProstCodec::<Q, A>::default();
-    let answers = grpc.streaming(request, path, codec).await?;
-    let first = answers.into_inner().message().await?;
-    Ok(first.unwrap_or_default())
 }
 
 fn row<Q: Message + Send + Sync + 'static>(
@@ -603,84 +550,6 @@ fn rows() -> Vec<Row> {
             }
         }),
     ]
-}
-
-pub async fn log_in(channel: &Channel, name: &str) -> String {
-    let request = pb::AuthenticateRequest {
-        name: name.into(),
-        password: name.into(),
-    };
-    let mut auth = AuthClient::new(channel.clone());
-    let answer = auth.authenticate(request);
-    answer
-        .await
-        .expect("the password is right")
-        .into_inner()
-        .token
-}
-
-pub async fn add_user(auth: &mut AuthClient<Channel>, name: &str, role: Option<&str>) {
-    let user = pb::AuthUserAddRequest {
-        name: name.into(),
-        password: name.into(),
-        ..pb::AuthUserAddRequest::default()
-    };
-    auth.user_add(user).await.expect("a user");
-    if let Some(role) = role {
-        let grant = pb::AuthUserGrantRoleRequest {
-            user: name.into(),
-            role: role.into(),
-        };
-        auth.user_grant_role(grant).await.expect("a role");
-    }
-}
-
-/// Adds the users, and has everyone say who they are from then on. Gives the token of each caller.
-pub async fn guard(channel: &Channel) -> Vec<(Caller, Option<String>)> {
-    let mut auth = AuthClient::new(channel.clone());
-    for (name, rights) in USERS {
-        if let Some(rights) = rights {
-            let role = pb::AuthRoleAddRequest { name: name.into() };
-            auth.role_add(role).await.expect("a role");
-            let permission = Permission {
-                perm_type: rights.into(),
-                key: "k/".into(),
-                range_end: "k0".into(),
-            };
-            let grant = pb::AuthRoleGrantPermissionRequest {
-                name: name.into(),
-                perm: Some(permission),
-            };
-            auth.role_grant_permission(grant)
-                .await
-                .expect("a permission");
-        }
-        add_user(&mut auth, name, rights.map(|_| name)).await;
-    }
-    add_user(&mut auth, "former", None).await;
-    add_user(&mut auth, "root", Some("root")).await;
-    auth.auth_enable(pb::AuthEnableRequest {})
-        .await
-        .expect("root is there");
-    let former = log_in(channel, "former").await;
-    let root = log_in(channel, "root").await;
-    let mut callers = vec![
-        (Caller::Nobody, None),
-        (Caller::Impostor, Some("aBcDeFgHiJkLmNoP.1".to_owned())),
-        (Caller::Impostor, Some("no token at all".to_owned())),
-        (Caller::Former, Some(former)),
-    ];
-    let delete = pb::AuthUserDeleteRequest {
-        name: "former".into(),
-    };
-    let path = "/etcdserverpb.Auth/UserDelete";
-    let deleted = ask::<_, ()>(channel.clone(), path, Some(root.clone()), delete);
-    deleted.await.expect("the user is there");
-    for (name, _) in USERS {
-        callers.push((Caller::User(name), Some(log_in(channel, name).await)));
-    }
-    callers.push((Caller::Root, Some(root)));
-    callers
 }
 
 /// Grants a lease under a fresh number, and attaches a key to it.

@@ -4,26 +4,19 @@ use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Member};
 use bytes::Bytes;
 use pb::auth_client::AuthClient;
-use tonic::{Request, Status};
+use tonic::Status;
 
 use crate::baton;
-use crate::rpc_permissions::{add_user, log_in};
+use crate::support::auth::{add_user, log_in, with_token};
 
 const KEY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/auth/testdata/rsa.pem");
-
-fn with<T>(token: &str, message: T) -> Request<T> {
-    let mut request = Request::new(message);
-    let token = token.parse().expect("ASCII");
-    request.metadata_mut().insert("token", token);
-    request
-}
 
 async fn put(member: &Member, token: &str) -> Result<(), Status> {
     let request = pb::PutRequest {
         key: Bytes::from_static(b"k"),
         ..pb::PutRequest::default()
     };
-    let put = member.client().kv().put(with(token, request)).await;
+    let put = member.client().kv().put(with_token(token, request)).await;
     put.map(|_| ())
 }
 
@@ -49,7 +42,9 @@ async fn a_token_is_good_for_all_members_until_users_or_roles_change() {
     let role = pb::AuthRoleAddRequest {
         name: "new".to_owned(),
     };
-    auth.role_add(with(&token, role)).await.expect("a role");
+    auth.role_add(with_token(&token, role))
+        .await
+        .expect("a role");
     let refused = put(first, &token).await.expect_err("the token is old");
     let reason = "etcdserver: revision of auth store is old";
     assert_eq!(refused.message(), reason);

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::Cluster;
 
 use crate::baton;
-use crate::rpc_permissions::{ask, guard, log_in};
+use crate::support::auth::{ask, guard, log_in};
 
 /// Clients log in at one member and go on at another, which may hear of the token later than of the request.
 #[tokio::test]

@@ -1,6 +1,10 @@
 //! Test fixtures: clusters, leases, pending lock and election calls, and wait queue inspection.
 
+pub mod auth;
+pub mod http;
+
 use std::collections::BTreeSet;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
@@ -45,6 +49,48 @@ pub fn log(member: &Member) -> String {
 /// Waits until the server log contains `text`. The server writes its log asynchronously.
 pub async fn until_logged(member: &Member, text: &str) {
     until(text, async || log(member).contains(text)).await;
+}
+
+/// Starts a single-member cluster with default flags.
+pub async fn start_single() -> Cluster {
+    Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts")
+}
+
+/// What a server that has to refuse its start says, after it has ended with a failure.
+pub async fn startup_error(mut command: Command) -> String {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("output");
+    let output = std::fs::File::create(&file).expect("a file");
+    command
+        .stdout(output.try_clone().expect("a handle"))
+        .stderr(output)
+        .stdin(Stdio::null());
+    let mut child = tokio::process::Command::from(command)
+        .kill_on_drop(true)
+        .spawn()
+        .expect("the server runs");
+    let ended = tokio::time::timeout(PATIENCE, child.wait()).await;
+    let text = std::fs::read_to_string(file).expect("its output");
+    let status = ended
+        .unwrap_or_else(|_| panic!("it was not refused: {text}"))
+        .expect("a status");
+    assert!(!status.success(), "it ended as if all were well: {text}");
+    text
+}
+
+/// Returns the ID of the member that `client` is connected to.
+pub async fn id_of(client: &Client) -> u64 {
+    let status = client.status().await.expect("a status");
+    status.header.expect("a header").member_id
+}
+
+/// Returns the next response on a watch stream.
+pub async fn next_response(stream: &mut Stream) -> pb::WatchResponse {
+    let response = tokio::time::timeout(PATIENCE, stream.responses.message()).await;
+    let response = response.expect("timed out waiting for a watch response");
+    response.expect("no error").expect("an open stream")
 }
 
 /// A lock call under way. Aborted when it is dropped.
@@ -204,17 +250,11 @@ async fn happenings(client: &Client, name: &str, revision: i64) -> Stream {
     stream.expect("a stream")
 }
 
-async fn next_events(stream: &mut Stream) -> Vec<Event> {
-    let response = tokio::time::timeout(PATIENCE, stream.responses.message()).await;
-    let response = response.expect("something happens in the line");
-    response.expect("a stream").expect("a response").events
-}
-
 /// Returns once exactly these leases stand in line, in this order.
 pub async fn until_line_is(client: &Client, name: &str, leases: &[i64]) {
     let mut stream = happenings(client, name, 0).await;
     loop {
-        next_events(&mut stream).await;
+        next_response(&mut stream).await;
         if line(client, name).await == leases {
             return;
         }
@@ -227,7 +267,7 @@ pub async fn until_line_has(client: &Client, name: &str, count: usize) {
     let mut standing = line.len();
     let mut stream = happenings(client, name, revision + 1).await;
     while standing != count {
-        for event in next_events(&mut stream).await {
+        for event in next_response(&mut stream).await.events {
             let kv = event.kv.as_ref().expect("a pair");
             match event.r#type() {
                 EventType::Put => standing += usize::from(kv.version == 1),
@@ -241,7 +281,7 @@ pub async fn until_line_has(client: &Client, name: &str, count: usize) {
 pub async fn until_written_again(client: &Client, name: &str) {
     let mut stream = happenings(client, name, 1).await;
     let is_again = |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.version > 1);
-    while !next_events(&mut stream).await.iter().any(is_again) {}
+    while !next_response(&mut stream).await.events.iter().any(is_again) {}
 }
 
 /// The leases in line as a set.

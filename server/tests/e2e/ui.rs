@@ -8,7 +8,9 @@ use serde_json::json;
 
 use crate::baton;
 use crate::browser::Browser;
-use crate::gateway::post;
+use crate::support::auth::enable_auth_over_http;
+use crate::support::http::{base64, post};
+use crate::support::start_single;
 
 /// The name of a lock that would do something if it were taken for markup.
 const NAME: &str = "<img src=x onerror=alert(1)>";
@@ -24,17 +26,12 @@ async fn stand_in_line(member: &Member, session: u8) {
     assert_eq!(put.status, 200, "{put:?}");
 }
 
-pub fn base64(text: &str) -> String {
-    use base64::Engine;
-    base64::engine::general_purpose::STANDARD.encode(text)
-}
-
 #[tokio::test]
 async fn the_page_shows_who_holds_a_lock_and_who_is_next() {
     let Some(mut browser) = Browser::start().await else {
         return;
     };
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     browser.open(&format!("{}/ui/#/locks", member.url())).await;
     browser
@@ -74,7 +71,7 @@ async fn the_page_shows_who_has_permits_and_takes_them_away() {
     let Some(mut browser) = Browser::start().await else {
         return;
     };
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+    let cluster = start_single().await;
     let member = &cluster.members[0];
     let two = HoldRequest {
         what: Some(What::Semaphore("imports".to_owned())),
@@ -109,15 +106,7 @@ async fn users_sign_in_on_the_page() {
         .await
         .expect("it starts");
     let member = &cluster.members[0];
-    for (path, body) in [
-        ("/v3/auth/user/add", r#"{"name":"root","password":"1"}"#),
-        ("/v3/auth/role/add", r#"{"name":"root"}"#),
-        ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
-        ("/v3/auth/enable", ""),
-    ] {
-        let page = post(member, path, "", body).await;
-        assert_eq!(page.status, 200, "{path}: {page:?}");
-    }
+    enable_auth_over_http(member).await;
     browser.open(&format!("{}/ui/", member.url())).await;
     browser.until("document.forms.length === 1").await;
     for (password, seen) in [

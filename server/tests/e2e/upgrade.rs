@@ -15,7 +15,7 @@ use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use batond::base::feature_level::LEVEL;
 
 use crate::baton;
-use crate::rpc_permissions::guard;
+use crate::support::auth::guard;
 
 const WORKERS: usize = 8;
 
@@ -93,8 +93,6 @@ impl Load {
 
 async fn restart(member: &mut Member) {
     member.terminate().await.expect("the member stops");
-    // `serves` must not find the previous start in the server log.
-    std::fs::remove_file(member.log_file()).expect("the log is removed");
     member.start().expect("the member starts");
     member.serves().await.expect("the member serves");
 }

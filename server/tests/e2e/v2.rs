@@ -10,8 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use crate::baton;
-use crate::http_endpoints::{Page, http1, send};
-use crate::ui::base64;
+use crate::support::http::{Page, base64, http1, send};
 use rows::{Sent, rows};
 
 #[path = "../../src/api/v2/rows.rs"]

@@ -13,7 +13,7 @@ use rand::{Rng, SeedableRng};
 use tokio::time::Instant;
 
 use crate::baton;
-use crate::http_endpoints::metrics;
+use crate::support::http::metrics;
 use crate::support::{
     Call, PATIENCE, Site, campaign, grant, line, lock, standing, unlock, until, until_line_has,
     until_line_is,

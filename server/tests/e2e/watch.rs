@@ -1,29 +1,15 @@
 //! Watch streams: compaction, progress notifications and fragmentation.
 
-use std::time::Duration;
-
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::Cluster;
 use baton_test_cluster::watcher::{Stream, create_request};
 use bytes::Bytes;
 
-use crate::baton;
-
-/// The next response; panics if there is none within half a minute.
-async fn next(stream: &mut Stream) -> pb::WatchResponse {
-    let message = tokio::time::timeout(Duration::from_secs(30), stream.responses.message()).await;
-    message
-        .expect("a response in time")
-        .expect("a working stream")
-        .expect("an open stream")
-}
+use crate::support::{next_response, start_single};
 
 /// etcd lost this event until 3.5.17 (its issue 18089).
 #[tokio::test]
 async fn a_delete_at_the_compacted_revision_is_still_delivered() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     for value in ["1", "2", "3"] {
         client.put("k", value).await.expect("put");
@@ -49,10 +35,10 @@ async fn a_delete_at_the_compacted_revision_is_still_delivered() {
     let mut stream = Stream::of_everything(&client, deleted_at)
         .await
         .expect("a stream");
-    assert!(next(&mut stream).await.created);
+    assert!(next_response(&mut stream).await.created);
     let mut seen = Vec::new();
     while seen.len() < 2 {
-        seen.extend(next(&mut stream).await.events.iter().map(|event| {
+        seen.extend(next_response(&mut stream).await.events.iter().map(|event| {
             let revision = event
                 .kv
                 .as_ref()
@@ -73,9 +59,7 @@ async fn a_delete_at_the_compacted_revision_is_still_delivered() {
 
 #[tokio::test]
 async fn a_progress_response_comes_after_the_events_it_stands_for() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     let mut last = 0;
     for number in 0..500 {
@@ -94,7 +78,7 @@ async fn a_progress_response_comes_after_the_events_it_stands_for() {
             .requests
             .try_send(ask.clone())
             .expect("the stream takes requests");
-        let response = next(&mut stream).await;
+        let response = next_response(&mut stream).await;
         if let Some(event) = response.events.last() {
             delivered = event
                 .kv
@@ -117,9 +101,7 @@ async fn a_progress_response_comes_after_the_events_it_stands_for() {
 
 #[tokio::test]
 async fn a_response_too_large_for_clients_is_sent_in_fragments_if_asked_for() {
-    let cluster = Cluster::start(&baton(), 1)
-        .await
-        .expect("the server starts");
+    let cluster = start_single().await;
     let client = cluster.members[0].client();
     for number in 0..8 {
         client
@@ -137,10 +119,10 @@ async fn a_response_too_large_for_clients_is_sent_in_fragments_if_asked_for() {
     let mut stream = Stream::open(&client, create_request(create))
         .await
         .expect("a stream");
-    assert!(next(&mut stream).await.created);
+    assert!(next_response(&mut stream).await.created);
     let mut revisions = Vec::new();
     while revisions.len() < 8 {
-        let response = next(&mut stream).await;
+        let response = next_response(&mut stream).await;
         let size: usize = response
             .events
             .iter()

@@ -7,7 +7,7 @@ use baton_proto::v1::{AddGuardRequest, HistoryRequest, KeepHistoryRequest};
 use baton_test_cluster::client::Client;
 use tonic::{Code, Request};
 
-use crate::gateway::post;
+use crate::support::http::post;
 use crate::support::{Site, grant, lock, refusal, revoke, token};
 
 async fn put(client: &Client, token: Option<i64>) -> (Code, String) {

@@ -1,0 +1,162 @@
+//! Test fixture: users, roles and authenticated calls. A user's password is its name unless stated otherwise.
+
+use baton_proto::authpb::Permission;
+use baton_proto::authpb::permission::Type;
+use baton_proto::etcdserverpb as pb;
+use baton_proto::etcdserverpb::auth_client::AuthClient;
+use baton_test_cluster::process::Member;
+use http::uri::PathAndQuery;
+use prost::Message;
+use tonic::client::Grpc;
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+use tonic_prost::ProstCodec;
+
+use super::http::post;
+
+/// Users by what they may do with the keys in `k/`.
+pub const USERS: [(&str, Option<Type>); 4] = [
+    ("none", None),
+    ("reader", Some(Type::Read)),
+    ("writer", Some(Type::Write)),
+    ("both", Some(Type::Readwrite)),
+];
+
+/// Who calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// Without a token.
+    Nobody,
+    /// With a token of no user: made up, or of another cluster.
+    Impostor,
+    /// With the token of a user that was deleted.
+    Former,
+    /// With a token of root whose time is over.
+    Late,
+    User(&'static str),
+    Root,
+}
+
+/// Returns a request that carries an auth token.
+pub fn with_token<T>(token: &str, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    let token = token.parse().expect("ASCII");
+    request.metadata_mut().insert("token", token);
+    request
+}
+
+/// Sends one message, and waits for the first answer: the same on the wire for calls of any kind.
+pub async fn ask<Q, A>(
+    channel: Channel,
+    path: &'static str,
+    token: Option<String>,
+    message: Q,
+) -> Result<A, Status>
+where
+    Q: Message + Send + Sync + 'static,
+    A: Message + Default + Send + Sync + 'static,
+{
+    let messages = futures_util::stream::iter([message]);
+    let request = match token {
+        Some(token) => with_token(&token, messages),
+        None => Request::new(messages),
+    };
+    let mut grpc = Grpc::new(channel);
+    grpc.ready().await.expect("the server runs");
+    let path = PathAndQuery::from_static(path);
+    let codec = ProstCodec::<Q, A>::default();
+    let answers = grpc.streaming(request, path, codec).await?;
+    let first = answers.into_inner().message().await?;
+    Ok(first.unwrap_or_default())
+}
+
+pub async fn log_in(channel: &Channel, name: &str) -> String {
+    let request = pb::AuthenticateRequest {
+        name: name.into(),
+        password: name.into(),
+    };
+    let mut auth = AuthClient::new(channel.clone());
+    let answer = auth.authenticate(request);
+    answer
+        .await
+        .expect("the password is right")
+        .into_inner()
+        .token
+}
+
+pub async fn add_user(auth: &mut AuthClient<Channel>, name: &str, role: Option<&str>) {
+    let user = pb::AuthUserAddRequest {
+        name: name.into(),
+        password: name.into(),
+        ..pb::AuthUserAddRequest::default()
+    };
+    auth.user_add(user).await.expect("a user");
+    if let Some(role) = role {
+        let grant = pb::AuthUserGrantRoleRequest {
+            user: name.into(),
+            role: role.into(),
+        };
+        auth.user_grant_role(grant).await.expect("a role");
+    }
+}
+
+/// Adds the users, and has everyone say who they are from then on. Gives the token of each caller.
+pub async fn guard(channel: &Channel) -> Vec<(Caller, Option<String>)> {
+    let mut auth = AuthClient::new(channel.clone());
+    for (name, rights) in USERS {
+        if let Some(rights) = rights {
+            let role = pb::AuthRoleAddRequest { name: name.into() };
+            auth.role_add(role).await.expect("a role");
+            let permission = Permission {
+                perm_type: rights.into(),
+                key: "k/".into(),
+                range_end: "k0".into(),
+            };
+            let grant = pb::AuthRoleGrantPermissionRequest {
+                name: name.into(),
+                perm: Some(permission),
+            };
+            auth.role_grant_permission(grant)
+                .await
+                .expect("a permission");
+        }
+        add_user(&mut auth, name, rights.map(|_| name)).await;
+    }
+    add_user(&mut auth, "former", None).await;
+    add_user(&mut auth, "root", Some("root")).await;
+    auth.auth_enable(pb::AuthEnableRequest {})
+        .await
+        .expect("root is there");
+    let former = log_in(channel, "former").await;
+    let root = log_in(channel, "root").await;
+    let mut callers = vec![
+        (Caller::Nobody, None),
+        (Caller::Impostor, Some("aBcDeFgHiJkLmNoP.1".to_owned())),
+        (Caller::Impostor, Some("no token at all".to_owned())),
+        (Caller::Former, Some(former)),
+    ];
+    let delete = pb::AuthUserDeleteRequest {
+        name: "former".into(),
+    };
+    let path = "/etcdserverpb.Auth/UserDelete";
+    let deleted = ask::<_, ()>(channel.clone(), path, Some(root.clone()), delete);
+    deleted.await.expect("the user is there");
+    for (name, _) in USERS {
+        callers.push((Caller::User(name), Some(log_in(channel, name).await)));
+    }
+    callers.push((Caller::Root, Some(root)));
+    callers
+}
+
+/// Enables authentication through the JSON gateway. The only user is `root`, with the password `1`.
+pub async fn enable_auth_over_http(member: &Member) {
+    for (path, body) in [
+        ("/v3/auth/user/add", r#"{"name":"root","password":"1"}"#),
+        ("/v3/auth/role/add", r#"{"name":"root"}"#),
+        ("/v3/auth/user/grant", r#"{"user":"root","role":"root"}"#),
+        ("/v3/auth/enable", ""),
+    ] {
+        let page = post(member, path, "", body).await;
+        assert_eq!(page.status, 200, "{path}: {page:?}");
+    }
+}
