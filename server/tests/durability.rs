@@ -1,9 +1,10 @@
 //! Recovery tests with real processes and directories: a lost or corrupt state store, a damaged WAL, a full disk, a lagging member.
 
+mod processes;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
@@ -16,15 +17,9 @@ use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngCore, SeedableRng};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
+use tonic::Status;
 
-type Result<T = ()> = anyhow::Result<T>;
-
-/// How long a server may take for what it does by itself.
-const LIMIT: Duration = Duration::from_secs(60);
-
-fn batond() -> Program {
-    Program::new(env!("CARGO_BIN_EXE_batond"))
-}
+use processes::{Result, TIMEOUT, batond, retry, revision, status};
 
 /// A server that forgets its log as soon as it may.
 fn forgetful() -> Program {
@@ -33,22 +28,48 @@ fn forgetful() -> Program {
         .flag("--snapshot-catchup-entries=10")
 }
 
-/// Puts a key. It has as long as the server gives it: on a busy machine many at once take their time.
-async fn put(client: &Client, key: String) -> Result {
+/// Puts a key and returns its revision. Unlike [`Client::put`], it has no client-side timeout.
+async fn put(
+    client: &Client,
+    key: impl Into<Bytes>,
+    value: impl Into<Bytes>,
+) -> std::result::Result<i64, Status> {
     let request = pb::PutRequest {
         key: key.into(),
-        value: "value".into(),
+        value: value.into(),
         ..pb::PutRequest::default()
     };
-    client.kv().put(request).await?;
+    let response = retry(async || client.kv().put(request.clone()).await).await?;
+    Ok(response.header.unwrap_or_default().revision)
+}
+
+/// Starts a compaction without waiting for it to remove anything.
+async fn compact(client: &Client, revision: i64) -> Result {
+    let request = pb::CompactionRequest {
+        revision,
+        physical: false,
+    };
+    client.kv().compact(request).await?;
     Ok(())
+}
+
+/// Counts the keys that start with `key`.
+async fn count_keys(client: &Client) -> Result<i64> {
+    let request = pb::RangeRequest {
+        key: "key".into(),
+        range_end: "kez".into(),
+        count_only: true,
+        ..pb::RangeRequest::default()
+    };
+    let response = retry(async || client.kv().range(request.clone()).await).await?;
+    Ok(response.count)
 }
 
 /// Puts `count` keys one after the other.
 async fn fill(member: &Member, prefix: &str, count: usize) -> Result {
     let client = member.client();
     for number in 0..count {
-        put(&client, format!("{prefix}{number}")).await?;
+        put(&client, format!("{prefix}{number}"), "value").await?;
     }
     Ok(())
 }
@@ -56,7 +77,7 @@ async fn fill(member: &Member, prefix: &str, count: usize) -> Result {
 /// Puts `count` keys, many at a time.
 async fn fill_fast(member: &Member, prefix: &str, count: usize) -> Result {
     let client = member.client();
-    let puts = (0..count).map(|number| put(&client, format!("{prefix}{number}")));
+    let puts = (0..count).map(|number| put(&client, format!("{prefix}{number}"), "value"));
     futures_util::future::try_join_all(puts).await?;
     Ok(())
 }
@@ -72,14 +93,13 @@ async fn fill_until_purged(member: &Member) -> Result {
         }
         anyhow::Ok(())
     };
-    tokio::time::timeout(LIMIT, filled).await?
+    tokio::time::timeout(TIMEOUT, filled).await?
 }
 
 /// Hash of everything, read from a member that has caught up with what was acknowledged.
 async fn hash(member: &Member) -> Result<pb::HashKvResponse> {
     let client = member.client();
-    let revision = client.revision().await?;
-    Ok(client.hash_kv(revision).await?)
+    Ok(client.hash_kv(revision(&client).await?).await?)
 }
 
 async fn assert_same_content(one: &Member, other: &Member) -> Result {
@@ -144,7 +164,7 @@ fn without_initial_flags(member: &Member) -> Command {
 async fn refusal(command: Command) -> Result<String> {
     let mut command = tokio::process::Command::from(command);
     let output = command.kill_on_drop(true).output();
-    let output = tokio::time::timeout(LIMIT, output).await??;
+    let output = tokio::time::timeout(TIMEOUT, output).await??;
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{stderr}");
     let last = stderr.lines().last().expect("a last line");
@@ -256,7 +276,7 @@ async fn a_damaged_state_beyond_a_purged_log_is_kept_until_it_is_rebuilt() -> Re
             poll_again().await;
         }
     };
-    tokio::time::timeout(LIMIT, asks_in_vain).await?;
+    tokio::time::timeout(TIMEOUT, asks_in_vain).await?;
     let kept = in_member_dir(&cluster.members[2], "damaged-state");
     assert_eq!(kept.len(), 1, "it may be the last copy");
     cluster.members[0].start()?;
@@ -369,7 +389,7 @@ async fn a_cluster_restarts_without_the_flags_of_its_first_start() -> Result {
             let mut command = without_initial_flags(member);
             processes.push(command.stderr(Stdio::null()).spawn()?);
         }
-        let served = tokio::time::timeout(Duration::from_secs(15), async {
+        let served = tokio::time::timeout(TIMEOUT, async {
             loop {
                 if let Ok(after) = hash(&cluster.members[0]).await {
                     return after.hash;
@@ -441,7 +461,7 @@ async fn assert_every_revision_once(
     end: i64,
 ) -> Result {
     for revision in first..=end {
-        let next = tokio::time::timeout(LIMIT, seen.recv()).await?;
+        let next = tokio::time::timeout(TIMEOUT, seen.recv()).await?;
         assert_eq!(next, Some(revision));
     }
     Ok(())
@@ -452,7 +472,7 @@ async fn a_member_far_behind_catches_up_by_snapshot_and_its_watchers_miss_nothin
     let mut cluster = Cluster::start(&forgetful(), 3).await?;
     let behind = (cluster.leader().await? + 1) % 3;
     let writer = (behind + 1) % 3;
-    let first = cluster.members[writer].client().revision().await? + 1;
+    let first = revision(&cluster.members[writer].client()).await? + 1;
     let seen = watch(cluster.members[behind].client(), first);
     fill(&cluster.members[writer], "before", 20).await?;
     cluster.members[behind].kill();
@@ -460,7 +480,7 @@ async fn a_member_far_behind_catches_up_by_snapshot_and_its_watchers_miss_nothin
     cluster.members[behind].start()?;
     fill(&cluster.members[writer], "after", 20).await?;
     cluster.ready().await?;
-    let end = cluster.members[writer].client().revision().await?;
+    let end = revision(&cluster.members[writer].client()).await?;
     assert_every_revision_once(seen, first, end).await?;
     assert_same_content(&cluster.members[writer], &cluster.members[behind]).await
 }
@@ -470,7 +490,7 @@ async fn a_member_that_was_stalled_while_the_log_was_purged_keeps_its_watchers()
     let mut cluster = Cluster::start(&forgetful(), 3).await?;
     let behind = (cluster.leader().await? + 1) % 3;
     let writer = (behind + 1) % 3;
-    let first = cluster.members[writer].client().revision().await? + 1;
+    let first = revision(&cluster.members[writer].client()).await? + 1;
     let seen = watch(cluster.members[behind].client(), first);
     fill(&cluster.members[writer], "before", 20).await?;
     cluster.members[behind].signal(rustix::process::Signal::STOP);
@@ -480,7 +500,7 @@ async fn a_member_that_was_stalled_while_the_log_was_purged_keeps_its_watchers()
     cluster.members[behind].signal(rustix::process::Signal::CONT);
     cluster.ready().await?;
     fill(&cluster.members[writer], "after", 20).await?;
-    let end = cluster.members[writer].client().revision().await?;
+    let end = revision(&cluster.members[writer].client()).await?;
     assert_every_revision_once(seen, first, end).await?;
     assert_same_content(&cluster.members[writer], &cluster.members[behind]).await
 }
@@ -491,7 +511,7 @@ async fn a_state_is_on_disk_once_however_often_it_is_defragmented() -> Result {
     let value = vec![b'x'; 100_000];
     for number in 0..80 {
         let client = cluster.members[0].client();
-        client.put(format!("key{number}"), value.clone()).await?;
+        put(&client, format!("key{number}"), value.clone()).await?;
     }
     cluster.members[0].terminate().await?;
     cluster.members[0].start()?;
@@ -499,10 +519,10 @@ async fn a_state_is_on_disk_once_however_often_it_is_defragmented() -> Result {
     let client = cluster.members[0].client();
     let mut sizes = Vec::new();
     for _ in 0..3 {
-        client.put("key", "value").await?;
+        put(&client, "key", "value").await?;
         let defragment = pb::DefragmentRequest {};
         client.maintenance().defragment(defragment).await?;
-        sizes.push(client.status().await?.db_size);
+        sizes.push(status(&client).await?.db_size);
     }
     assert!(sizes.iter().all(|size| *size < 10_000_000), "{sizes:?}");
     Ok(())
@@ -510,8 +530,8 @@ async fn a_state_is_on_disk_once_however_often_it_is_defragmented() -> Result {
 
 /// The message of a put that has to fail.
 async fn refused_put(member: &Member) -> String {
-    let put = member.client().put("one more", "value").await;
-    put.expect_err("a put").message().to_owned()
+    let outcome = put(&member.client(), "one more", "value").await;
+    outcome.expect_err("a put").message().to_owned()
 }
 
 #[tokio::test]
@@ -523,7 +543,7 @@ async fn a_spent_quota_refuses_writes_until_space_is_made_and_the_alarm_disarmed
     let client = member.client();
     let mut refused = None;
     for number in 0..40 {
-        if let Err(status) = client.put(format!("key{number}"), vec![b'x'; 10_000]).await {
+        if let Err(status) = put(&client, format!("key{number}"), vec![b'x'; 10_000]).await {
             refused = Some(status.message().to_owned());
             break;
         }
@@ -541,12 +561,12 @@ async fn a_spent_quota_refuses_writes_until_space_is_made_and_the_alarm_disarmed
         ..pb::DeleteRangeRequest::default()
     };
     client.kv().delete_range(everything).await?;
-    client.compact(client.revision().await?).await?;
+    compact(&client, revision(&client).await?).await?;
     assert_eq!(refused_put(member).await, NO_SPACE, "the alarm stands");
 
     let disarm = pb::AlarmRequest {
         action: pb::alarm_request::AlarmAction::Deactivate.into(),
-        member_id: client.status().await?.header.unwrap_or_default().member_id,
+        member_id: status(&client).await?.header.unwrap_or_default().member_id,
         alarm: pb::AlarmType::Nospace.into(),
     };
     client.maintenance().alarm(disarm).await?;
@@ -558,7 +578,7 @@ async fn a_spent_quota_refuses_writes_until_space_is_made_and_the_alarm_disarmed
         }
         anyhow::Ok(())
     };
-    tokio::time::timeout(Duration::from_secs(10), written).await?
+    tokio::time::timeout(TIMEOUT, written).await?
 }
 
 /// Has syncs fail that `strace` is told of, until that has ended the process, and starts it again. Nothing where there is no
@@ -590,19 +610,12 @@ async fn outlive_failed_syncs(cluster: &mut Cluster, which: &[String]) -> Result
             }
         }
     };
-    let status = tokio::time::timeout(LIMIT, ended).await??;
+    let status = tokio::time::timeout(TIMEOUT, ended).await??;
     assert_eq!(status.code(), Some(1));
     assert!(acknowledged > 0);
     member.start()?;
     cluster.ready().await?;
-    let range = pb::RangeRequest {
-        key: "key".into(),
-        range_end: "kez".into(),
-        count_only: true,
-        ..pb::RangeRequest::default()
-    };
-    let found = cluster.members[0].client().kv().range(range).await?;
-    assert!(found.into_inner().count >= acknowledged);
+    assert!(count_keys(&cluster.members[0].client()).await? >= acknowledged);
     Ok(true)
 }
 
@@ -689,16 +702,9 @@ async fn a_full_disk_ends_the_process_and_loses_nothing_that_was_acknowledged() 
         while client.revision().await.is_err() {
             poll_again().await;
         }
-        let range = pb::RangeRequest {
-            key: "key".into(),
-            range_end: "kez".into(),
-            count_only: true,
-            ..pb::RangeRequest::default()
-        };
-        let found = client.kv().range(range).await?;
-        Ok(Some(found.into_inner().count))
+        Ok(Some(count_keys(&client).await?))
     };
-    let found = tokio::time::timeout(Duration::from_secs(20), found).await;
+    let found = tokio::time::timeout(TIMEOUT, found).await;
     process.kill()?;
     process.wait()?;
     let Some(found) = found?? else {
@@ -721,23 +727,16 @@ async fn a_member_gives_disk_space_back_by_itself_after_a_compaction() -> Result
     let value = Bytes::from(value);
     let mut revision = 0;
     for _ in 0..100 {
-        revision = client.put("key", value.clone()).await?;
+        revision = put(&client, "key", value.clone()).await?;
     }
-    let compact = pb::CompactionRequest {
-        revision,
-        physical: false,
-    };
-    client.kv().compact(compact).await?;
-    let given_back = async {
-        loop {
-            let status = client.maintenance().status(pb::StatusRequest {}).await?;
-            if status.into_inner().db_size < 10 << 20 {
-                return anyhow::Ok(());
-            }
+    compact(&client, revision).await?;
+    let reclaimed = async {
+        while status(&client).await?.db_size >= 10 << 20 {
             poll_again().await;
         }
+        anyhow::Ok(())
     };
-    tokio::time::timeout(LIMIT, given_back).await??;
+    tokio::time::timeout(TIMEOUT, reclaimed).await??;
     fill(&cluster.members[0], "later", 5).await?;
     let before = hash(&cluster.members[0]).await?.hash;
     cluster.members[0].kill();

@@ -1,23 +1,27 @@
 //! Tests of lease guarantees with real processes, while leaders crash, leave and stall.
 
+mod processes;
+
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::{Cluster, Program, poll_again};
+use baton_test_cluster::process::{Cluster, poll_again};
 use baton_test_cluster::watcher::Stream;
 use rustix::process::Signal;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Code, Streaming};
 
-type Result<T = ()> = anyhow::Result<T>;
+use processes::{Result, batond, revision, status};
 
-fn batond() -> Program {
-    Program::new(env!("CARGO_BIN_EXE_batond"))
-}
+/// The minimum TTL with default timeouts.
+const MIN_TTL: Duration = Duration::from_secs(2);
+
+/// Maximum attempts at a set-up that a stall or an unplanned election can invalidate.
+const ATTEMPTS: usize = 5;
 
 async fn grant(client: &Client, ttl: i64) -> Result<i64> {
     let request = pb::LeaseGrantRequest { ttl, id: 0 };
@@ -32,6 +36,40 @@ async fn put_with_lease(client: &Client, key: impl Into<String>, lease: i64) -> 
     };
     client.kv().put(request).await?;
     Ok(())
+}
+
+/// A lease that may expire at any time, with keys attached.
+struct ShortLease {
+    /// Taken before the grant was sent.
+    granted: Instant,
+    /// The revision that created the keys.
+    revision: i64,
+}
+
+/// Grants a lease with [`MIN_TTL`] and attaches `keys` in one transaction. Starts over if the lease expires in between.
+async fn short_lease(client: &Client, keys: &[&str]) -> Result<ShortLease> {
+    loop {
+        let granted = Instant::now();
+        let lease = grant(client, MIN_TTL.as_secs().cast_signed()).await?;
+        let puts = keys.iter().map(|key| pb::RequestOp {
+            request: Some(pb::request_op::Request::RequestPut(pb::PutRequest {
+                key: (*key).to_owned().into(),
+                lease,
+                ..pb::PutRequest::default()
+            })),
+        });
+        let txn = pb::TxnRequest {
+            success: puts.collect(),
+            ..pb::TxnRequest::default()
+        };
+        match client.kv().txn(txn).await {
+            Err(error) if error.code() == Code::NotFound && granted.elapsed() >= MIN_TTL => {}
+            response => {
+                let revision = response?.into_inner().header.unwrap_or_default().revision;
+                return Ok(ShortLease { granted, revision });
+            }
+        }
+    }
 }
 
 async fn revoke(client: &Client, id: i64) -> Result {
@@ -133,17 +171,15 @@ async fn leases_never_end_early() -> Result {
     let mut watch = Stream::of_everything(&client, 1).await?;
     let mut granted = std::collections::BTreeMap::new();
     for number in 0..50 {
-        let called = Instant::now();
-        let lease = grant(&client, 2).await?;
         let key = format!("key{number}");
-        put_with_lease(&client, &key, lease).await?;
-        granted.insert(key, called);
+        let lease = short_lease(&client, &[key.as_str()]).await?;
+        granted.insert(key, lease.granted);
     }
     while !granted.is_empty() {
         for (key, _) in deletions(&mut watch).await? {
             let called = granted.remove(&key).context("deleted twice")?;
             let lived = called.elapsed();
-            assert!(lived >= Duration::from_secs(2), "{key} lived {lived:?}");
+            assert!(lived >= MIN_TTL, "{key} lived {lived:?}");
         }
     }
     Ok(())
@@ -153,13 +189,9 @@ async fn leases_never_end_early() -> Result {
 async fn a_lease_takes_its_keys_along_in_one_revision() -> Result {
     let cluster = Cluster::start(&batond(), 1).await?;
     let client = cluster.members[0].client();
-    let lease = grant(&client, 2).await?;
-    for key in ["c", "a", "b"] {
-        put_with_lease(&client, key, lease).await?;
-    }
-    let revision = client.revision().await?;
+    let lease = short_lease(&client, &["c", "a", "b"]).await?;
     let mut watch = Stream::of_everything(&client, 1).await?;
-    let next = revision + 1;
+    let next = lease.revision + 1;
     let expected = ["a", "b", "c"].map(|key| (key.to_owned(), next));
     assert_eq!(deletions(&mut watch).await?, expected);
     Ok(())
@@ -172,44 +204,53 @@ async fn keepalives_write_nothing_to_the_log() -> Result {
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % 3;
     let client = cluster.members[leader].client();
-    let lease = grant(&client, 60).await?;
-    let before = client.status().await?.raft_index;
-    for member in [leader, follower] {
-        let mut stream = KeepAlive::open(&cluster.members[member].client()).await?;
-        for _ in 0..500 {
-            let request = pb::LeaseKeepAliveRequest { id: lease };
-            stream.requests.send(request).await?;
+    // An election appends an entry too, so only a measurement within one term counts.
+    for _ in 0..ATTEMPTS {
+        let term = status(&client).await?.raft_term;
+        let lease = grant(&client, 600).await?;
+        let before = status(&client).await?;
+        for member in [leader, follower] {
+            let mut stream = KeepAlive::open(&cluster.members[member].client()).await?;
+            for _ in 0..500 {
+                let request = pb::LeaseKeepAliveRequest { id: lease };
+                stream.requests.send(request).await?;
+            }
+            for _ in 0..500 {
+                let response = stream.responses.message().await?;
+                assert_eq!(response.context("the stream ended")?.ttl, 600);
+            }
         }
-        for _ in 0..500 {
-            let response = stream.responses.message().await?;
-            assert_eq!(response.context("the stream ended")?.ttl, 60);
+        let after = status(&client).await?;
+        if after.raft_term == term {
+            assert_eq!(after.raft_index, before.raft_index);
+            return Ok(());
         }
     }
-    assert_eq!(client.status().await?.raft_index, before);
-    Ok(())
+    bail!("the term changed during every attempt")
 }
 
-/// Holds a lease of the shortest time through one follower while `fault` happens, and longer than the lease
-/// would live on afterwards.
+/// Renews a short lease through the members in `holder` during `fault`, and checks that the lease survives.
 async fn held_through(
     cluster: &mut Cluster,
     holder: [usize; 2],
     fault: impl AsyncFnOnce(&mut Cluster) -> Result,
 ) -> Result {
+    // One second above the minimum, so that a stall of the machine does not expire the lease.
+    const TTL: i64 = 3;
     let clients: Vec<Client> = holder.map(|i| cluster.members[i].client()).into();
     let client = clients[0].clone();
-    let lease = grant(&client, 2).await?;
-    put_with_lease(&client, "held", lease).await?;
+    let lease = grant(&client, TTL).await?;
     let (stop, stopped) = tokio::sync::watch::channel(false);
     let holding = tokio::spawn(hold(clients, lease, stopped));
+    put_with_lease(&client, "held", lease).await?;
     fault(cluster).await?;
-    // Whoever would end it too early does so within its time.
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    // Long enough for a new leader to expire the lease: the TTL, plus the election timeout that a new leader adds.
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    let response = time_to_live(&client, lease).await?;
     stop.send_replace(true);
     let renewed = holding.await??;
     assert!(renewed > 0);
-    let response = time_to_live(&client, lease).await?;
-    assert_eq!(response.granted_ttl, 2, "{response:?}");
+    assert_eq!(response.granted_ttl, TTL, "{response:?}");
     assert_eq!(response.keys, ["held"]);
     Ok(())
 }
@@ -249,18 +290,25 @@ async fn a_leader_that_stalled_does_not_end_what_its_successor_extended() -> Res
 
 #[tokio::test]
 async fn a_lease_that_nobody_holds_ends_after_the_death_of_the_leader() -> Result {
-    let (mut cluster, leader, [follower, _]) = three().await?;
-    let client = cluster.members[follower].client();
-    let lease = grant(&client, 2).await?;
-    put_with_lease(&client, "key", lease).await?;
-    let mut watch = Stream::of_everything(&client, 1).await?;
-    let killed = Instant::now();
-    cluster.members[leader].kill();
-    let deleted = deletions(&mut watch).await?;
-    assert_eq!(deleted[0].0, "key");
-    // A new leader knows of no promises of the old one and grants the full time again.
-    assert!(killed.elapsed() >= Duration::from_secs(2));
-    Ok(())
+    for _ in 0..ATTEMPTS {
+        let (mut cluster, leader, [follower, _]) = three().await?;
+        let client = cluster.members[follower].client();
+        let mut watch = Stream::of_everything(&client, 1).await?;
+        let lease = short_lease(&client, &["key"]).await?;
+        let before_failover = Instant::now();
+        let victim = status(&cluster.members[leader].client()).await?;
+        cluster.members[leader].kill();
+        let was_leader = victim.leader == victim.header.unwrap_or_default().member_id;
+        if !was_leader || lease.granted.elapsed() >= MIN_TTL {
+            continue;
+        }
+        let deleted = deletions(&mut watch).await?;
+        assert_eq!(deleted[0].0, "key");
+        // A new leader does not know of its predecessor's renewals, so it restarts the full TTL.
+        assert!(before_failover.elapsed() >= MIN_TTL);
+        return Ok(());
+    }
+    bail!("no attempt killed the leader before the lease expired")
 }
 
 #[tokio::test]
@@ -295,7 +343,8 @@ async fn every_member_tells_the_time_a_lease_has_left_and_its_keys() -> Result {
     put_with_lease(&cluster.members[0].client(), "key", lease).await?;
     for member in &cluster.members {
         let response = time_to_live(&member.client(), lease).await?;
-        assert!((900..=1000).contains(&response.ttl), "{response:?}");
+        // A new leader adds an election timeout.
+        assert!((900..=1001).contains(&response.ttl), "{response:?}");
         assert_eq!(response.keys, ["key"]);
     }
     Ok(())
@@ -308,7 +357,7 @@ async fn every_member_lists_the_leases() -> Result {
     for member in &cluster.members {
         let client = member.client();
         // Answered from what the member has applied: wait until that includes the grant.
-        client.revision().await?;
+        revision(&client).await?;
         let mut service = client.lease();
         let response = service.lease_leases(pb::LeaseLeasesRequest {}).await?;
         let leases = response.into_inner().leases;

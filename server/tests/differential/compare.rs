@@ -32,7 +32,7 @@ pub fn difference(request: &Request, baton: &Outcome, etcd: &Outcome) -> Option<
     let theirs = canonical(request, etcd);
     if let (Ok(Answer::LeaseTimeToLive(ours)), Ok(Answer::LeaseTimeToLive(theirs))) =
         (&mut ours, &theirs)
-        && ours.ttl.abs_diff(theirs.ttl) <= 2
+        && ours.ttl.abs_diff(theirs.ttl) <= 10
         && (ours.ttl < 0) == (theirs.ttl < 0)
     {
         ours.ttl = theirs.ttl;

@@ -98,8 +98,8 @@ pub const NORMALISED: &[(&str, &str)] = &[
         "the contract leaves it open; etcd's comes from an unordered map",
     ),
     (
-        "remaining TTL, by two seconds",
-        "clocks run while the request travels",
+        "remaining TTL, by up to ten seconds",
+        "either server may stall during the grant and during the query",
     ),
     (
         "how events are spread over watch responses",

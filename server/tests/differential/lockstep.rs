@@ -7,6 +7,8 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::Event;
 use baton_test_cluster::process::{Cluster, Program};
 use bytes::Bytes;
+use tokio::time::Instant;
+use tonic::Code;
 
 use crate::compare;
 use crate::generate::{Generator, STREAMS, Step, World};
@@ -29,6 +31,16 @@ pub enum Plant {
     Hash,
 }
 
+fn watch_all(start_revision: i64) -> pb::WatchCreateRequest {
+    pb::WatchCreateRequest {
+        key: Bytes::from_static(b"\0"),
+        range_end: Bytes::from_static(b"\0"),
+        start_revision,
+        prev_kv: true,
+        ..Default::default()
+    }
+}
+
 struct Side {
     caller: Caller,
     client: baton_test_cluster::client::Client,
@@ -40,14 +52,7 @@ struct Side {
 impl Side {
     async fn new(cluster: &Cluster) -> Result<Self, String> {
         let client = cluster.members[0].client();
-        let create = pb::WatchCreateRequest {
-            key: Bytes::from_static(b"\0"),
-            range_end: Bytes::from_static(b"\0"),
-            start_revision: 1,
-            prev_kv: true,
-            ..Default::default()
-        };
-        let mut witness = Reader::open(&client, create).await?;
+        let mut witness = Reader::open(&client, watch_all(1)).await?;
         witness.control().await?;
         Ok(Self {
             caller: Caller::new(client.clone()),
@@ -71,6 +76,12 @@ impl Side {
             none => none.insert(Reader::open(&self.client, create).await?),
         };
         reader.control().await
+    }
+
+    /// Waits until the existing watchers have caught up with history, by catching up one more from the newest `revision`.
+    async fn sync_watchers(&self, revision: i64) -> Result<(), String> {
+        let mut sentinel = Reader::open(&self.client, watch_all(revision)).await?;
+        sentinel.events_to(0, revision).await.map(drop)
     }
 
     fn stream(&mut self, stream: usize) -> Result<&mut Reader, String> {
@@ -117,6 +128,8 @@ pub struct Lockstep {
     watchers: BTreeMap<(usize, i64), Watcher>,
     /// Ids of watchers that a compaction ended, which etcd does not give again.
     spent_ids: BTreeSet<(usize, i64)>,
+    /// Expiry time of each lease at the earliest, ignoring renewals.
+    lease_deadlines: BTreeMap<i64, Instant>,
     plant: Plant,
 }
 
@@ -143,6 +156,7 @@ pub async fn run(
         truth: Vec::new(),
         watchers: BTreeMap::new(),
         spent_ids: BTreeSet::new(),
+        lease_deadlines: BTreeMap::new(),
         plant,
     };
     let mut generator = Generator::new(seed);
@@ -187,10 +201,24 @@ impl Lockstep {
                 return Ok(());
             }
         }
+        let sent = Instant::now();
         let (mut baton, etcd) = tokio::join!(
             self.baton.caller.call(request.clone()),
             self.etcd.caller.call(request.clone())
         );
+        if let Ok(Answer::LeaseGrant(grant)) = &etcd {
+            let ttl = Duration::from_secs(grant.ttl.unsigned_abs());
+            self.lease_deadlines.insert(grant.id, sent + ttl);
+        }
+        if let Request::LeaseRevoke(revoke) = &request
+            && let Some(deadline) = self.lease_deadlines.remove(&revoke.id)
+            && deadline <= Instant::now()
+            && [&baton, &etcd].into_iter().all(is_revoked_or_expired)
+        {
+            // After a stall, a short lease may have expired on either server before its immediate revocation.
+            self.world.leases.remove(&revoke.id);
+            return Ok(());
+        }
         falsify(self.plant, &mut baton);
         if let Some(difference) = compare::difference(&request, &baton, &etcd) {
             return match &request {
@@ -238,8 +266,8 @@ impl Lockstep {
             .truth
             .iter()
             .any(|event| wants(&create, create.start_revision, event));
-        // etcd fills old watchers from history every 100 ms, and a compaction in between cancels them. The first event shows
-        // that it has been done; without one there is nothing to wait for but time, so that case is kept rare.
+        // etcd catches up unsynced watchers every 100 ms, and a compaction before that cancels them. A watcher's first event
+        // shows that it has caught up. One without events needs a sentinel, which is slow, so that case is kept rare.
         let wait = is_old && nothing_is_due && create.start_revision % 8 == 0;
         if is_old && nothing_is_due && !wait {
             create.key = Bytes::from_static(b"\0");
@@ -290,7 +318,11 @@ impl Lockstep {
             },
         );
         if wait {
-            tokio::time::sleep(Duration::from_millis(300)).await;
+            let revision = self.world.revision;
+            tokio::try_join!(
+                self.baton.sync_watchers(revision),
+                self.etcd.sync_watchers(revision)
+            )?;
         }
         Ok(())
     }
@@ -411,6 +443,11 @@ impl Lockstep {
         }
         Ok(())
     }
+}
+
+fn is_revoked_or_expired(revocation: &Outcome) -> bool {
+    let error = revocation.as_ref().err();
+    error.is_none_or(|error| error.code == Code::NotFound)
 }
 
 fn outline(event: &Event) -> Outline {

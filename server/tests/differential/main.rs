@@ -1,6 +1,6 @@
 //! Differential test: sends random requests to Baton and to a real etcd, and compares every response and event.
 //!
-//! `BATON_DIFF_REQUESTS` sets the number of requests, and `BATON_DIFF_SEED` the seed, which a failure prints.
+//! `BATON_DIFF_REQUESTS` sets the number of requests per seed, and `BATON_DIFF_SEED` replaces the default seeds with one other.
 //! `BATON_DIFF_SUBJECT` names another server to test instead of Baton. The long run is
 //! `BATON_DIFF_REQUESTS=100000 cargo test --release -p batond --test differential -- --nocapture`.
 #![allow(
@@ -19,11 +19,25 @@ use baton_test_cluster::process::Program;
 use baton_test_cluster::skip;
 use lockstep::Plant;
 
-fn number_from_environment(name: &str, default: u64) -> u64 {
-    std::env::var(name).ok().map_or(default, |text| {
-        text.parse()
-            .unwrap_or_else(|_| panic!("{name}={text}: no number"))
-    })
+/// One odd and one even seed, which run Baton without and with its value cache.
+const SEEDS: [u64; 2] = [1, 2];
+
+fn env_number(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    let number = text.parse();
+    Some(number.unwrap_or_else(|_| panic!("{name}={text} is not a number")))
+}
+
+/// Returns the server under test.
+fn subject(seed: u64) -> Program {
+    if let Ok(path) = std::env::var("BATON_DIFF_SUBJECT") {
+        return Program::new(path);
+    }
+    let batond = Program::new(env!("CARGO_BIN_EXE_batond"));
+    match seed % 2 {
+        0 => batond,
+        _ => batond.flag("--value-cache-bytes=0"),
+    }
 }
 
 /// Returns the installed etcd, or skips the test.
@@ -40,31 +54,25 @@ async fn baton_answers_random_requests_as_etcd_does() {
     let Some(etcd) = installed_etcd() else {
         return;
     };
-    let seed = number_from_environment("BATON_DIFF_SEED", u64::from(std::process::id()));
-    let subject = match std::env::var("BATON_DIFF_SUBJECT") {
-        Ok(subject) => Program::new(subject),
-        Err(_) => {
-            let batond = Program::new(env!("CARGO_BIN_EXE_batond"));
-            // Values come from disk with every other seed.
-            match seed % 2 {
-                0 => batond,
-                _ => batond.flag("--value-cache-bytes=0"),
-            }
-        }
-    };
-    let requests = number_from_environment("BATON_DIFF_REQUESTS", 6_000) as usize;
-    eprintln!("{requests} requests of seed {seed}");
+    let seeds = env_number("BATON_DIFF_SEED").map_or(SEEDS.to_vec(), |seed| vec![seed]);
+    let requests = env_number("BATON_DIFF_REQUESTS").unwrap_or(3_000) as usize;
     for difference in intended::INTENDED {
         eprintln!("intended: {}, because {}", difference.what, difference.why);
     }
     for (what, why) in intended::NORMALISED.iter().chain(intended::AVOIDED) {
         eprintln!("not compared: {what}, because {why}");
     }
-    match lockstep::run(&subject, &etcd, seed, requests, Plant::Nothing).await {
-        Ok(watchers) => eprintln!("no difference in {requests} requests and {watchers} watchers"),
-        Err(difference) => panic!(
-            "{difference}\nrepeat with BATON_DIFF_SEED={seed} BATON_DIFF_REQUESTS={requests}"
-        ),
+    for seed in seeds {
+        match lockstep::run(&subject(seed), &etcd, seed, requests, Plant::Nothing).await {
+            Ok(watchers) => {
+                eprintln!(
+                    "seed {seed}: no difference in {requests} requests and {watchers} watchers"
+                );
+            }
+            Err(difference) => panic!(
+                "{difference}\nrepeat with BATON_DIFF_SEED={seed} BATON_DIFF_REQUESTS={requests}"
+            ),
+        }
     }
 }
 

@@ -174,9 +174,11 @@ fn leading(leases: impl IntoIterator<Item = (i64, u64)>) -> Lessor {
 #[test]
 fn a_new_leader_gives_a_lease_its_full_time() {
     is_broken_by(Mutant::NoLeaseExtension, || {
-        let lessor = leading([(7, 60)]);
-        let remaining = lessor.remaining(7).expect("it leads");
-        remaining.is_some_and(|left| left >= Duration::from_secs(60))
+        on_still_time(async {
+            let lessor = leading([(7, 60)]);
+            let remaining = lessor.remaining(7).expect("it leads");
+            remaining.is_some_and(|left| left >= Duration::from_secs(60))
+        })
     });
 }
 

@@ -9,10 +9,11 @@ use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::Instant;
 
 const SIGKILL: i32 = 9;
-/// Writes after which every point below was reached.
-const WRITES_MAX: i64 = 200;
+/// Timeout for reaching a failpoint. Background threads reach some of them, so no number of writes is certain to be enough.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Makes a request and returns the whole answer.
 async fn http(member: &Member, method: &str, path: &str) -> String {
@@ -43,7 +44,8 @@ async fn hashes(member: &Member) -> serde_json::Value {
 async fn write_until_killed(member: &mut Member, value_bytes: usize) -> BTreeSet<Bytes> {
     let client = member.client();
     let mut acknowledged = BTreeSet::new();
-    for number in 0..WRITES_MAX {
+    let deadline = Instant::now() + TIMEOUT;
+    for number in (0..).take_while(|_| Instant::now() < deadline) {
         let key = Bytes::from(format!("{number}"));
         let value = vec![b'v'; value_bytes];
         if client.put(key.clone(), value).await.is_ok() {
@@ -58,7 +60,7 @@ async fn write_until_killed(member: &mut Member, value_bytes: usize) -> BTreeSet
             let _ = client.compact(number).await;
         }
     }
-    panic!("it lives on after {WRITES_MAX} writes");
+    panic!("the member did not crash within {TIMEOUT:?}");
 }
 
 async fn survives(point: &str, value_bytes: usize) {
@@ -73,7 +75,7 @@ async fn survives(point: &str, value_bytes: usize) {
 
     let member = &mut cluster.members[0];
     let acknowledged = write_until_killed(member, value_bytes).await;
-    let ended = member.ended(Duration::from_secs(10)).await.expect("an end");
+    let ended = member.ended(TIMEOUT).await.expect("an end");
     assert_eq!(ended.signal(), Some(SIGKILL), "{point}");
     member.start().expect("it starts");
     cluster.ready().await.expect("it is ready");
