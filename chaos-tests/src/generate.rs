@@ -151,10 +151,7 @@ fn server(spec: &PlanSpec, rng: &mut SmallRng) -> Server {
         snapshot_count,
         disk: spec.disk.unwrap_or(disk),
         flags: spec.flags.clone(),
-        users: false,
-        tls: false,
-        open_files: None,
-        mutant: None,
+        ..Server::default()
     }
 }
 

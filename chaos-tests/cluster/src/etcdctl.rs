@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context, Result, bail};
-use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
 use crate::process::Program;
@@ -33,31 +32,17 @@ impl Etcdctl {
     /// # Errors
     /// If it cannot be run, or fails; the error carries what it printed.
     pub async fn run(&self, arguments: &[&str]) -> Result<String> {
-        self.run_with_input(arguments, "").await
-    }
-
-    /// The same, with `input` typed in.
-    ///
-    /// # Errors
-    /// As for [`Etcdctl::run`].
-    pub async fn run_with_input(&self, arguments: &[&str], input: &str) -> Result<String> {
-        let mut child = Command::new(&self.path)
+        let output = Command::new(&self.path)
             .env("ETCDCTL_API", "3")
             .arg(format!("--endpoints={}", self.endpoints))
             // The defaults of 2 s and 5 s are too short for a busy machine. Later arguments override these.
             .args(["--dial-timeout=30s", "--command-timeout=60s"])
             .args(arguments)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
+            .stdin(Stdio::null())
             .kill_on_drop(true)
-            .spawn()
+            .output()
+            .await
             .with_context(|| format!("cannot start {}", self.path.display()))?;
-        let mut stdin = child.stdin.take().context("its input")?;
-        // A command that does not read its input may have ended already.
-        let _ = stdin.write_all(input.as_bytes()).await;
-        drop(stdin);
-        let output = child.wait_with_output().await?;
         let text = String::from_utf8_lossy(&output.stdout).into_owned();
         if !output.status.success() {
             let errors = String::from_utf8_lossy(&output.stderr);

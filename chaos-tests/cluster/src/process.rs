@@ -90,6 +90,16 @@ impl Program {
     }
 }
 
+/// Removes the `ETCD_*` and `BATON_*` variables, so that the settings of a developer's own cluster do not leak into a test.
+pub fn remove_server_variables(command: &mut Command) {
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("ETCD_") || text.starts_with("BATON_") {
+            command.env_remove(&name);
+        }
+    }
+}
+
 /// One member of a cluster: its addresses and directory, and its process while it runs.
 #[derive(Debug)]
 pub struct Member {
@@ -211,13 +221,7 @@ impl Member {
                 command
             }
         };
-        // A developer's own cluster must not leak into the test through the environment.
-        for (name, _) in std::env::vars_os() {
-            let text = name.to_string_lossy();
-            if text.starts_with("ETCD_") || text.starts_with("BATON_") {
-                command.env_remove(&name);
-            }
-        }
+        remove_server_variables(&mut command);
         let own = self.arguments();
         let kept = own
             .iter()

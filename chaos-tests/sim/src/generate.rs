@@ -81,10 +81,7 @@ fn server(rng: &mut SmallRng) -> Server {
             "--experimental-compaction-batch-limit={}",
             [3, 20, 1000].choose(rng).unwrap_or(&20)
         )],
-        users: false,
-        tls: false,
-        open_files: None,
-        mutant: None,
+        ..Server::default()
     }
 }
 

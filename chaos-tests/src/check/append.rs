@@ -13,7 +13,7 @@ use pb::response_op::Response as OpAnswer;
 
 use super::cycles::{Cycle, Dependency, Graph};
 use super::effects;
-use crate::history::{Answer, History, Nanos, Operation, Outcome, Request};
+use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, executed_ops};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::append::APPEND;
 
@@ -276,12 +276,7 @@ fn done(request: &Request, answer: &Answer) -> Vec<(Bytes, Bytes, bool)> {
             done.extend(kvs.map(|kv| (kv.key.clone(), kv.value.clone(), false)));
         }
         (Request::Txn(request), Answer::Txn(answer)) => {
-            let ops = if answer.succeeded {
-                &request.success
-            } else {
-                &request.failure
-            };
-            for (op, response) in std::iter::zip(ops, &answer.responses) {
+            for (op, response) in executed_ops(request, answer) {
                 match (&op.request, &response.response) {
                     (Some(Op::RequestRange(request)), Some(OpAnswer::ResponseRange(answer)))
                         if ours(&request.key) =>

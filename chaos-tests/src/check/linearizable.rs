@@ -16,7 +16,7 @@ use pb::response_op::Response as OpAnswer;
 
 use super::effects;
 use super::order_search::{ABSENT, Found, Needs, Step, Value, search};
-use crate::history::{Answer, History, Operation, Outcome, Request};
+use crate::history::{Answer, History, Operation, Outcome, Request, executed_ops};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::register::REGISTER;
 
@@ -317,7 +317,7 @@ impl View<'_> {
                 self.compare(compare, answer.succeeded);
             }
         }
-        for (op, response) in taken(request, answer) {
+        for (op, response) in executed_ops(request, answer) {
             if let (Some(Op::RequestTxn(request)), Some(OpAnswer::ResponseTxn(answer))) =
                 (&op.request, &response.response)
             {
@@ -358,7 +358,7 @@ impl View<'_> {
     }
 
     fn txn(&mut self, request: &pb::TxnRequest, answer: &pb::TxnResponse) {
-        for (op, response) in taken(request, answer) {
+        for (op, response) in executed_ops(request, answer) {
             match (&op.request, &response.response) {
                 (Some(Op::RequestRange(request)), Some(OpAnswer::ResponseRange(answer))) => {
                     self.range(request, answer);
@@ -377,19 +377,6 @@ impl View<'_> {
             }
         }
     }
-}
-
-/// The operations of the branch that was taken, with their answers.
-fn taken<'a>(
-    request: &'a pb::TxnRequest,
-    answer: &'a pb::TxnResponse,
-) -> impl Iterator<Item = (&'a pb::RequestOp, &'a pb::ResponseOp)> {
-    let ops = if answer.succeeded {
-        &request.success
-    } else {
-        &request.failure
-    };
-    std::iter::zip(ops, &answer.responses)
 }
 
 #[cfg(test)]

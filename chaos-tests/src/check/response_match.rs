@@ -9,7 +9,7 @@ use pb::range_request::SortTarget;
 use pb::request_op::Request as Op;
 use pb::response_op::Response as OpAnswer;
 
-use crate::history::{Answer, Request};
+use crate::history::{Answer, Request, executed_ops};
 use crate::model::sort_keys;
 
 /// A key with what it was, in words.
@@ -152,14 +152,8 @@ pub fn txn(
             model.responses.len()
         ));
     }
-    let ops = if answer.succeeded {
-        &request.success
-    } else {
-        &request.failure
-    };
-    for (number, (op, (model, answer))) in
-        std::iter::zip(ops, std::iter::zip(&model.responses, &answer.responses)).enumerate()
-    {
+    let ops = executed_ops(request, answer).zip(&model.responses);
+    for (number, ((op, answer), model)) in ops.enumerate() {
         let agreed = match (&op.request, &model.response, &answer.response) {
             (
                 Some(Op::RequestRange(request)),

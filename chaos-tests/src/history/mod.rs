@@ -220,6 +220,18 @@ calls! {
     RoleRevokePermission(pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse),
 }
 
+/// Returns the operations of the branch that a transaction executed, each with its response.
+pub fn executed_ops<'a>(
+    request: &'a pb::TxnRequest,
+    response: &'a pb::TxnResponse,
+) -> impl Iterator<Item = (&'a pb::RequestOp, &'a pb::ResponseOp)> {
+    let ops = match response.succeeded {
+        true => &request.success,
+        false => &request.failure,
+    };
+    std::iter::zip(ops, &response.responses)
+}
+
 /// A step in the life of a watch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WatchStep {

@@ -366,11 +366,7 @@ async fn observe(
         if tick % MEASURE == 0
             && let Some(usage) = node.usage()
         {
-            recorder.add(Record::Member(MemberStep {
-                member: node.member,
-                at: recorder.now(),
-                event: MemberEvent::Usage(usage),
-            }));
+            node.record(MemberEvent::Usage(usage));
         }
         let Ok(status) = node.status().await else {
             continue;
@@ -385,16 +381,12 @@ async fn observe(
                 at: Instant::now(),
             },
         );
-        recorder.add(Record::Member(MemberStep {
-            member: node.member,
-            at: recorder.now(),
-            event: MemberEvent::Status {
-                leads,
-                term: status.raft_term,
-                applied_index: status.raft_applied_index,
-                revision: header.revision,
-            },
-        }));
+        node.record(MemberEvent::Status {
+            leads,
+            term: status.raft_term,
+            applied_index: status.raft_applied_index,
+            revision: header.revision,
+        });
         hashes.follow(&recorder, node.token()).await;
     }
 }

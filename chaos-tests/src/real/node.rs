@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use baton_proto::etcdserverpb as pb;
+use baton_test_cluster::process::remove_server_variables;
 use parking_lot::Mutex;
 use pb::maintenance_client::MaintenanceClient;
 use rustix::process::{Pid, Signal, kill_process};
@@ -222,13 +223,7 @@ impl Node {
         if self.joined.load(Ordering::SeqCst) {
             command.arg("--initial-cluster-state=existing");
         }
-        // A developer's own cluster must not leak into the run through the environment.
-        for (name, _) in std::env::vars_os() {
-            let text = name.to_string_lossy();
-            if text.starts_with("ETCD_") || text.starts_with("BATON_") {
-                command.env_remove(&name);
-            }
-        }
+        remove_server_variables(command.as_std_mut());
         let mut child = command
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)

@@ -13,7 +13,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-use crate::history::{Answer, Outcome, Request};
+use crate::history::{Answer, Outcome, Request, executed_ops};
 
 /// What one client draws its requests from: the keys it is at, and what it has seen of them.
 #[derive(Debug)]
@@ -78,12 +78,7 @@ impl Draw {
         match (request, answer) {
             (Request::Range(request), Answer::Range(answer)) => self.learn_range(request, answer),
             (Request::Txn(request), Answer::Txn(answer)) => {
-                let ops = if answer.succeeded {
-                    &request.success
-                } else {
-                    &request.failure
-                };
-                for (op, response) in std::iter::zip(ops, &answer.responses) {
+                for (op, response) in executed_ops(request, answer) {
                     if let (
                         Some(Op::RequestRange(request)),
                         Some(OpAnswer::ResponseRange(answer)),
