@@ -8,12 +8,12 @@ use crate::fault;
 use crate::generate::{self, PlanSpec};
 use crate::plan::Target::{All, Follower, Leader, Majority};
 use crate::plan::{
-    DiskKind, Fault, FileKind, Gate, Load, Plan, PlannedFault, Server, Target, Workload, in_turn,
+    DiskKind, Fault, FileKind, Gate, Load, Plan, PlannedFault, Server, Target, Workload, sequential,
 };
 use crate::report::campaign::Campaign;
 use crate::seed;
 use crate::verdict::{Outcome, Verdict};
-use crate::workload::members::HURRY;
+use crate::workload::members::NO_STRICT_RECONFIG;
 
 /// The runs of the quick campaign, which every change has to pass: each aims at another promise. `seed` draws what they
 /// leave open.
@@ -216,7 +216,10 @@ pub fn store(seed: u64, turn: u64, rounds: u64) -> Plan {
         server: Server {
             // A member that is away for a moment needs a snapshot.
             snapshot_count: 8,
-            flags: has_joins.then(|| HURRY.to_owned()).into_iter().collect(),
+            flags: has_joins
+                .then(|| NO_STRICT_RECONFIG.to_owned())
+                .into_iter()
+                .collect(),
             tls: turn & 2 == 0,
             users: turn & 4 == 0,
             ..Server::default()
@@ -271,13 +274,13 @@ impl Scenario {
         // No sooner can anybody say that the end of a lease is late.
         const CALM_MS: u64 = 8000;
         let held = self.faults.into_iter().map(|fault| (self.hold_ms, fault));
-        let faults = in_turn(2000, GAP_MS, held);
+        let faults = sequential(2000, GAP_MS, held);
         let ends = faults.last().map_or(0, |last| last.at_ms + last.hold_ms);
         let has_leases = self.workloads.contains(&Workload::Lease);
         let rest_ms = if has_leases { CALM_MS } else { GAP_MS };
         let loads = self.workloads.iter().map(|workload| load(*workload));
         let changes_members = self.workloads.contains(&Workload::Members);
-        let hurry = changes_members.then(|| HURRY.to_owned());
+        let hurry = changes_members.then(|| NO_STRICT_RECONFIG.to_owned());
         with_gates(Plan {
             name: self.name.to_owned(),
             seed: seed::stream_seed(seed, self.name),
@@ -341,7 +344,7 @@ pub fn soak(seed: u64, number: u64) -> Plan {
 }
 
 /// Further points of the code, at which simulation does not aim.
-const POINTS_OF_PROCESSES: &[&str] = &[
+const PROCESS_ONLY_POINTS: &[&str] = &[
     "replace.before_current",
     "replace.after_current",
     "observe.look",
@@ -356,12 +359,12 @@ pub fn points(seed: u64, turn: u64) -> Plan {
     const STEP_MS: u64 = 11_000;
     let name = format!("points {turn}");
     let mut rng = seed::stream(seed, &name);
-    let all = [fault::POINTS, POINTS_OF_PROCESSES].concat();
+    let all = [fault::POINTS, PROCESS_ONLY_POINTS].concat();
     let mut faults = Vec::new();
     for number in 0..AIMED_AT {
         let at_ms = 2000 + number * STEP_MS;
         let point = all[((turn * AIMED_AT + number) % all.len() as u64) as usize];
-        let cause = brings_to(point);
+        let cause = trigger_for(point);
         faults.push(PlannedFault {
             at_ms,
             hold_ms: 1000,
@@ -369,7 +372,7 @@ pub fn points(seed: u64, turn: u64) -> Plan {
                 // Who comes there after a cause is not known before.
                 target: match cause {
                     Some(_) => Target::All,
-                    None => who_comes_to(point, &mut rng),
+                    None => target_for(point, &mut rng),
                 },
                 point: point.to_owned(),
                 action: fault::point_action(&mut rng),
@@ -401,16 +404,16 @@ pub fn points(seed: u64, turn: u64) -> Plan {
 }
 
 /// Members that come to a point: to some only the leader does, to some only those who ask it.
-fn who_comes_to(point: &str, rng: &mut SmallRng) -> Target {
+fn target_for(point: &str, rng: &mut SmallRng) -> Target {
     match point {
         "lease.expire" | "lease.renew" | "read_index.answer" | "forward.receive" => Target::Leader,
         "read_index.send" | "read_index.receive" | "forward.send" => Target::Follower,
-        _ => fault::someone(rng),
+        _ => fault::minority_target(rng),
     }
 }
 
 /// What makes the server come to a point that it seldom comes to otherwise.
-fn brings_to(point: &str) -> Option<Fault> {
+fn trigger_for(point: &str) -> Option<Fault> {
     let (part, _) = point.split_once('.')?;
     match part {
         "vote" | "truncate" => Some(Fault::Isolate { target: Leader }),
@@ -534,7 +537,7 @@ pub fn with_gates(mut plan: Plan) -> Plan {
 }
 
 /// What the runs of the quick campaign have to have seen together.
-pub const SEEN_BY_QUICK: &[&str] = &[
+pub const QUICK_COVERAGE: &[&str] = &[
     "exclusion/lost while holding",
     "hashes/revisions compared under load",
     "leaders/changes",
@@ -547,7 +550,7 @@ pub const SEEN_BY_QUICK: &[&str] = &[
 ];
 
 /// What those of a soak have to have seen besides.
-pub const SEEN_BY_SOAK: &[&str] = &[
+pub const SOAK_COVERAGE: &[&str] = &[
     "exclusion/control broken",
     "exclusion/fenced writes refused",
     "faults/backup proved",
@@ -599,7 +602,7 @@ pub fn could_add_coverage(plan: &Plan, campaign: &Campaign) -> bool {
         _ => false,
     };
     let isolates = |planned: &PlannedFault| matches!(planned.fault, Fault::Isolate { .. });
-    let mut facts = SEEN_BY_QUICK.iter();
+    let mut facts = QUICK_COVERAGE.iter();
     facts.any(|fact| campaign.counted(fact) == 0 && produces(fact))
         || (unserved_faults(campaign).is_some() && plan.faults.iter().any(isolates))
 }
@@ -637,7 +640,7 @@ mod tests {
     #[test]
     fn a_missing_fact_selects_the_run_that_produces_it() {
         let mut campaign = Campaign::default();
-        for fact in SEEN_BY_QUICK {
+        for fact in QUICK_COVERAGE {
             let count = u64::from(!fact.starts_with("queue/"));
             campaign.facts.insert((*fact).to_owned(), count);
         }
@@ -688,8 +691,11 @@ mod tests {
     #[test]
     fn a_campaign_is_told_what_it_has_not_seen() {
         let mut campaign = Campaign::default();
-        assert_eq!(missing(&campaign, SEEN_BY_QUICK).len(), SEEN_BY_QUICK.len());
-        for fact in SEEN_BY_QUICK {
+        assert_eq!(
+            missing(&campaign, QUICK_COVERAGE).len(),
+            QUICK_COVERAGE.len()
+        );
+        for fact in QUICK_COVERAGE {
             campaign.facts.insert((*fact).to_owned(), 1);
         }
         let faults = "liveness/faults that left a quorum";
@@ -697,11 +703,11 @@ mod tests {
         for (served, wanted) in [(3, 1), (4, 0)] {
             let through = format!("{faults} and were served through");
             campaign.facts.insert(through, served);
-            assert_eq!(missing(&campaign, SEEN_BY_QUICK).len(), wanted);
+            assert_eq!(missing(&campaign, QUICK_COVERAGE).len(), wanted);
         }
         let shown = "hashes/state hashes";
         campaign.facts.insert(shown.to_owned(), 9);
-        let nothing = missing(&campaign, SEEN_BY_QUICK);
+        let nothing = missing(&campaign, QUICK_COVERAGE);
         assert_eq!(nothing, ["hashes/indexes compared: none"]);
     }
 
@@ -734,7 +740,7 @@ mod tests {
                 }
             }
         }
-        let known = fault::POINTS.len() + POINTS_OF_PROCESSES.len();
+        let known = fault::POINTS.len() + PROCESS_ONLY_POINTS.len();
         assert_eq!(points.len(), known);
     }
 

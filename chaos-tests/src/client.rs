@@ -1,6 +1,6 @@
 //! A Jepsen client: one logical process bound to one member, without retries or failover. It records every call in the history.
 //!
-//! [`certainly_not_done`] alone decides whether an error is definite or indeterminate.
+//! [`is_definite_failure`] alone decides whether an error is definite or indeterminate.
 
 mod dial;
 
@@ -18,7 +18,9 @@ use pb::watch_client::WatchClient;
 use tonic::{Code, Status};
 
 pub use self::dial::{Connection, Dial, Stream, Tokens, Users, tcp};
-use crate::history::{Answer, Error, Member, Operation, Outcome, Record, Recorder, Request, Who};
+use crate::history::{
+    Answer, CallerId, Error, Member, Operation, Outcome, Record, Recorder, Request,
+};
 
 /// What is said of a call that was given up.
 pub const NO_ANSWER: &str = "no answer in time";
@@ -33,20 +35,20 @@ pub struct Client {
     member: Member,
     number: u32,
     channel: Connection,
-    patience: Duration,
+    call_timeout: Duration,
 }
 
 impl Client {
-    /// A client at `member` that gives a call up after `patience`, and calls as the user of its workload.
+    /// A client at `member` that gives a call up after `call_timeout`, and calls as the user of its workload.
     pub fn new(
         dial: &Dial,
         recorder: &Recorder,
         workload: &'static str,
         member: Member,
-        patience: Duration,
+        call_timeout: Duration,
     ) -> Self {
         let user = dial.user_of(workload);
-        Self::of_user(dial, recorder, workload, member, patience, user)
+        Self::of_user(dial, recorder, workload, member, call_timeout, user)
     }
 
     /// The same, as another user.
@@ -55,7 +57,7 @@ impl Client {
         recorder: &Recorder,
         workload: &'static str,
         member: Member,
-        patience: Duration,
+        call_timeout: Duration,
         user: &str,
     ) -> Self {
         Self {
@@ -66,7 +68,7 @@ impl Client {
             member,
             number: next_number(recorder, user),
             channel: dial.channel(member, user),
-            patience,
+            call_timeout,
         }
     }
 
@@ -98,26 +100,26 @@ impl Client {
     /// Goes to another member, as a new client process.
     pub fn move_to(&mut self, member: Member) {
         self.member = member;
-        self.begin_anew();
+        self.reconnect();
     }
 
-    fn begin_anew(&mut self) {
+    fn reconnect(&mut self) {
         self.channel = self.dial.channel(self.member, &self.user);
         self.number = next_number(&self.recorder, &self.user);
     }
 
     /// Makes a call and records it.
     pub async fn call(&mut self, request: impl Into<Request>) -> Outcome {
-        self.call_within(request, self.patience).await
+        self.call_within(request, self.call_timeout).await
     }
 
-    /// Makes a call that may take as long as `patience`, such as one that waits for a lock.
+    /// Makes a call that may take as long as `call_timeout`, such as one that waits for a lock.
     ///
     /// Dropping the future gives the call up; it is recorded as unknown then.
     pub async fn call_within(
         &mut self,
         request: impl Into<Request>,
-        patience: Duration,
+        call_timeout: Duration,
     ) -> Outcome {
         let request = request.into();
         let mut pending = Pending {
@@ -136,10 +138,11 @@ impl Client {
                 }),
             }),
         };
-        let answer = tokio::time::timeout(patience, answer(self.channel.clone(), request)).await;
+        let answer =
+            tokio::time::timeout(call_timeout, answer(self.channel.clone(), request)).await;
         let outcome = match answer {
             Ok(Ok(answer)) => Outcome::Ok(answer),
-            Ok(Err(status)) if certainly_not_done(&status) => Outcome::Failed((&status).into()),
+            Ok(Err(status)) if is_definite_failure(&status) => Outcome::Failed((&status).into()),
             Ok(Err(status)) => Outcome::Unknown((&status).into()),
             Err(_) => Outcome::Unknown(Error {
                 code: Code::DeadlineExceeded as i32,
@@ -149,7 +152,7 @@ impl Client {
         pending.finish(outcome.clone());
         if let Outcome::Unknown(_) = outcome {
             // A call that is still under way somewhere is another process's from here on.
-            self.begin_anew();
+            self.reconnect();
         }
         outcome
     }
@@ -158,7 +161,7 @@ impl Client {
 /// The number of a new client process.
 fn next_number(recorder: &Recorder, user: &str) -> u32 {
     let number = recorder.next_client();
-    recorder.add_user(Who::Client(number), user);
+    recorder.add_user(CallerId::Client(number), user);
     number
 }
 
@@ -198,7 +201,7 @@ impl From<&Status> for Error {
 
 /// Whether an error says that the request was not and never will be done: refused for its shape or by what the state was,
 /// before or instead of a change. Everything else may have happened.
-pub fn certainly_not_done(status: &Status) -> bool {
+pub fn is_definite_failure(status: &Status) -> bool {
     // These come with codes that may mean anything.
     const REFUSED: [&str; 2] = [
         "etcdserver: unhealthy cluster",

@@ -205,8 +205,8 @@ macro_rules! draw {
 faults! {
     /// Nothing gets between the target and the other members.
     Isolate { target: Target } in Cut {
-        real(60, 3, 800..=6000) |c| { target: someone(c) }
-        simulated(0, 3, 500..=5000) |c| { target: someone(c) }
+        real(60, 3, 800..=6000) |c| { target: minority_target(c) }
+        simulated(0, 3, 500..=5000) |c| { target: minority_target(c) }
     }
     /// The target hears nothing from other members, or is not heard by them.
     OneWay {
@@ -214,17 +214,17 @@ faults! {
         /// Whether it is the target that hears nothing.
         inbound: bool,
     } in Cut {
-        real(40, 3, 800..=5000) |c| { target: someone(c), inbound: c.random() }
-        simulated(1, 3, 500..=5000) |c| { target: someone(c), inbound: c.random() }
+        real(40, 3, 800..=5000) |c| { target: minority_target(c), inbound: c.random() }
+        simulated(1, 3, 500..=5000) |c| { target: minority_target(c), inbound: c.random() }
     }
     /// Nobody gets through to the target's peer address; the connections that it makes itself go on.
     AnswersNobody { target: Target } in Cut {
-        real(20, 3, 800..=5000) |c| { target: someone(c) }
+        real(20, 3, 800..=5000) |c| { target: minority_target(c) }
         not_simulated("a simulated link is cut for all its connections")
     }
     /// The target and one other do not see each other; everybody else sees both.
     CutLink { target: Target } in Cut {
-        real(20, 3, 800..=5000) |c| { target: someone(c) }
+        real(20, 3, 800..=5000) |c| { target: minority_target(c) }
     }
     /// Two halves that see each other only through one member.
     Bridge in Cut {
@@ -238,8 +238,8 @@ faults! {
     }
     /// Clients do not get through to the target.
     CutClients { target: Target } in Cut {
-        real(20, 1, 500..=4000) |c| { target: some(c, 8) }
-        simulated(4, 1, 300..=3000) |c| { target: some(c, 6) }
+        real(20, 1, 500..=4000) |c| { target: any_target(c, 8) }
+        simulated(4, 1, 300..=3000) |c| { target: any_target(c, 6) }
     }
     /// The target is isolated and joined again, over and over.
     Flap {
@@ -247,8 +247,8 @@ faults! {
         /// How long each state lasts, in milliseconds.
         period_ms: u64,
     } in Cut {
-        real(30, 3, 1500..=5000) |c| { target: someone(c), period_ms: c.random_range(100..500) }
-        simulated(5, 3, 1000..=5000) |c| { target: someone(c), period_ms: c.random_range(20..800) }
+        real(30, 3, 1500..=5000) |c| { target: minority_target(c), period_ms: c.random_range(100..500) }
+        simulated(5, 3, 1000..=5000) |c| { target: minority_target(c), period_ms: c.random_range(20..800) }
     }
     /// Members are cut off one by one, and joined again in another order.
     Swizzle in Cut {
@@ -295,23 +295,23 @@ faults! {
         /// Kilobits per second.
         kbit: u64,
     } in Link {
-        real(20, 3, 1500..=5000) |c| { target: someone(c), kbit: c.random_range(48..2000) }
-        simulated(9, 3, 500..=4000) |c| { target: someone(c), kbit: c.random_range(64..2000) }
+        real(20, 3, 1500..=5000) |c| { target: minority_target(c), kbit: c.random_range(48..2000) }
+        simulated(9, 3, 500..=4000) |c| { target: minority_target(c), kbit: c.random_range(64..2000) }
     }
     /// Every connection of the target is reset.
     Reset { target: Target } in Link {
-        real(25, 1, 300..=1000) |c| { target: some(c, 8) }
-        simulated(10, 3, 50..=500) |c| { target: some(c, 6) }
+        real(25, 1, 300..=1000) |c| { target: any_target(c, 8) }
+        simulated(10, 3, 50..=500) |c| { target: any_target(c, 6) }
     }
     /// SIGKILL; started again when healed.
     Kill { target: Target } in Process {
-        real(60, 1, 100..=4000) |c| { target: some(c, 8) }
-        simulated(13, 1, 50..=3000) |c| { target: some(c, 6) }
+        real(60, 1, 100..=4000) |c| { target: any_target(c, 8) }
+        simulated(13, 1, 50..=3000) |c| { target: any_target(c, 6) }
     }
     /// SIGKILL while it starts, over and over.
     KillInStartUp { target: Target } in Process {
-        real(20, 1, 1500..=4000) |c| { target: someone(c) }
-        simulated(17, 1, 500..=3000) |c| { target: someone(c) }
+        real(20, 1, 1500..=4000) |c| { target: minority_target(c) }
+        simulated(17, 1, 500..=3000) |c| { target: minority_target(c) }
     }
     /// SIGKILL and start, over and over.
     KillLoop {
@@ -320,18 +320,18 @@ faults! {
         /// How long it may run, in milliseconds.
         period_ms: u64,
     } in Process {
-        real(20, 1, 2500..=6000) |c| { target: someone(c), period_ms: c.random_range(200..1500) }
-        simulated(18, 1, 1000..=5000) |c| { target: someone(c), period_ms: c.random_range(50..2000) }
+        real(20, 1, 2500..=6000) |c| { target: minority_target(c), period_ms: c.random_range(200..1500) }
+        simulated(18, 1, 1000..=5000) |c| { target: minority_target(c), period_ms: c.random_range(50..2000) }
     }
     /// SIGTERM; started again when healed.
     Terminate { target: Target } in Process {
-        real(25, 1, 100..=2000) |c| { target: someone(c) }
-        simulated(16, 1, 50..=2000) |c| { target: someone(c) }
+        real(25, 1, 100..=2000) |c| { target: minority_target(c) }
+        simulated(16, 1, 50..=2000) |c| { target: minority_target(c) }
     }
     /// SIGSTOP until healed.
     Pause { target: Target } in Process {
-        real(50, 1, 300..=6000) |c| { target: some(c, 8) }
-        simulated(19, 1, 50..=6000) |c| { target: some(c, 6) }
+        real(50, 1, 300..=6000) |c| { target: any_target(c, 8) }
+        simulated(19, 1, 50..=6000) |c| { target: any_target(c, 6) }
     }
     /// The target gets little of a processor.
     Cpu {
@@ -339,7 +339,7 @@ faults! {
         /// Of one core.
         percent: u32,
     } in Resource {
-        real(15, 3, 1500..=4000) |c| { target: someone(c), percent: c.random_range(1..8) }
+        real(15, 3, 1500..=4000) |c| { target: minority_target(c), percent: c.random_range(1..8) }
         not_simulated("the simulation has no such limits")
     }
     /// The target gets no more memory than it has and a little.
@@ -348,7 +348,7 @@ faults! {
         /// The little, in mebibytes.
         spare_mib: u64,
     } in Resource {
-        real(10, 1, 1500..=4000) |c| { target: someone(c), spare_mib: c.random_range(1..32) }
+        real(10, 1, 1500..=4000) |c| { target: minority_target(c), spare_mib: c.random_range(1..32) }
         not_simulated("the simulation has no such limits")
     }
     /// The target can open few more descriptors.
@@ -357,7 +357,7 @@ faults! {
         /// How many.
         spare: u64,
     } in Resource {
-        real(10, 1, 1500..=4000) |c| { target: someone(c), spare: c.random_range(0..8) }
+        real(10, 1, 1500..=4000) |c| { target: minority_target(c), spare: c.random_range(0..8) }
         not_simulated("the simulation has no such limits")
     }
     /// Clients connect to the target and leave their connections open, idle.
@@ -366,7 +366,7 @@ faults! {
         /// So many.
         count: u64,
     } in Resource {
-        real(10, 1, 1500..=4000) |c| { target: someone(c), count: c.random_range(100..1000) }
+        real(10, 1, 1500..=4000) |c| { target: minority_target(c), count: c.random_range(100..1000) }
         not_simulated("the simulation has no such limits")
     }
     /// The target's clock of the day jumps.
@@ -375,7 +375,7 @@ faults! {
         /// By this many seconds.
         seconds: i64,
     } in Clock {
-        real(25, 1, 1500..=5000) |c| { target: some(c, 8), seconds: any(c, [-3600, -300, 300, 3600]) }
+        real(25, 1, 1500..=5000) |c| { target: any_target(c, 8), seconds: any(c, [-3600, -300, 300, 3600]) }
         not_simulated("a simulated member never asks for the time of day")
     }
     /// The target's clock of the day jumps to and fro.
@@ -386,7 +386,7 @@ faults! {
         /// How long it stays, in milliseconds.
         period_ms: u64,
     } in Clock {
-        real(15, 1, 1500..=5000) |c| { target: some(c, 8), ms: 4000, period_ms: c.random_range(50..200) }
+        real(15, 1, 1500..=5000) |c| { target: any_target(c, 8), ms: 4000, period_ms: c.random_range(50..200) }
         not_simulated("a simulated member never asks for the time of day")
     }
     /// The target's clock of the day goes faster or slower.
@@ -395,19 +395,19 @@ faults! {
         /// Of what is right.
         percent: u32,
     } in Clock {
-        real(15, 1, 2000..=6000) |c| { target: someone(c), percent: any(c, [50, 80, 150, 300]) }
+        real(15, 1, 2000..=6000) |c| { target: minority_target(c), percent: any(c, [50, 80, 150, 300]) }
         not_simulated("a simulated member never asks for the time of day")
     }
     /// The power fails: what was not synced is lost. Started again when healed.
     PowerCut { target: Target } in Disk {
-        real(50, 1, 200..=3000) |c| { target: some(c, 8) }
-        simulated(14, 1, 50..=3000) |c| { target: some(c, 6) }
-        simulated(15, 1, 50..=3000) |c| { target: some(c, 6) }
+        real(50, 1, 200..=3000) |c| { target: any_target(c, 8) }
+        simulated(14, 1, 50..=3000) |c| { target: any_target(c, 6) }
+        simulated(15, 1, 50..=3000) |c| { target: any_target(c, 6) }
     }
     /// The disk is full.
     DiskFull { target: Target } in Disk {
-        real(20, 1, 1000..=4000) |c| { target: someone(c) }
-        simulated(25, 1, 500..=3000) |c| { target: someone(c) }
+        real(20, 1, 1000..=4000) |c| { target: minority_target(c) }
+        simulated(25, 1, 500..=3000) |c| { target: minority_target(c) }
     }
     /// The disk is slow: every sync takes longer.
     DiskSlow {
@@ -415,8 +415,8 @@ faults! {
         /// By this many milliseconds.
         ms: u64,
     } in Disk {
-        real(25, 1, 1500..=5000) |c| { target: someone(c), ms: c.random_range(20..400) }
-        simulated(21, 1, 500..=4000) |c| { target: some(c, 6), ms: c.random_range(5..500) }
+        real(25, 1, 1500..=5000) |c| { target: minority_target(c), ms: c.random_range(20..400) }
+        simulated(21, 1, 500..=4000) |c| { target: any_target(c, 6), ms: c.random_range(5..500) }
     }
     /// Every sync of every member takes longer, and the target is killed meanwhile; started again when healed.
     KillAmidSlowSyncs {
@@ -424,13 +424,13 @@ faults! {
         /// By this many milliseconds.
         ms: u64,
     } in Disk {
-        real(15, 3, 1500..=5000) |c| { target: someone(c), ms: c.random_range(20..400) }
+        real(15, 3, 1500..=5000) |c| { target: minority_target(c), ms: c.random_range(20..400) }
         not_simulated("here this is two faults at the same time")
     }
     /// The disk does not answer until healed.
     DiskHang { target: Target } in Disk {
-        real(25, 1, 800..=6000) |c| { target: someone(c) }
-        simulated(22, 1, 300..=6000) |c| { target: someone(c) }
+        real(25, 1, 800..=6000) |c| { target: minority_target(c) }
+        simulated(22, 1, 300..=6000) |c| { target: minority_target(c) }
     }
     /// A sync fails, once.
     SyncError {
@@ -438,8 +438,8 @@ faults! {
         /// Which one, counted from 1.
         when: u64,
     } in Disk {
-        real(20, 1, 500..=2500) |c| { target: one(c), when: c.random_range(1..20) }
-        simulated(23, 1, 200..=2000) |c| { target: someone(c), when: c.random_range(1..30) }
+        real(20, 1, 500..=2500) |c| { target: single_target(c), when: c.random_range(1..20) }
+        simulated(23, 1, 200..=2000) |c| { target: minority_target(c), when: c.random_range(1..30) }
     }
     /// A write to a file fails, once.
     WriteError {
@@ -447,17 +447,17 @@ faults! {
         /// Which one, counted from 1.
         when: u64,
     } in Disk {
-        real(15, 1, 500..=2500) |c| { target: one(c), when: c.random_range(1..20) }
+        real(15, 1, 500..=2500) |c| { target: single_target(c), when: c.random_range(1..20) }
     }
     /// All reads of files fail until healed.
     ReadError { target: Target } in Disk {
-        real(15, 1, 1000..=5000) |c| { target: someone(c) }
+        real(15, 1, 1000..=5000) |c| { target: minority_target(c) }
         not_simulated("a simulated member has its state in memory")
     }
     /// The disk turns read-only.
     DiskReadOnly { target: Target } in Disk {
-        real(15, 1, 500..=2500) |c| { target: one(c) }
-        simulated(24, 1, 200..=2000) |c| { target: someone(c) }
+        real(15, 1, 500..=2500) |c| { target: single_target(c) }
+        simulated(24, 1, 200..=2000) |c| { target: minority_target(c) }
     }
     /// Bits of a file flip while the target is down.
     FlipBits {
@@ -467,7 +467,7 @@ faults! {
         /// How many.
         bits: u32,
     } in Corruption {
-        real(20, 3, 500..=3000) |c| { target: one(c), file: file(c), bits: c.random_range(1..20) }
+        real(20, 3, 500..=3000) |c| { target: single_target(c), file: file(c), bits: c.random_range(1..20) }
         not_simulated("files are damaged in real mode")
     }
     /// A file loses its end while the target is down.
@@ -476,7 +476,7 @@ faults! {
         /// Which.
         file: FileKind,
     } in Corruption {
-        real(15, 3, 500..=3000) |c| { target: one(c), file: file(c) }
+        real(15, 3, 500..=3000) |c| { target: single_target(c), file: file(c) }
         not_simulated("files are damaged in real mode")
     }
     /// Two files of a kind change places while the target is down.
@@ -485,12 +485,12 @@ faults! {
         /// Which.
         file: FileKind,
     } in Corruption {
-        real(10, 3, 500..=3000) |c| { target: one(c), file: file(c) }
+        real(10, 3, 500..=3000) |c| { target: single_target(c), file: file(c) }
         not_simulated("files are damaged in real mode")
     }
     /// The data directory goes back to what it was when this fault was installed, while the target is down.
     RollBack { target: Target } in Corruption {
-        real(15, 3, 1500..=4000) |c| { target: one(c) }
+        real(15, 3, 1500..=4000) |c| { target: single_target(c) }
         not_simulated("files are damaged in real mode")
     }
     /// Something happens whenever the target's code comes to a point. Needs a build with fault points.
@@ -501,7 +501,7 @@ faults! {
         /// What happens there.
         action: PointAction,
     } in Code {
-        simulated(26, 1, 300..=3000) |c| { target: some(c, 6), point: point(c), action: point_action(c) }
+        simulated(26, 1, 300..=3000) |c| { target: any_target(c, 6), point: point(c), action: point_action(c) }
     }
     /// History is compacted.
     Compact {
@@ -513,8 +513,8 @@ faults! {
     }
     /// The target gives space back.
     Defragment { target: Target } in Upkeep {
-        real(20, 1, 0..=100) |c| { target: some(c, 8) }
-        simulated(28, 1, 0..=50) |c| { target: some(c, 6) }
+        real(20, 1, 0..=100) |c| { target: any_target(c, 8) }
+        simulated(28, 1, 0..=50) |c| { target: any_target(c, 6) }
     }
     /// Leadership moves.
     MoveLeader in Upkeep {
@@ -533,7 +533,7 @@ faults! {
     }
     /// The target loses its applied state while it is down, and keeps its log.
     LoseState { target: Target } in Corruption {
-        simulated(20, 3, 50..=2000) |c| { target: someone(c) }
+        simulated(20, 3, 50..=2000) |c| { target: minority_target(c) }
     }
     /// What no tool of the kernel can do to the messages between members: in simulation only. Each is a chance of a
     /// thousand, of every message.
@@ -556,7 +556,7 @@ faults! {
     }
     /// The last snapshot that the target was sent arrives again. In simulation only.
     StaleSnapshot { target: Target } in Link {
-        simulated(12, 3, 50..=500) |c| { target: some(c, 6) }
+        simulated(12, 3, 50..=500) |c| { target: any_target(c, 6) }
     }
     /// The thread that writes the target's state store stalls at every write, in the middle of its batches.
     StallFlusher {
@@ -585,7 +585,7 @@ impl Fault {
     }
 
     /// Whether a cluster of so many members has somebody whom it is about.
-    pub fn hits_somebody(&self, members: u64) -> bool {
+    pub fn has_target_in(&self, members: u64) -> bool {
         members > 1 || !matches!(self.target(), Some(Target::Follower | Target::Minority))
     }
 }
@@ -596,22 +596,22 @@ fn any<T: Copy, const N: usize>(rng: &mut SmallRng, choices: [T; N]) -> T {
 }
 
 /// Somebody, more often the leader than chance would have it.
-pub fn someone(rng: &mut SmallRng) -> Target {
+pub fn minority_target(rng: &mut SmallRng) -> Target {
     use Target::{Any, Follower, Leader, Minority};
     any(rng, [Leader, Leader, Follower, Any, Minority])
 }
 
 /// The same, or, in two cases of so many, so many that nothing can be agreed on.
-fn some(rng: &mut SmallRng, cases: i32) -> Target {
+fn any_target(rng: &mut SmallRng, cases: i32) -> Target {
     match rng.random_range(0..cases) {
         0 => Target::All,
         1 => Target::Majority,
-        _ => someone(rng),
+        _ => minority_target(rng),
     }
 }
 
 /// One member, whose data may be damaged without anything being lost.
-fn one(rng: &mut SmallRng) -> Target {
+fn single_target(rng: &mut SmallRng) -> Target {
     any(rng, [Target::Leader, Target::Follower, Target::Any])
 }
 

@@ -11,7 +11,7 @@ use crate::fault::{Draw, Family, Fault, REAL, Target};
 pub use crate::fault::{POINTS, point_action, someone};
 use crate::plan::{DiskKind, Load, Plan, PlannedFault, Server, Workload};
 use crate::seed;
-use crate::workload::members::HURRY;
+use crate::workload::members::NO_STRICT_RECONFIG;
 
 /// What the plan must look like; everything left open is drawn.
 #[derive(Debug, Clone, Default)]
@@ -120,7 +120,7 @@ pub fn draw_members(plan: &mut Plan, may_add: bool) {
         plan.faults.retain(|planned| !damages(&planned.fault));
         plan.server
             .flags
-            .extend(rng.random::<bool>().then(|| HURRY.to_owned()));
+            .extend(rng.random::<bool>().then(|| NO_STRICT_RECONFIG.to_owned()));
     }
 }
 
@@ -225,7 +225,7 @@ fn faults(
             break;
         };
         let fault = (kind.make)(rng);
-        if !fault.hits_somebody(members) {
+        if !fault.has_target_in(members) {
             continue;
         }
         let hold_ms = rng.random_range(kind.hold_ms.clone());

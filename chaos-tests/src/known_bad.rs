@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::campaign;
 use crate::plan::Target::{All, Leader};
-use crate::plan::{DiskKind, Fault, Load, Plan, Server, Workload, in_turn};
+use crate::plan::{DiskKind, Fault, Load, Plan, Server, Workload, sequential};
 use crate::seed;
 use crate::verdict::{Outcome, Verdict};
 
@@ -127,7 +127,7 @@ impl Case {
             .faults
             .iter()
             .map(|fault| (self.hold_ms, fault.clone()));
-        let faults = in_turn(3000, GAP_MS, held);
+        let faults = sequential(3000, GAP_MS, held);
         let ends = faults.last().map_or(0, |last| last.at_ms + last.hold_ms);
         let load = |workload: &Workload| Load {
             workload: *workload,

@@ -8,7 +8,7 @@ use crate::plan::{
     self, DiskKind, Fault, Load, Plan, PlannedFault, PointAction, Server, Target, Workload,
 };
 use crate::seed;
-use crate::workload::members::HURRY;
+use crate::workload::members::NO_STRICT_RECONFIG;
 
 /// A planted bug and what must catch it.
 #[derive(Debug, Clone, Copy)]
@@ -59,13 +59,13 @@ fn point(target: Target, point: &str, action: PointAction) -> Fault {
 }
 
 /// Faults one after another, each held for so many milliseconds.
-fn in_turn(faults: Vec<(u64, Fault)>) -> Vec<PlannedFault> {
-    plan::in_turn(FIRST_MS, GAP_MS, faults)
+fn sequential(faults: Vec<(u64, Fault)>) -> Vec<PlannedFault> {
+    plan::sequential(FIRST_MS, GAP_MS, faults)
 }
 
 /// The same, while others are held from the beginning to the end.
-fn in_turn_during(all_the_time: Vec<Fault>, faults: Vec<(u64, Fault)>) -> Vec<PlannedFault> {
-    let mut planned = in_turn(faults);
+fn sequential_during(all_the_time: Vec<Fault>, faults: Vec<(u64, Fault)>) -> Vec<PlannedFault> {
+    let mut planned = sequential(faults);
     let end_ms = planned.iter().map(|p| p.at_ms + p.hold_ms).max();
     let hold_ms = end_ms.unwrap_or_default();
     planned.extend(all_the_time.into_iter().map(|fault| PlannedFault {
@@ -104,25 +104,25 @@ macro_rules! trials {
 // Each fault is paired with its duration in milliseconds.
 trials! {
     "skip-log-sync": Real, 3 members, [Register], caught by ["revisions"] in 2 runs
-        under in_turn(vec![(800, Fault::PowerCut { target: ALL }); 2]);
+        under sequential(vec![(800, Fault::PowerCut { target: ALL }); 2]);
     "ack-before-sync": Simulation, 3 members, [Register], caught by ["revisions"] in 10 runs
-        under in_turn_during(
+        under sequential_during(
             vec![Fault::DiskSlow { target: ALL, ms: 50 }],
             vec![(300, Fault::PowerCut { target: ALL }); 3],
         );
     "ack-before-quorum": Real, 3 members, [Register], caught by ["revisions", "real time", "linearizability"] in 2 runs
-        under in_turn(vec![(4000, Fault::Isolate { target: LEADER }); 2]);
+        under sequential(vec![(4000, Fault::Isolate { target: LEADER }); 2]);
     "vote-not-saved": Simulation, 3 members, [Register], caught by ["simulation"] in 20 runs
-        under in_turn_during(
+        under sequential_during(
             vec![Fault::Delay { ms: 100, jitter_ms: 100 }],
             vec![(4000, Fault::KillLoop { target: Target::Any, period_ms: 600 }); 2],
         );
     "local-reads": Real, 3 members, [Register], caught by ["real time", "linearizability"] in 2 runs
-        under in_turn(vec![(3000, Fault::Isolate { target: FOLLOWER }), (3000, Fault::Isolate { target: LEADER })]);
+        under sequential(vec![(3000, Fault::Isolate { target: FOLLOWER }), (3000, Fault::Isolate { target: LEADER })]);
     "read-before-apply": Simulation, 3 members, [Register], caught by ["real time", "linearizability"] in 10 runs
-        under in_turn(vec![(8000, Fault::Loss { percent: 20 })]);
+        under sequential(vec![(8000, Fault::Loss { percent: 20 })]);
     "applied-apart": Simulation, 3 members, [Register], caught by ["revisions", "hashes", "final reads", "liveness", "processes"] in 10 runs starting with 2
-        under in_turn(vec![
+        under sequential(vec![
             (1500, point(FOLLOWER, "flush.before_write", PointAction::Crash)),
             (1500, point(LEADER, "flush.after_write", PointAction::Crash)),
             (1500, Fault::Kill { target: ALL }),
@@ -131,7 +131,7 @@ trials! {
         ]);
     "applied-twice": Real, 3 members, [Register], caught by ["revisions"] in 2 runs;
     "revision-reused": Real, 1 members, [Register], caught by ["revisions", "real time"] in 3 runs
-        under in_turn(vec![
+        under sequential(vec![
             (300, Fault::Kill { target: ALL }),
             (300, Fault::Kill { target: ALL }),
             (300, Fault::Kill { target: ALL }),
@@ -139,31 +139,31 @@ trials! {
         ]);
     "compare-ignored": Real, 3 members, [Register], caught by ["revisions", "linearizability"] in 2 runs;
     "drop-tombstone": Real, 3 members, [Watch, Maintenance], caught by ["watch"] in 4 runs
-        under in_turn(vec![
+        under sequential(vec![
             (6000, Fault::KillLoop { target: ALL, period_ms: 1500 }),
             (100, Fault::Compact { behind: 0 }),
             (100, Fault::RollingRestart),
         ]);
     "watch-gap": Real, 3 members, [Watch], caught by ["watch"] in 2 runs
-        under in_turn(vec![(1000, Fault::Reset { target: ALL })]);
+        under sequential(vec![(1000, Fault::Reset { target: ALL })]);
     "watch-duplicate": Real, 3 members, [Watch], caught by ["watch"] in 2 runs
-        under in_turn(vec![(1000, Fault::Reset { target: ALL })]);
+        under sequential(vec![(1000, Fault::Reset { target: ALL })]);
     "progress-ahead": Real, 3 members, [Watch, Register], caught by ["watch"] in 4 runs;
     "split-events": Real, 3 members, [Watch, Register], caught by ["watch", "revisions"] in 2 runs;
     "wall-clock-leases": Real, 3 members, [Lease], caught by ["lease"] in 2 runs
-        under in_turn(vec![
+        under sequential(vec![
             (3000, Fault::ClockJump { target: ALL, seconds: 300 }),
             (3000, Fault::ClockJump { target: ALL, seconds: 3600 }),
         ]);
     "no-lease-extension": Real, 3 members, [Lease], caught by ["lease"] in 3 runs
-        under in_turn(vec![
+        under sequential(vec![
             (1500, Fault::Kill { target: LEADER }),
             (1500, Fault::Kill { target: LEADER }),
             (100, Fault::MoveLeader),
             (100, Fault::MoveLeader),
         ]);
     "stale-expiry": Real, 3 members, [Lease], caught by ["lease"] in 6 runs
-        under in_turn(vec![
+        under sequential(vec![
             (4000, Fault::Pause { target: LEADER }),
             (4000, point(LEADER, "lease.expire", PointAction::Stall(3000))),
             (4000, Fault::Pause { target: LEADER }),
@@ -172,7 +172,7 @@ trials! {
     "keepalive-after-revoke": Real, 3 members, [Lease], caught by ["lease"] in 2 runs;
     "unordered-revoke": Real, 3 members, [Lease], caught by ["lease", "revisions", "hashes"] in 2 runs;
     "snapshot-without-leases": Real, 3 members, [Lease, Register], caught by ["lease", "revisions", "hashes", "final reads"] in 3 runs
-        under in_turn(vec![
+        under sequential(vec![
             (6000, Fault::Isolate { target: FOLLOWER }),
             (100, Fault::MoveLeader),
             (100, Fault::MoveLeader),
@@ -182,7 +182,7 @@ trials! {
     "lock-out-of-order": Simulation, 3 members, [Lock], caught by ["exclusion", "waiters"] in 10 runs starting with 1;
     "waiter-stays": Simulation, 3 members, [Lock, Election], caught by ["waiters"] in 10 runs starting with 3;
     "observe-skips": Real, 3 members, [Election], caught by ["election"] in 4 runs
-        under in_turn(vec![(2000, point(ALL, "observe.look", PointAction::Stall(300)))]);
+        under sequential(vec![(2000, point(ALL, "observe.look", PointAction::Stall(300)))]);
     "revocation-ignored": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs starting with 1;
     "nested-unchecked": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs;
     "watch-outlives-right": Simulation, 3 members, [Roles], caught by ["roles"] in 4 runs;
@@ -197,7 +197,7 @@ trials! {
     "removed-votes": Simulation, 3 members, [Members], caught by ["members"] in 4 runs;
     "joiner-founds": Simulation, 3 members, [Members], caught by ["simulation", "revisions", "real time"] in 4 runs;
     "torn-snapshot": Real, 3 members, [Register], caught by ["store", "hashes", "revisions"] in 2 runs
-        under in_turn(vec![(3000, Fault::Kill { target: FOLLOWER }); 2]);
+        under sequential(vec![(3000, Fault::Kill { target: FOLLOWER }); 2]);
     "renewal-behind-apply": Real, 3 members, [Neighbour], caught by ["renewals"] in 4 runs;
 }
 
@@ -212,7 +212,7 @@ impl Trial {
             pause_ms: 5,
         };
         let changes_members = self.workloads.contains(&Members);
-        let hurry = changes_members.then(|| HURRY.to_owned());
+        let hurry = changes_members.then(|| NO_STRICT_RECONFIG.to_owned());
         let plan = Plan {
             name: format!("{} {run}", self.mutant),
             seed: seed::stream_seed(seed, &format!("{} {run}", self.mutant)),

@@ -158,7 +158,7 @@ pub struct PlannedFault {
 
 /// Faults one after another: the first at `first_ms`, each other so long after the end of the one before. A fault comes with
 /// the milliseconds for which it is held.
-pub fn in_turn(
+pub fn sequential(
     first_ms: u64,
     gap_ms: u64,
     faults: impl IntoIterator<Item = (u64, Fault)>,

@@ -14,11 +14,11 @@ use crate::history::{FaultStep, Member, MemberEvent, Outcome, Phase, Record, Rec
 use crate::report::describe;
 
 /// How often the line is written over.
-const EVERY: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a plain line is written when nothing else happens.
-const PLAIN_EVERY: Duration = Duration::from_secs(5);
+const PLAIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// Over how long operations per second are counted.
-const RATE_OVER: Duration = Duration::from_secs(2);
+const RATE_WINDOW: Duration = Duration::from_secs(2);
 
 /// What a run is at.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,7 +96,7 @@ struct View {
 
 impl View {
     async fn overwrite(self) {
-        let mut tally = Tally::default();
+        let mut tally = Counters::default();
         loop {
             self.look(&mut tally, &mut Vec::new());
             let line = self.line(&mut tally);
@@ -106,12 +106,12 @@ impl View {
             );
             let line: String = line.chars().take(width.saturating_sub(1)).collect();
             say(&format!("\r\x1b[2K{line}"));
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(REDRAW_INTERVAL).await;
         }
     }
 
     async fn plain(self) {
-        let mut tally = Tally::default();
+        let mut tally = Counters::default();
         let mut said = (None, Instant::now());
         loop {
             let mut faults = Vec::new();
@@ -121,15 +121,15 @@ impl View {
                 say(&format!("{}\n", told(&step)));
             }
             let stage = self.stage.lock().0;
-            if said.0 != Some(stage) || said.1.elapsed() >= PLAIN_EVERY {
+            if said.0 != Some(stage) || said.1.elapsed() >= PLAIN_LINE_INTERVAL {
                 say(&format!("{line}\n"));
                 said = (Some(stage), Instant::now());
             }
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(REDRAW_INTERVAL).await;
         }
     }
 
-    fn look(&self, tally: &mut Tally, faults: &mut Vec<FaultStep>) {
+    fn look(&self, tally: &mut Counters, faults: &mut Vec<FaultStep>) {
         self.recorder.look(tally.seen, |records| {
             for record in records {
                 tally.add(record);
@@ -140,7 +140,7 @@ impl View {
         });
     }
 
-    fn line(&self, tally: &mut Tally) -> String {
+    fn line(&self, tally: &mut Counters) -> String {
         let (stage, since) = *self.stage.lock();
         let rate = tally.rate(Instant::now());
         tally.line(stage, since.elapsed(), self.total, rate)
@@ -183,7 +183,7 @@ fn label(step: &FaultStep) -> String {
 
 /// What was seen so far.
 #[derive(Debug, Default)]
-struct Tally {
+struct Counters {
     seen: usize,
     ok: u64,
     failed: u64,
@@ -193,7 +193,7 @@ struct Tally {
     rates: Vec<(Instant, u64)>,
 }
 
-impl Tally {
+impl Counters {
     fn add(&mut self, record: &Record) {
         self.seen += 1;
         match record {
@@ -230,7 +230,7 @@ impl Tally {
     /// Operations done in a second, of late.
     fn rate(&mut self, now: Instant) -> u64 {
         self.rates.push((now, self.ok));
-        self.rates.retain(|(at, _)| now - *at <= RATE_OVER);
+        self.rates.retain(|(at, _)| now - *at <= RATE_WINDOW);
         let (at, ok) = self.rates[0];
         let ms = u64::try_from((now - at).as_millis())
             .unwrap_or(u64::MAX)
@@ -296,7 +296,7 @@ mod tests {
         })
     }
 
-    fn line(tally: &Tally) -> String {
+    fn line(tally: &Counters) -> String {
         tally.line(
             Stage::Load,
             Duration::from_secs(12),
@@ -307,7 +307,7 @@ mod tests {
 
     #[test]
     fn a_fault_is_told_until_it_is_gone() {
-        let mut tally = Tally::default();
+        let mut tally = Counters::default();
         tally.add(&fault(0, Phase::Installing));
         tally.add(&fault(0, Phase::Proved("as it should".into())));
         assert_eq!(
@@ -320,7 +320,7 @@ mod tests {
 
     #[test]
     fn the_member_that_leads_is_the_one_of_the_newest_term() {
-        let mut tally = Tally::default();
+        let mut tally = Counters::default();
         tally.add(&status(1, true, 2));
         tally.add(&status(2, true, 3));
         tally.add(&status(1, true, 2));

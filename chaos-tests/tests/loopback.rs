@@ -47,7 +47,7 @@ async fn history(program: &Program, seconds: u64, workloads: &[(Workload, u32)])
         members: 3,
         recorder: Recorder::begin(),
         seed: 1,
-        patience: Duration::from_secs(2),
+        call_timeout: Duration::from_secs(2),
         pause: Duration::ZERO,
         stop: stopped,
         witnessed: Witnessed::default(),

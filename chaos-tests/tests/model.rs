@@ -65,8 +65,8 @@ async fn an_installed_etcd_answers_as_the_model_says() {
     let cluster = Cluster::start(&etcd, 1).await.expect("a cluster");
     let address = cluster.members[0].address();
     let dial = Dial::new(move |_, _| tcp(address.clone()));
-    let patience = Duration::from_secs(30);
-    let mut client = Client::new(&dial, &Recorder::begin(), "model", 1, patience);
+    let call_timeout = Duration::from_secs(30);
+    let mut client = Client::new(&dial, &Recorder::begin(), "model", 1, call_timeout);
     for id in LEASES {
         let grant = pb::LeaseGrantRequest { ttl: 100_000, id };
         assert!(matches!(client.call(grant).await, Outcome::Ok(_)));

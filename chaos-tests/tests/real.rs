@@ -21,7 +21,7 @@ use chaos_tests::real::net::{self, Rule, between};
 use chaos_tests::real::probe;
 use chaos_tests::real::sandbox::{self, Sandbox};
 use chaos_tests::real::shaper::Shaper;
-use chaos_tests::real::udp_probe::{self, Burst, KNOCK};
+use chaos_tests::real::udp_probe::{self, Burst, PING};
 use chaos_tests::real::wait::until;
 use chaos_tests::seed;
 use chaos_tests::verdict::Outcome;
@@ -34,8 +34,8 @@ const SECOND: Party = Party::Member(2);
 
 /// A probe whose datagrams must arrive. It returns as soon as they have.
 const PATIENT: Burst = Burst {
-    patience: Duration::from_secs(30),
-    ..KNOCK
+    timeout: Duration::from_secs(30),
+    ..PING
 };
 
 /// Reports a feature that the kernel lacks. Unlike a missing tool, CI cannot install it, so this is never a failure.
@@ -82,7 +82,7 @@ fn a_cut_holds_both_ways_and_heals() {
         let pairs = between(&[FIRST], &[SECOND]);
         let rule = Rule::install(&pairs, "", "drop").await.unwrap();
         for (from, to) in pairs {
-            assert_eq!(udp_probe::send(from, to, KNOCK).await.unwrap().arrived, 0);
+            assert_eq!(udp_probe::send(from, to, PING).await.unwrap().arrived, 0);
         }
         assert!(rule.hits().await.unwrap() > 0);
         let clients = udp_probe::send(Party::Clients, FIRST, PATIENT)
@@ -207,7 +207,7 @@ fn nothing_in_a_box_reaches_the_network_outside() {
 }
 
 /// `batond` of the same build, or an etcd.
-fn a_server() -> Result<std::path::PathBuf, String> {
+fn find_server() -> Result<std::path::PathBuf, String> {
     let this = std::env::current_exe().unwrap_or_default();
     let built = this.parent().and_then(Path::parent);
     let built = built.map(|directory| directory.join("batond"));
@@ -217,7 +217,7 @@ fn a_server() -> Result<std::path::PathBuf, String> {
     }
 }
 
-fn a_plan(name: &str, members: u64, disk: DiskKind) -> Plan {
+fn empty_plan(name: &str, members: u64, disk: DiskKind) -> Plan {
     Plan {
         name: name.into(),
         seed: 1,
@@ -234,18 +234,18 @@ fn a_plan(name: &str, members: u64, disk: DiskKind) -> Plan {
 }
 
 /// A cluster that serves, with faults that are played by hand.
-struct Stage {
+struct Fixture {
     nemesis: Arc<Nemesis>,
     over: watch::Sender<bool>,
     _home: tempfile::TempDir,
 }
 
-impl Stage {
+impl Fixture {
     async fn build(sandbox: Sandbox, members: u64, disk: DiskKind) -> Self {
         let home = tempfile::tempdir().unwrap();
-        let (plan, server) = (a_plan("stage", members, disk), a_server().unwrap());
+        let (plan, server) = (empty_plan("stage", members, disk), find_server().unwrap());
         let recorder = Recorder::begin();
-        let cluster = Cluster::lay_out(sandbox, &plan, &server, home.path(), &recorder);
+        let cluster = Cluster::provision(sandbox, &plan, &server, home.path(), &recorder);
         let mut cluster = cluster.await.unwrap();
         cluster.start(None, &recorder).await.unwrap();
         let (over, is_over) = watch::channel(false);
@@ -281,18 +281,18 @@ impl Stage {
 #[test]
 fn a_fault_on_a_member_that_ended_by_itself_does_not_hide_that() {
     let test = "a_fault_on_a_member_that_ended_by_itself_does_not_hide_that";
-    if let Err(reason) = a_server() {
+    if let Err(reason) = find_server() {
         return skip(reason);
     }
     in_sandbox(test, &["ip", "nft", "nsenter"], |sandbox| async move {
-        let stage = Stage::build(sandbox, 1, DiskKind::Directory).await;
-        let node = stage.nemesis.cluster.nodes[0].clone();
+        let fixture = Fixture::build(sandbox, 1, DiskKind::Directory).await;
+        let node = fixture.nemesis.cluster.nodes[0].clone();
         node.signal(Signal::KILL);
         assert!(node.ended(Duration::from_secs(30)).await);
         let target = Target::All;
-        stage.play(0, 0, Fault::Pause { target }).await;
-        let plan = a_plan(test, 1, DiskKind::Directory);
-        let verdict = check::verdict(&stage.end().await, &plan);
+        fixture.play(0, 0, Fault::Pause { target }).await;
+        let plan = empty_plan(test, 1, DiskKind::Directory);
+        let verdict = check::verdict(&fixture.end().await, &plan);
         assert_eq!(verdict.outcome, Outcome::Invalid, "{:?}", verdict.first());
     });
 }
@@ -300,24 +300,24 @@ fn a_fault_on_a_member_that_ended_by_itself_does_not_hide_that() {
 #[test]
 fn a_cut_heals_in_good_order_while_a_damaged_member_is_kept_from_the_others() {
     let test = "a_cut_heals_in_good_order_while_a_damaged_member_is_kept_from_the_others";
-    if let Err(reason) = a_server() {
+    if let Err(reason) = find_server() {
         return skip(reason);
     }
     in_sandbox(test, &["ip", "nft", "nsenter"], |sandbox| async move {
-        let stage = Stage::build(sandbox, 3, DiskKind::Directory).await;
+        let fixture = Fixture::build(sandbox, 3, DiskKind::Directory).await;
         let target = Target::Member(1);
         let damage = Fault::Truncate {
             target,
             file: FileKind::Log,
         };
-        let damaged = tokio::spawn(stage.play(0, 3_600_000, damage));
-        let recorder = stage.nemesis.recorder.clone();
+        let damaged = tokio::spawn(fixture.play(0, 3_600_000, damage));
+        let recorder = fixture.nemesis.recorder.clone();
         let holds = || async { recorder.look(0, |seen| seen.iter().any(proves).then_some(())) };
         until(Duration::from_secs(60), holds).await.unwrap();
-        stage.play(1, 0, Fault::Isolate { target }).await;
-        stage.over.send_replace(true);
+        fixture.play(1, 0, Fault::Isolate { target }).await;
+        fixture.over.send_replace(true);
         damaged.await.unwrap();
-        let steps = stage.end().await.faults;
+        let steps = fixture.end().await.faults;
         let healed = |step: &&FaultStep| matches!(step.phase, Phase::Healed(_));
         assert_eq!(steps.iter().filter(healed).count(), 2, "{steps:?}");
     });
@@ -335,8 +335,8 @@ fn all_threads_are_stopped(pid: u32) -> bool {
 }
 
 async fn a_power_cut_by_a_fault_on(sandbox: Sandbox, kind: DiskKind) {
-    let stage = Stage::build(sandbox, 1, kind).await;
-    let node = stage.nemesis.cluster.nodes[0].clone();
+    let fixture = Fixture::build(sandbox, 1, kind).await;
+    let node = fixture.nemesis.cluster.nodes[0].clone();
     let disk = node.disk.as_ref().unwrap().path();
     // An fsync by the server would persist the rename, and a thread stops only after its current system call.
     node.signal(Signal::STOP);
@@ -350,10 +350,10 @@ async fn a_power_cut_by_a_fault_on(sandbox: Sandbox, kind: DiskKind) {
     }
     std::fs::rename(&old, &new).unwrap();
     let target = Target::All;
-    stage.play(0, 0, Fault::PowerCut { target }).await;
+    fixture.play(0, 0, Fault::PowerCut { target }).await;
     let names = [old.exists(), new.exists()];
     drop(node);
-    let steps = stage.end().await.faults;
+    let steps = fixture.end().await.faults;
     assert_eq!(names, [true, false], "the old name is back on {kind:?}");
     let proved = |step: &FaultStep| matches!(step.phase, Phase::Proved(_));
     assert!(steps.iter().any(proved), "{steps:?}");
@@ -362,7 +362,7 @@ async fn a_power_cut_by_a_fault_on(sandbox: Sandbox, kind: DiskKind) {
 #[test]
 fn a_power_cut_takes_back_a_new_name_that_was_not_synced() {
     let test = "a_power_cut_takes_back_a_new_name_that_was_not_synced";
-    if let Err(reason) = a_server() {
+    if let Err(reason) = find_server() {
         return skip(reason);
     }
     in_sandbox(test, &["ip", "nsenter", "xfs_io"], |sandbox| async move {

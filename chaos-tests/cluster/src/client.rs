@@ -88,7 +88,7 @@ impl Client {
             ..Default::default()
         };
         let mut kv = self.kv();
-        let answer = limited(kv.put(request)).await?;
+        let answer = with_timeout(kv.put(request)).await?;
         Ok(revision_of(answer.into_inner().header))
     }
 
@@ -103,7 +103,7 @@ impl Client {
             ..Default::default()
         };
         let mut kv = self.kv();
-        let answer = limited(kv.range(request)).await?;
+        let answer = with_timeout(kv.range(request)).await?;
         Ok(revision_of(answer.into_inner().header))
     }
 
@@ -113,7 +113,7 @@ impl Client {
     /// As for [`Client::put`].
     pub async fn compact(&self, revision: i64) -> Result<(), Status> {
         let mut kv = self.kv();
-        limited(kv.compact(pb::CompactionRequest {
+        with_timeout(kv.compact(pb::CompactionRequest {
             revision,
             physical: false,
         }))
@@ -127,7 +127,7 @@ impl Client {
     /// As for [`Client::put`].
     pub async fn status(&self) -> Result<pb::StatusResponse, Status> {
         let mut maintenance = self.maintenance();
-        Ok(limited(maintenance.status(pb::StatusRequest {}))
+        Ok(with_timeout(maintenance.status(pb::StatusRequest {}))
             .await?
             .into_inner())
     }
@@ -146,7 +146,7 @@ impl Client {
 }
 
 /// Fails a call after [`CALL_TIMEOUT`].
-async fn limited<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+async fn with_timeout<T>(call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     match tokio::time::timeout(CALL_TIMEOUT, call).await {
         Ok(outcome) => outcome,
         Err(_) => Err(Status::deadline_exceeded("no answer in time")),

@@ -13,7 +13,7 @@ pub fn inputs(samples: &[&[u8]], count: usize) -> impl Iterator<Item = Vec<u8>> 
     let whole: Vec<_> = samples.iter().map(|sample| sample.to_vec()).collect();
     let made = std::iter::repeat_with({
         let samples = whole.clone();
-        move || damaged(&samples, &mut random)
+        move || mutate(&samples, &mut random)
     });
     whole.into_iter().chain(made.take(count))
 }
@@ -24,7 +24,7 @@ pub fn texts(samples: &[&str], count: usize) -> impl Iterator<Item = String> + u
     inputs(&samples, count).map(|input| String::from_utf8_lossy(&input).into_owned())
 }
 
-fn damaged(samples: &[Vec<u8>], random: &mut SmallRng) -> Vec<u8> {
+fn mutate(samples: &[Vec<u8>], random: &mut SmallRng) -> Vec<u8> {
     let one = |random: &mut SmallRng| samples.choose(random).cloned().unwrap_or_default();
     let mut input = one(random);
     for _ in 0..random.random_range(1..6) {

@@ -152,12 +152,12 @@ impl Seeds {
     /// Runs them one after the other, and tells what came of each.
     pub fn work(
         &self,
-        manner: &RunOptions,
+        options: &RunOptions,
         mut tell: impl FnMut(&SeedResult) -> Result<()>,
     ) -> Result<()> {
         for number in 0..self.count {
             let seed = self.from + number * self.stride;
-            let line = manner.run(&generate::plan(seed), &name(seed));
+            let line = options.run(&generate::plan(seed), &name(seed));
             tell(&line.unwrap_or_else(|error| SeedResult::failed(seed, format!("{error:#}"))))?;
         }
         Ok(())
@@ -204,12 +204,12 @@ impl WorkerPool {
         let worker = &worker;
         thread::scope(|scope| {
             let (sender, lines) = mpsc::channel();
-            let foremen: Vec<_> = seeds
+            let supervisors: Vec<_> = seeds
                 .shares(self.jobs)
                 .into_iter()
                 .map(|share| {
                     let sender = sender.clone();
-                    scope.spawn(move || oversee(share, self.limit, worker, &sender))
+                    scope.spawn(move || supervise(share, self.limit, worker, &sender))
                 })
                 .collect();
             drop(sender);
@@ -223,8 +223,8 @@ impl WorkerPool {
                     Err(RecvTimeoutError::Disconnected) => break,
                 }
             }
-            for foreman in foremen {
-                match foreman.join() {
+            for supervisor in supervisors {
+                match supervisor.join() {
                     Ok(ended) => ended?,
                     Err(panic) => std::panic::resume_unwind(panic),
                 }
@@ -237,7 +237,7 @@ impl WorkerPool {
 }
 
 /// Has a share run to its end, in as many processes as that takes.
-fn oversee(
+fn supervise(
     mut share: Seeds,
     limit: Duration,
     worker: impl Fn(&Seeds) -> Result<Command>,
@@ -249,8 +249,8 @@ fn oversee(
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
             .spawn()?;
-        let told = listen(child.stdout.take().context("a process without output")?);
-        let complaints = pass_on(child.stderr.take().context("a process without output")?);
+        let told = read_results(child.stdout.take().context("a process without output")?);
+        let stderr_tail = forward_stderr(child.stderr.take().context("a process without output")?);
         let hangs = loop {
             match told.recv_timeout(limit) {
                 Ok(line) => {
@@ -271,7 +271,7 @@ fn oversee(
                 format!("it did not end within {} s", limit.as_secs())
             } else {
                 // A panic ends the process where the build has it so.
-                let last = complaints.join().unwrap_or_default();
+                let last = stderr_tail.join().unwrap_or_default();
                 format!("its process ended: {status}; the last it said: {last}")
             };
             let _ = sender.send(SeedResult::failed(share.from, why));
@@ -283,7 +283,7 @@ fn oversee(
 
 /// What a process tells. It ends with the process.
 #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
-fn listen(output: ChildStdout) -> Receiver<SeedResult> {
+fn read_results(output: ChildStdout) -> Receiver<SeedResult> {
     let (sender, lines) = mpsc::channel();
     thread::spawn(move || {
         for text in BufReader::new(output).lines().map_while(Result::ok) {
@@ -299,7 +299,7 @@ fn listen(output: ChildStdout) -> Receiver<SeedResult> {
 
 /// Passes on what a process complains of, and gives the last lines of it in the end.
 #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
-fn pass_on(errors: ChildStderr) -> JoinHandle<String> {
+fn forward_stderr(errors: ChildStderr) -> JoinHandle<String> {
     const KEPT: usize = 3;
     thread::spawn(move || {
         let mut last = VecDeque::new();

@@ -34,7 +34,7 @@ pub const DELAY: (Duration, Duration) = (Duration::from_micros(200), Duration::f
 const CATCHUP_ENTRIES: u64 = 20;
 
 /// How often it is looked whether something has become of a member.
-pub const LOOK: Duration = Duration::from_millis(20);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The longest time between two records of where a member stands.
 const STATUS_EVERY: Millis = 500;
@@ -90,7 +90,7 @@ pub struct MemberState {
 /// What those who live in the simulation can do to the processes in it. Cheap to clone.
 #[derive(Clone)]
 pub struct Control {
-    orders: Arc<Mutex<Orders>>,
+    orders: Arc<Mutex<CommandQueue>>,
     seen: Arc<Mutex<Vec<MemberState>>>,
     excuses: Arc<Mutex<Excuses>>,
 }
@@ -112,7 +112,7 @@ impl Excuses {
     }
 }
 
-type Orders = VecDeque<(Member, ProcessCommand, oneshot::Sender<()>)>;
+type CommandQueue = VecDeque<(Member, ProcessCommand, oneshot::Sender<()>)>;
 
 impl fmt::Debug for Control {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -142,10 +142,10 @@ impl Control {
         /// No fault has this number.
         const CHANGE: usize = usize::MAX;
         let control = self.clone();
-        Machines::new(move |member, deed| {
+        Machines::new(move |member, action| {
             let control = control.clone();
             Box::pin(async move {
-                match deed {
+                match action {
                     MachineAction::Excuse => control.excuse(member, CHANGE),
                     MachineAction::Blame => control.excuse_never(member, CHANGE),
                     MachineAction::Await(limit) => {
@@ -166,7 +166,7 @@ impl Control {
     /// Returns once something can be seen of a member.
     pub async fn sees(&self, member: Member, what: impl Fn(&MemberState) -> bool) {
         while !what(&self.seen(member)) {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

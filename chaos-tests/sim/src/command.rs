@@ -17,7 +17,7 @@ use crate::campaign::{self, RunOptions, SeedResult, Seeds, Total, WorkerPool};
 use crate::generate;
 
 /// How often progress is told where no terminal shows it.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs simulated clusters from seeds, in one thread each and faster than time: the same seed does the same again.
 #[derive(Debug, Args)]
@@ -59,22 +59,22 @@ impl Sim {
     pub fn run(self) -> Result<Outcome> {
         if self.worker {
             self.seeds()
-                .work(&self.manner(), |line| campaign::print(line, &mut stdout()))?;
+                .work(&self.options(), |line| campaign::print(line, &mut stdout()))?;
             return Ok(Outcome::Valid);
         }
         if let Some(plan) = &self.plan {
-            let line = self.manner().run(&read_json(plan)?, "sim-replay")?;
+            let line = self.options().run(&read_json(plan)?, "sim-replay")?;
             return told(&line);
         }
         if let Some(seed) = self.seed {
             let plan = generate::plan(seed);
-            let line = self.manner().run(&plan, &campaign::name(seed))?;
+            let line = self.options().run(&plan, &campaign::name(seed))?;
             return told(&line);
         }
         let pool = WorkerPool {
             jobs: self.jobs,
             limit: Duration::from_secs(self.limit),
-            tick: TELL_EVERY,
+            tick: PROGRESS_INTERVAL,
         };
         let mut progress = Progress::begin(self.seeds, &self.out);
         let total = pool.share(
@@ -102,7 +102,7 @@ impl Sim {
         }
     }
 
-    fn manner(&self) -> RunOptions {
+    fn options(&self) -> RunOptions {
         RunOptions {
             twice: self.twice,
             keep: self.seed.is_some() || self.plan.is_some(),
@@ -183,11 +183,11 @@ impl Progress {
             }
             let _ = tell(line, &mut err);
         }
-        if self.written.elapsed() >= TELL_EVERY {
+        if self.written.elapsed() >= PROGRESS_INTERVAL {
             self.written = Instant::now();
             let _ = self.save(total);
         }
-        if !self.is_terminal && self.told.elapsed() < TELL_EVERY {
+        if !self.is_terminal && self.told.elapsed() < PROGRESS_INTERVAL {
             return;
         }
         self.told = Instant::now();

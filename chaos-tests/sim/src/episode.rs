@@ -30,13 +30,13 @@ use crate::nemesis::Nemesis;
 /// The workload name of reads that ask whether a member serves.
 const NURSE: &str = "nurse";
 /// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(3);
+const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a healed cluster may take until every member answers a linearizable read.
-const LIVE_WITHIN: Duration = Duration::from_secs(30);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long the load may take to end once it is told to.
-const END_WITHIN: Duration = Duration::from_secs(120);
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a witness may take to see the last revision.
-const SEEN_WITHIN: Duration = Duration::from_secs(30);
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long everything may take beside the load, in milliseconds.
 const REST_MS: u64 = 400_000;
 /// Of a hundred runs, in this many a minority stays dead in the end.
@@ -124,7 +124,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
         members: plan.members,
         recorder: cluster.recorder().clone(),
         seed: plan.seed,
-        patience: PATIENCE,
+        call_timeout: CALL_TIMEOUT,
         pause: Duration::from_millis(20),
         stop: stopped,
         witnessed: Witnessed::default(),
@@ -197,7 +197,8 @@ impl Driver {
         }
         let mut witnesses = Witnesses::start(&self.context);
         let (over, is_over) = watch::channel(false);
-        let (mut changes, mut loads) = workload::start_apart(&self.plan, &self.context, is_over);
+        let (mut changes, mut loads) =
+            workload::start_in_two_groups(&self.plan, &self.context, is_over);
         let duration = Duration::from_millis(self.plan.duration_ms);
         tokio::join!(
             self.nemesis.run(&self.plan.faults),
@@ -226,8 +227,8 @@ impl Driver {
     /// Waits for the end of loads that were told to end.
     async fn end(&mut self, loads: &mut JoinSet<()>) {
         let ended = async { while loads.join_next().await.is_some() {} };
-        if tokio::time::timeout(END_WITHIN, ended).await.is_err() {
-            let seconds = END_WITHIN.as_secs();
+        if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
+            let seconds = STOP_TIMEOUT.as_secs();
             let what = format!("the load did not end within {seconds} s of a healed cluster");
             self.judgement.inconclusive.push(what);
         }
@@ -256,21 +257,23 @@ impl Driver {
                 &context.recorder,
                 NURSE,
                 *member,
-                context.patience,
+                context.call_timeout,
             );
             let answers = async {
                 while !matches!(client.call(read(b"\0", 1)).await, Outcome::Ok(_)) {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             };
-            tokio::time::timeout(LIVE_WITHIN, answers).await.is_ok()
+            tokio::time::timeout(RECOVERY_TIMEOUT, answers)
+                .await
+                .is_ok()
         });
         for (member, serves) in members.iter().zip(join_all(serves).await) {
             if serves {
                 self.judgement.count("members that served", 1);
                 continue;
             }
-            let seconds = LIVE_WITHIN.as_secs();
+            let seconds = RECOVERY_TIMEOUT.as_secs();
             self.judgement.violated(Violation::new(format!(
                 "member {member} answers no linearizable read within {seconds} s without faults"
             )));
@@ -281,7 +284,7 @@ impl Driver {
     async fn finish(&mut self, alive: &[Member], witnesses: &mut Witnesses) {
         let revision = final_reads::run(&self.context, alive).await;
         // Those that are late are for the checker of liveness to tell.
-        witnesses.reach(alive, revision, SEEN_WITHIN).await;
+        witnesses.reach(alive, revision, WITNESS_TIMEOUT).await;
     }
 }
 

@@ -131,7 +131,7 @@ fn faults(members: u64, duration_ms: u64, rng: &mut SmallRng) -> Vec<PlannedFaul
             break;
         };
         let fault = (kind.make)(rng);
-        if !fault.hits_somebody(members) {
+        if !fault.has_target_in(members) {
             continue;
         }
         let hold_ms = rng.random_range(kind.hold_ms.clone());
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn every_fault_of_a_plan_is_about_somebody() {
         for plan in (0..1000).map(plan) {
-            let nobody = |planned: &&PlannedFault| !planned.fault.hits_somebody(plan.members);
+            let nobody = |planned: &&PlannedFault| !planned.fault.has_target_in(plan.members);
             assert_eq!(plan.faults.iter().find(nobody), None, "{}", plan.name);
         }
     }

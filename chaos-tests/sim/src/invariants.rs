@@ -9,7 +9,7 @@ use batond::storage::state_hash::StateHash;
 use batond::storage::wal::{LogEntry, Payload};
 use chaos_tests::history::Member;
 
-use crate::machine::Vitals;
+use crate::machine::MemberVitals;
 
 /// Of so many hashes of the state, one is for the history.
 const SAMPLED: u64 = 8;
@@ -57,7 +57,12 @@ pub struct RaftPosition {
 
 impl Invariants {
     /// Looks at the member on a machine, and says where it stands.
-    pub fn look(&mut self, machine: Member, start: u32, vitals: &Vitals) -> Option<RaftPosition> {
+    pub fn look(
+        &mut self,
+        machine: Member,
+        start: u32,
+        vitals: &MemberVitals,
+    ) -> Option<RaftPosition> {
         let (Some(core), Some(log)) = (&vitals.core, &vitals.log) else {
             return None;
         };
@@ -160,7 +165,7 @@ impl Invariants {
         }
     }
 
-    fn leads(&mut self, member: u64, term: u64, vitals: &Vitals) {
+    fn leads(&mut self, member: u64, term: u64, vitals: &MemberVitals) {
         let known = self.leaders.get(&term).copied();
         if let Some(known) = known {
             if known != member {

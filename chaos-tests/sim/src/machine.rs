@@ -83,13 +83,13 @@ pub struct Process {
     clock: Millis,
     /// It is not run.
     pub paused: bool,
-    vitals: Arc<Mutex<Vitals>>,
+    vitals: Arc<Mutex<MemberVitals>>,
     stop: Arc<Notify>,
 }
 
 /// What a process shows.
 #[derive(Clone, Default)]
-pub struct Vitals {
+pub struct MemberVitals {
     /// The services' handle, once consensus runs.
     pub core: Option<Core>,
     /// The log, once it is open.
@@ -148,7 +148,7 @@ impl Machine {
         let runtime = runtime(seed);
         let began = runtime.block_on(async { Instant::now() });
         let now = world.now.load(Ordering::Relaxed);
-        let vitals = Arc::<Mutex<Vitals>>::default();
+        let vitals = Arc::<Mutex<MemberVitals>>::default();
         let stop = Arc::<Notify>::default();
         let mut options = sim::options(&world.config, self.member, world.members, seed);
         if let Some(members) = &self.joined {
@@ -190,7 +190,7 @@ impl Machine {
             if let (Some(members), Some(core)) = (&mut self.joined, process.vitals().core) {
                 members.clone_from(&core.peer_urls().borrow());
             }
-            process.vitals.lock().clone_from(&Vitals::default());
+            process.vitals.lock().clone_from(&MemberVitals::default());
         }
     }
 
@@ -236,12 +236,12 @@ impl Process {
     }
 
     /// What it shows.
-    pub fn vitals(&self) -> Vitals {
+    pub fn vitals(&self) -> MemberVitals {
         self.vitals.lock().clone()
     }
 
     /// Looks at it in its own time.
-    pub fn look<T>(&self, look: impl FnOnce(&Vitals) -> T) -> T {
+    pub fn look<T>(&self, look: impl FnOnce(&MemberVitals) -> T) -> T {
         let _entered = self.runtime.enter();
         look(&self.vitals.lock())
     }
@@ -253,7 +253,7 @@ async fn live(
     machine: Member,
     options: NodeOptions,
     disks: Disks,
-    vitals: Arc<Mutex<Vitals>>,
+    vitals: Arc<Mutex<MemberVitals>>,
     stop: Arc<Notify>,
 ) {
     let fail = {

@@ -21,13 +21,13 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::client_net::ClientNet;
-use crate::cluster::{Cluster, Control, DELAY, LOOK, ProcessCommand};
+use crate::cluster::{Cluster, Control, DELAY, POLL_INTERVAL, ProcessCommand};
 use crate::failpoints::{self, Failpoints};
 
 /// The workload name of calls that faults make.
 const NEMESIS: &str = "nemesis";
 /// How long a member may take to stop, or to serve after a start, before the fault is given up.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Everything that can be disturbed.
 #[derive(Clone)]
@@ -131,7 +131,7 @@ impl Nemesis {
         self.control.order(member, ProcessCommand::Start).await;
         // One that was removed ends again.
         let ready = self.control.sees(member, |seen| seen.ready || !seen.runs);
-        let in_time = tokio::time::timeout(PATIENCE, ready).await.is_ok();
+        let in_time = tokio::time::timeout(PROCESS_TIMEOUT, ready).await.is_ok();
         in_time && self.control.seen(member).ready
     }
 
@@ -272,7 +272,7 @@ impl Injection {
     async fn hold_and_prove(&self, what: &str, count: impl Fn() -> u64) {
         let before = count();
         while Instant::now() < self.until {
-            tokio::time::sleep_until(self.until.min(Instant::now() + LOOK)).await;
+            tokio::time::sleep_until(self.until.min(Instant::now() + POLL_INTERVAL)).await;
             if count() > before {
                 self.tell(Phase::Proved(format!("{what}: {}", count() - before)));
                 return self.hold().await;
@@ -349,7 +349,7 @@ impl Injection {
     }
 
     /// Starts the targets again, at once, as after a power cut of the whole room.
-    async fn start_again(&self) {
+    async fn restart_stopped(&self) {
         self.tell(Phase::Healing);
         for member in &self.members {
             self.nemesis
@@ -492,7 +492,7 @@ impl Injection {
                     self.order_all(ProcessCommand::Kill).await;
                     self.tell(Phase::Proved("no process runs".into()));
                     self.hold().await;
-                    self.start_again().await;
+                    self.restart_stopped().await;
                 }
             }
             Fault::PowerCut { target } => {
@@ -501,7 +501,7 @@ impl Injection {
                     self.order_all(ProcessCommand::PowerCut).await;
                     self.tell(Phase::Proved(format!("{unsynced} changes were not synced")));
                     self.hold().await;
-                    self.start_again().await;
+                    self.restart_stopped().await;
                 }
             }
             Fault::Terminate { target } => {
@@ -516,7 +516,7 @@ impl Injection {
                         Phase::Failed("it did not stop".into())
                     });
                     self.hold().await;
-                    self.start_again().await;
+                    self.restart_stopped().await;
                 }
             }
             Fault::KillInStartUp { target } => {
@@ -631,7 +631,7 @@ impl Injection {
             if Instant::now() >= self.until {
                 return self.idle("nobody was sent a snapshot");
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         self.tell(Phase::Installing);
         let replayed = self.members.len();
@@ -710,7 +710,7 @@ impl Injection {
         } else {
             without_effect("nobody was there to be killed")
         });
-        self.start_again().await;
+        self.restart_stopped().await;
     }
 
     async fn stop(&self, member: Member) -> bool {
@@ -724,10 +724,10 @@ impl Injection {
         };
         let stopped = async {
             while runs() {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        let stopped = tokio::time::timeout(PATIENCE, stopped).await.is_ok();
+        let stopped = tokio::time::timeout(PROCESS_TIMEOUT, stopped).await.is_ok();
         if !stopped {
             control.order(member, ProcessCommand::Kill).await;
         }
@@ -750,7 +750,7 @@ impl Injection {
         self.disks().for_each(|disks| disks.state.wipe());
         self.tell(Phase::Proved("its state store is empty".into()));
         self.hold().await;
-        self.start_again().await;
+        self.restart_stopped().await;
     }
 
     /// Something fails for good under the log; the process is expected to end then.
@@ -791,7 +791,7 @@ impl Injection {
             }
             control.excuse_no_more(*member, self.number);
         }
-        self.start_again().await;
+        self.restart_stopped().await;
     }
 
     /// Something happens at a point of the code. A crash is one of the process, or of the machine's power.
@@ -832,7 +832,7 @@ impl Injection {
         } else {
             without_effect(&format!("nobody came to {point}"))
         });
-        self.start_again().await;
+        self.restart_stopped().await;
     }
 
     async fn ask(
@@ -841,8 +841,14 @@ impl Injection {
         request: impl Into<chaos_tests::history::Request>,
     ) -> Outcome {
         let nemesis = &self.nemesis;
-        let patience = Duration::from_secs(5);
-        let mut client = Client::new(&nemesis.dial, &nemesis.recorder, NEMESIS, member, patience);
+        let call_timeout = Duration::from_secs(5);
+        let mut client = Client::new(
+            &nemesis.dial,
+            &nemesis.recorder,
+            NEMESIS,
+            member,
+            call_timeout,
+        );
         client.call(request).await
     }
 
@@ -872,7 +878,7 @@ impl Injection {
             failed => return self.tell_answer(&failed),
         };
         let revision = (revision - behind).max(1);
-        if !self.nemesis.witnessed.has(revision, PATIENCE).await {
+        if !self.nemesis.witnessed.has(revision, PROCESS_TIMEOUT).await {
             return self.tell(without_effect(
                 "no witness has seen what would be forgotten",
             ));

@@ -1,6 +1,6 @@
 //! Decides whether one product has more downtime than another under the same fault.
 
-use super::outage::{Figures, Outage};
+use super::outage::{Measurements, Outage};
 use crate::history::Nanos;
 use crate::workload::pulse::Service;
 
@@ -10,12 +10,12 @@ pub const AFFECTED: &str = "affected member";
 pub const LEADERS: &str = "leader changes";
 
 /// The middle of each figure of some rounds, of two the better; nothing if there were none.
-pub fn middle(rounds: &[Figures]) -> Option<Figures> {
+pub fn middle(rounds: &[Measurements]) -> Option<Measurements> {
     let others = Service::ALL.into_iter().filter_map(|service| {
         let outages = rounds.iter().filter_map(|round| round.others.get(&service));
         Some((service, median(outages.copied())?))
     });
-    Some(Figures {
+    Some(Measurements {
         others: others.collect(),
         affected: median(rounds.iter().filter_map(|round| round.affected)),
         leader_changes: median(rounds.iter().map(|round| round.leader_changes))?,
@@ -36,7 +36,7 @@ fn allowance(outage: Nanos, election_ms: u64) -> Nanos {
 }
 
 /// In what the first product is worse than the second, beyond what chance explains.
-pub fn worse(one: &Figures, other: &Figures, election_ms: u64) -> Vec<&'static str> {
+pub fn worse(one: &Measurements, other: &Measurements, election_ms: u64) -> Vec<&'static str> {
     let is_longer = |one: Option<&Outage>, other: Option<&Outage>| {
         let [one, other] = [one, other].map(|outage| outage.map_or(0, |outage| outage.nanos));
         one > other + allowance(other, election_ms)
@@ -60,12 +60,12 @@ mod tests {
 
     const MS: Nanos = 1_000_000;
 
-    fn figures(writes_ms: Nanos, affected_ms: Option<Nanos>) -> Figures {
+    fn figures(writes_ms: Nanos, affected_ms: Option<Nanos>) -> Measurements {
         let outage = |ms| Outage {
             nanos: ms * MS,
             ..Outage::default()
         };
-        Figures {
+        Measurements {
             others: [(Service::Writes, outage(writes_ms))].into(),
             affected: affected_ms.map(outage),
             leader_changes: writes_ms / 1000,
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn more_leaders_than_a_second_election_makes_are_worse() {
-        let with = |leader_changes| Figures {
+        let with = |leader_changes| Measurements {
             leader_changes,
             ..figures(0, None)
         };

@@ -8,7 +8,7 @@ use crate::history::{History, Member, Nanos, Phase};
 use crate::workload::pulse::Service;
 
 /// The shortest outage of which it is told how it ended.
-const TOLD: Nanos = 1_000_000_000;
+const REPORTED_OUTAGE_MIN: Nanos = 1_000_000_000;
 
 /// The longest time that clients went without a success.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -33,7 +33,7 @@ pub enum Recovery {
 
 /// What came of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Figures {
+pub struct Measurements {
     /// The worst outage of each service at members that the fault does not affect; at all of them if it affects all.
     pub others: BTreeMap<Service, Outage>,
     /// The worst of any service at those that it affects.
@@ -61,7 +61,7 @@ pub enum Missing {
 }
 
 /// What clients of a run with a pulse had to go without because of its faults.
-pub fn figures(history: &History, members: u64, since: Since) -> Result<Figures, Missing> {
+pub fn figures(history: &History, members: u64, since: Since) -> Result<Measurements, Missing> {
     for step in &history.faults {
         match &step.phase {
             Phase::Skipped(why) | Phase::Idle(why) => return Err(Missing::Skipped(why.clone())),
@@ -88,7 +88,7 @@ pub fn figures(history: &History, members: u64, since: Since) -> Result<Figures,
         .collect();
     let has_others = (affected.len() as u64) < members;
     let changes = leaders::judge(history).facts.get("changes").copied();
-    let mut figures = Figures {
+    let mut figures = Measurements {
         others: BTreeMap::new(),
         affected: None,
         leader_changes: changes.unwrap_or_default(),
@@ -111,7 +111,7 @@ pub fn figures(history: &History, members: u64, since: Since) -> Result<Figures,
             let (start, end) = longest(&had, from, until);
             let nanos = (end - start).saturating_sub(pace);
             let end = match end {
-                _ if nanos < TOLD => Recovery::Meanwhile,
+                _ if nanos < REPORTED_OUTAGE_MIN => Recovery::Meanwhile,
                 end if Some(end) > last => Recovery::Never,
                 end if start < healing && healing < end => Recovery::Afterwards,
                 _ => Recovery::Meanwhile,

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use super::catalogue::{GROUPS, Row};
 use super::comparison::worse;
-use super::outage::{Figures, Missing, Outage, Recovery, Since};
+use super::outage::{Measurements, Missing, Outage, Recovery, Since};
 use crate::history::Nanos;
 use crate::workload::pulse::Service;
 
@@ -14,7 +14,7 @@ pub struct RowResult {
     /// Which row.
     pub row: Row,
     /// What came of each product, by its name.
-    pub products: Vec<(&'static str, Result<Figures, Missing>)>,
+    pub products: Vec<(&'static str, Result<Measurements, Missing>)>,
 }
 
 /// The heads of the columns of figures.
@@ -48,7 +48,7 @@ fn line(name: &str, cells: &[String]) -> String {
 
 impl RowResult {
     /// The figures of the first product and of the second, if there are both.
-    pub fn both(&self) -> Option<(&Figures, &Figures)> {
+    pub fn both(&self) -> Option<(&Measurements, &Measurements)> {
         match &self.products[..] {
             [(_, Ok(one)), (_, Ok(other))] => Some((one, other)),
             _ => None,
@@ -108,7 +108,7 @@ impl RowResult {
         cells
     }
 
-    fn cell(&self, figure: impl Fn(&Figures) -> String) -> String {
+    fn cell(&self, figure: impl Fn(&Measurements) -> String) -> String {
         let cells = self.products.iter().map(|(_, seen)| match seen {
             Ok(figures) => figure(figures),
             Err(_) => NONE.to_owned(),
@@ -208,19 +208,22 @@ mod tests {
     use super::*;
     use crate::availability::catalogue::rows;
 
-    fn figures(seconds: Nanos, end: Recovery) -> Result<Figures, Missing> {
+    fn figures(seconds: Nanos, end: Recovery) -> Result<Measurements, Missing> {
         let outage = Outage {
             nanos: seconds * 1_000_000_000,
             end,
         };
-        Ok(Figures {
+        Ok(Measurements {
             others: Service::ALL.map(|service| (service, outage)).into(),
             affected: None,
             leader_changes: 1,
         })
     }
 
-    fn played(baton: Result<Figures, Missing>, etcd: Result<Figures, Missing>) -> RowResult {
+    fn played(
+        baton: Result<Measurements, Missing>,
+        etcd: Result<Measurements, Missing>,
+    ) -> RowResult {
         RowResult {
             row: *rows().next().unwrap(),
             products: vec![("baton", baton), ("etcd", etcd)],

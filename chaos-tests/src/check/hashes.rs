@@ -27,21 +27,21 @@ pub fn judge(history: &History) -> Judgement {
 }
 
 /// The first to say something of a place in the log, and whether another member said it too.
-struct First<T> {
+struct FirstReport<T> {
     member: Member,
     said: T,
     confirmed: bool,
 }
 
 fn states(history: &History, judgement: &mut Judgement) {
-    let mut indexes: BTreeMap<u64, First<(u64, u64)>> = BTreeMap::new();
+    let mut indexes: BTreeMap<u64, FirstReport<(u64, u64)>> = BTreeMap::new();
     let mut parted: Option<(u64, Violation)> = None;
     for step in &history.members {
         let MemberEvent::StateHash { index, term, hash } = step.event else {
             continue;
         };
         judgement.count("state hashes", 1);
-        let first = indexes.entry(index).or_insert(First {
+        let first = indexes.entry(index).or_insert(FirstReport {
             member: step.member,
             said: (term, hash),
             confirmed: false,
@@ -68,7 +68,7 @@ fn states(history: &History, judgement: &mut Judgement) {
 }
 
 fn key_spaces(history: &History, judgement: &mut Judgement) {
-    let mut hashes: BTreeMap<(i64, i64), (First<u32>, u64)> = BTreeMap::new();
+    let mut hashes: BTreeMap<(i64, i64), (FirstReport<u32>, u64)> = BTreeMap::new();
     let mut compared_under_load = BTreeSet::new();
     for (op, answer) in history.answered() {
         let (Request::HashKv(request), Answer::HashKv(answer)) = (&op.request, answer) else {
@@ -84,7 +84,7 @@ fn key_spaces(history: &History, judgement: &mut Judgement) {
         let revision = revision.unwrap_or(newest);
         let place = (revision, answer.compact_revision);
         let (first, by) = hashes.entry(place).or_insert((
-            First {
+            FirstReport {
                 member: op.member,
                 said: answer.hash,
                 confirmed: false,

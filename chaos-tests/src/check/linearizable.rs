@@ -15,7 +15,7 @@ use pb::request_op::Request as Op;
 use pb::response_op::Response as OpAnswer;
 
 use super::effects;
-use super::order_search::{ABSENT, Found, Needs, Step, Value, search};
+use super::order_search::{ABSENT, Precondition, SearchResult, Step, Value, search};
 use crate::history::{Answer, History, Operation, Outcome, Request, executed_ops};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::register::REGISTER;
@@ -43,9 +43,9 @@ pub fn judge_within(history: &History, budget: u64) -> Judgement {
         judgement.count("operations on keys", track.steps.len());
         let mut left = budget;
         match search(&track.steps, &mut left) {
-            Found::Order => {}
-            Found::OutOfSteps => given_up += 1,
-            Found::None(operations) => judgement.violated(
+            SearchResult::Order => {}
+            SearchResult::OutOfSteps => given_up += 1,
+            SearchResult::None(operations) => judgement.violated(
                 Violation::new(format!(
                     "what happened to {} is in no order: none gets past operations {operations:?}",
                     String::from_utf8_lossy(&key)
@@ -106,7 +106,7 @@ fn tracks(history: &History) -> Tracks {
         };
         view.answered(&operation.request, answer);
         for (key, (needs, leaves)) in view.keys {
-            if (needs, leaves) == (Needs::Nothing, None) {
+            if (needs, leaves) == (Precondition::Nothing, None) {
                 continue;
             }
             if let Some(track) = tracks.get_mut(&key) {
@@ -140,14 +140,15 @@ fn unknown(operation: &Operation, tracks: &mut Tracks) {
         let Some(track) = tracks.get_mut(&put.key) else {
             continue;
         };
-        let needs = guard(&operation.request, &put.key)
-            .map_or(Needs::Nothing, |value| Needs::Is(track.value(value)));
+        let needs = guard(&operation.request, &put.key).map_or(Precondition::Nothing, |value| {
+            Precondition::Is(track.value(value))
+        });
         let value = track.value(&put.value);
         track.steps.push(step(needs, value));
     }
     for delete in writes.deletions {
         for (_, track) in covered(tracks, &delete.key, &delete.range_end) {
-            track.steps.push(step(Needs::Nothing, ABSENT));
+            track.steps.push(step(Precondition::Nothing, ABSENT));
         }
     }
 }
@@ -198,16 +199,16 @@ fn covered<'a>(
 /// What one answered operation needed each key to be, and what it left.
 struct View<'a> {
     tracks: &'a mut Tracks,
-    keys: BTreeMap<Bytes, (Needs, Option<Value>)>,
+    keys: BTreeMap<Bytes, (Precondition, Option<Value>)>,
 }
 
 impl View<'_> {
     /// The operation saw this of a key. What it saw after a write of its own tells nothing.
-    fn saw(&mut self, key: &Bytes, needs: Needs) {
+    fn saw(&mut self, key: &Bytes, needs: Precondition) {
         let (seen, left) = self
             .keys
             .entry(key.clone())
-            .or_insert((Needs::Nothing, None));
+            .or_insert((Precondition::Nothing, None));
         if left.is_none() {
             *seen = seen.and(needs);
         }
@@ -215,8 +216,8 @@ impl View<'_> {
 
     fn saw_kv(&mut self, key: &Bytes, kv: Option<&KeyValue>) {
         let needs = match (kv, self.tracks.get_mut(key)) {
-            (Some(kv), Some(track)) => Needs::Is(track.value(&kv.value)),
-            (None, Some(_)) => Needs::Is(ABSENT),
+            (Some(kv), Some(track)) => Precondition::Is(track.value(&kv.value)),
+            (None, Some(_)) => Precondition::Is(ABSENT),
             (_, None) => return,
         };
         self.saw(key, needs);
@@ -226,7 +227,7 @@ impl View<'_> {
         let entry = self
             .keys
             .entry(key.clone())
-            .or_insert((Needs::Nothing, None));
+            .or_insert((Precondition::Nothing, None));
         entry.1 = Some(value);
     }
 
@@ -257,7 +258,7 @@ impl View<'_> {
         }
         for kv in &answer.kvs {
             if request.keys_only {
-                self.saw(&kv.key, Needs::IsNot(ABSENT));
+                self.saw(&kv.key, Precondition::IsNot(ABSENT));
             } else {
                 self.saw_kv(&kv.key, Some(kv));
             }
@@ -284,7 +285,7 @@ impl View<'_> {
             self.saw_kv(&request.key, answer.prev_kv.as_ref());
         }
         if request.ignore_value || request.ignore_lease {
-            self.saw(&request.key, Needs::IsNot(ABSENT));
+            self.saw(&request.key, Precondition::IsNot(ABSENT));
         }
         if !request.ignore_value
             && let Some(track) = self.tracks.get_mut(&request.key)
@@ -301,7 +302,7 @@ impl View<'_> {
                 let before = answer.prev_kvs.iter().find(|kv| kv.key == key);
                 self.saw_kv(&key, before);
             } else if single {
-                self.saw(&key, Needs::IsNot(ABSENT));
+                self.saw(&key, Precondition::IsNot(ABSENT));
             }
             if answer.deleted > 0 {
                 self.left(&key, ABSENT);
@@ -337,9 +338,9 @@ impl View<'_> {
                 };
                 let value = track.value(value);
                 let needs = if held {
-                    Needs::Is(value)
+                    Precondition::Is(value)
                 } else {
-                    Needs::IsNot(value)
+                    Precondition::IsNot(value)
                 };
                 return self.saw(&compare.key, needs);
             }
@@ -351,8 +352,8 @@ impl View<'_> {
             Some(TargetUnion::Lease(_)) | None => return,
         };
         match (number == 0, held) {
-            (true, true) => self.saw(&compare.key, Needs::Is(ABSENT)),
-            (true, false) | (false, true) => self.saw(&compare.key, Needs::IsNot(ABSENT)),
+            (true, true) => self.saw(&compare.key, Precondition::Is(ABSENT)),
+            (true, false) | (false, true) => self.saw(&compare.key, Precondition::IsNot(ABSENT)),
             (false, false) => {}
         }
     }

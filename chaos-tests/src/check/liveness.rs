@@ -25,13 +25,13 @@ const PROMISE: &str =
     "A cluster that nothing stands in the way of has one leader, and every member serves.";
 
 /// How long a member may take to answer after the last fault is gone.
-pub(super) const WITHIN: Nanos = 30_000_000_000;
+pub(super) const RECOVERY_TIMEOUT: Nanos = 30_000_000_000;
 
 /// Who is asked no more often than this in that time may have been asked at bad moments alone.
-const ASKED: usize = 10;
+const ATTEMPTS_MIN: usize = 10;
 
 /// Whether anybody is served during a fault can be asked of those that are there for so long.
-const A_WHILE: Nanos = 1_000_000_000;
+const FAULT_DURATION_MIN: Nanos = 1_000_000_000;
 
 /// Judges it for clusters of `members`. Facts: `members that answered again`, `members that name a leader in the end`,
 /// `witnesses that saw the end`, `faults that left a quorum`, `faults that left a quorum and were served through`.
@@ -80,7 +80,7 @@ fn through_faults(history: &History, members: u64, judgement: &mut Judgement) {
             continue;
         };
         let hit = life.members.len() as u64;
-        if hit > (members - 1) / 2 || healing.saturating_sub(proved) < A_WHILE {
+        if hit > (members - 1) / 2 || healing.saturating_sub(proved) < FAULT_DURATION_MIN {
             continue;
         }
         judgement.count("faults that left a quorum", 1);
@@ -141,7 +141,7 @@ fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
             }
             unanswered.push(op);
             let silent = op.returned.saturating_sub(since);
-            if silent > WITHIN && unanswered.len() > ASKED {
+            if silent > RECOVERY_TIMEOUT && unanswered.len() > ATTEMPTS_MIN {
                 let what = format!(
                     "member {member} answered nothing for {} ms, and no fault stood in its way",
                     silent / 1_000_000
@@ -169,7 +169,7 @@ fn answers_in_time(history: &History, member: Member, healed: Nanos, judgement: 
     };
     judgement.count("members that answered again", 1);
     let took = answered.saturating_sub(from);
-    if took > WITHIN && !fault_spans::stalled(history, from, answered) {
+    if took > RECOVERY_TIMEOUT && !fault_spans::stalled(history, from, answered) {
         let what = format!(
             "member {member} answered {} ms after all faults were gone",
             took / 1_000_000

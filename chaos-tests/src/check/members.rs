@@ -23,7 +23,7 @@ const BUDGET: u64 = 100_000;
 
 /// How long the process of a member that was removed may go on where nothing stands in the way of its end. It hears of it at
 /// once; this only has to tell what is late from what never comes.
-const LATE: Nanos = 10_000_000_000;
+const DELAY_MAX: Nanos = 10_000_000_000;
 
 const HERE: Value = 1;
 const LEARNER: Value = 1;
@@ -352,7 +352,7 @@ fn judge_end(
     let ran = last
         .last()
         .is_some_and(|step| matches!(step.event, MemberEvent::Started { .. }));
-    let limit = removal.returned + LATE;
+    let limit = removal.returned + DELAY_MAX;
     let is_hindered = fault_spans::stalled(history, removal.returned, limit)
         || fault_spans(history)
             .values()

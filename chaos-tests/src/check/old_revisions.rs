@@ -24,7 +24,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
         CHECKER,
         "Every revision from the compacted one to the newest can be read; others are refused with the contract's error.",
     );
-    let floors = Floors::of(history);
+    let floors = CompactionBounds::of(history);
     let known = KnownRevisions::of(history);
     for operation in &history.operations {
         let revisions = effects::old_revisions(&operation.request);
@@ -79,14 +79,14 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
 }
 
 /// How far history was compacted, and when.
-struct Floors {
+struct CompactionBounds {
     /// When a compaction was answered, and at which revision; growing.
     sure: Vec<(Nanos, i64)>,
     /// When one was called that may have been done.
     possible: Vec<(Nanos, i64)>,
 }
 
-impl Floors {
+impl CompactionBounds {
     fn of(history: &History) -> Self {
         let growing = |at: fn(&Operation) -> Option<Nanos>| -> Vec<(Nanos, i64)> {
             let mut floors: Vec<(Nanos, i64)> = history

@@ -22,7 +22,7 @@ const UNASKED: Value = Value::MAX;
 
 /// What an operation needs the key to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Needs {
+pub enum Precondition {
     /// Anything.
     Nothing,
     /// This.
@@ -33,7 +33,7 @@ pub enum Needs {
     Contradiction,
 }
 
-impl Needs {
+impl Precondition {
     fn met_by(self, value: Value) -> bool {
         match self {
             Self::Nothing => true,
@@ -67,14 +67,14 @@ pub struct Step {
     /// When it returned; `None` if its outcome is not known.
     pub returned: Option<Nanos>,
     /// What the key must have been.
-    pub needs: Needs,
+    pub needs: Precondition,
     /// What the key was afterwards; `None` for what it was before.
     pub leaves: Option<Value>,
 }
 
 /// What the search came to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Found {
+pub enum SearchResult {
     /// There is an order.
     Order,
     /// There is none; no order gets past these operations.
@@ -84,12 +84,12 @@ pub enum Found {
 }
 
 /// Searches, for at most `budget` steps, which it counts down. The key is absent at first.
-pub fn search(steps: &[Step], budget: &mut u64) -> Found {
+pub fn search(steps: &[Step], budget: &mut u64) -> SearchResult {
     let asked: HashSet<Value> = steps
         .iter()
         .filter_map(|step| match step.needs {
-            Needs::Is(value) | Needs::IsNot(value) => Some(value),
-            Needs::Nothing | Needs::Contradiction => None,
+            Precondition::Is(value) | Precondition::IsNot(value) => Some(value),
+            Precondition::Nothing | Precondition::Contradiction => None,
         })
         .chain([ABSENT])
         .collect();
@@ -164,13 +164,13 @@ struct Search {
 }
 
 impl Search {
-    fn run(mut self, budget: &mut u64) -> Found {
+    fn run(mut self, budget: &mut u64) -> SearchResult {
         let mut frames: Vec<Frame> = Vec::new();
         let mut farthest = (0, Vec::new());
         let mut next = self.candidates();
         loop {
             if self.left == self.returned.len() {
-                return Found::Order;
+                return SearchResult::Order;
             }
             if self.left >= farthest.0 {
                 farthest = (self.left, self.due());
@@ -179,14 +179,14 @@ impl Search {
                 // Nothing can be next here: go back, and remember that it leads nowhere.
                 self.dead.insert((self.hash, self.value, self.owed));
                 let Some(frame) = frames.pop() else {
-                    return Found::None(farthest.1);
+                    return SearchResult::None(farthest.1);
                 };
                 self.put_back(&frame);
                 next = frame.others;
                 continue;
             };
             if *budget == 0 {
-                return Found::OutOfSteps;
+                return SearchResult::OutOfSteps;
             }
             *budget -= 1;
             frames.push(Frame {
@@ -280,7 +280,7 @@ impl Search {
             .iter()
             .find(|at| self.returned[**at].leaves.is_none() && met(at));
         if let Some(read) = reads
-            && (!self.owed || self.returned[*read].needs != Needs::Nothing)
+            && (!self.owed || self.returned[*read].needs != Precondition::Nothing)
         {
             return vec![Pick::Returned(*read)];
         }
@@ -288,7 +288,7 @@ impl Search {
         let returned = ready
             .into_iter()
             .filter(met)
-            .filter(|at| !self.owed || self.returned[*at].needs != Needs::Nothing);
+            .filter(|at| !self.owed || self.returned[*at].needs != Precondition::Nothing);
         // What was called first is most likely to have happened first.
         let mut returned: Vec<Pick> = returned.map(Pick::Returned).collect();
         returned.reverse();
@@ -306,7 +306,7 @@ impl Search {
             }
             let useful = step.leaves != Some(self.value)
                 && step.needs.met_by(self.value)
-                && (!self.owed || step.needs != Needs::Nothing);
+                && (!self.owed || step.needs != Precondition::Nothing);
             if self.opened[at] || !useful || seen.contains(&(step.needs, step.leaves)) {
                 continue;
             }
@@ -341,12 +341,12 @@ mod tests {
             operation,
             called,
             returned,
-            needs: Needs::Nothing,
+            needs: Precondition::Nothing,
             leaves: None,
         }
     }
 
-    fn found(steps: &[Step]) -> Found {
+    fn found(steps: &[Step]) -> SearchResult {
         search(steps, &mut 1_000_000)
     }
 
@@ -357,18 +357,18 @@ mod tests {
             ..step(operation, called, Some(called + 1))
         };
         let read = |operation, called, value| Step {
-            needs: Needs::Is(value),
+            needs: Precondition::Is(value),
             ..step(operation, called, Some(called + 1))
         };
         let written = [write(1, 0, 1), write(2, 2, 2)];
         let with = |read| [&written[..], &[read]].concat();
-        assert_eq!(found(&with(read(3, 4, 2))), Found::Order);
-        assert_eq!(found(&with(read(3, 4, 1))), Found::None(vec![3]));
+        assert_eq!(found(&with(read(3, 4, 2))), SearchResult::Order);
+        assert_eq!(found(&with(read(3, 4, 1))), SearchResult::None(vec![3]));
         let concurrent = Step {
             called: 1,
             ..read(3, 4, 1)
         };
-        assert_eq!(found(&with(concurrent)), Found::Order);
+        assert_eq!(found(&with(concurrent)), SearchResult::Order);
     }
 
     #[test]
@@ -378,20 +378,20 @@ mod tests {
             ..step(1, 0, None)
         };
         let read = |operation, called, value| Step {
-            needs: Needs::Is(value),
+            needs: Precondition::Is(value),
             ..step(operation, called, Some(called + 1))
         };
-        assert_eq!(found(&[open, read(2, 5, ABSENT)]), Found::Order);
+        assert_eq!(found(&[open, read(2, 5, ABSENT)]), SearchResult::Order);
         assert_eq!(
             found(&[open, read(2, 5, ABSENT), read(3, 7, 1)]),
-            Found::Order
+            SearchResult::Order
         );
         assert_eq!(
             found(&[open, read(2, 5, 1), read(3, 7, ABSENT)]),
-            Found::None(vec![3])
+            SearchResult::None(vec![3])
         );
         let early = Step { called: 9, ..open };
-        assert_eq!(found(&[early, read(2, 5, 1)]), Found::None(vec![2]));
+        assert_eq!(found(&[early, read(2, 5, 1)]), SearchResult::None(vec![2]));
     }
 
     #[test]
@@ -400,7 +400,7 @@ mod tests {
             leaves: Some(1),
             ..step(1, 0, Some(1))
         };
-        assert_eq!(search(&[write], &mut 0), Found::OutOfSteps);
+        assert_eq!(search(&[write], &mut 0), SearchResult::OutOfSteps);
     }
 
     /// Every order there is, one after the other.
@@ -431,9 +431,9 @@ mod tests {
                 let called = rng.random_range(0..20);
                 let value = rng.random_range(0..4);
                 let needs = match rng.random_range(0..4) {
-                    0 | 1 => Needs::Nothing,
-                    2 => Needs::Is(value),
-                    _ => Needs::IsNot(value),
+                    0 | 1 => Precondition::Nothing,
+                    2 => Precondition::Is(value),
+                    _ => Precondition::IsNot(value),
                 };
                 let leaves = rng.random_bool(0.6).then(|| rng.random_range(0..4));
                 Step {
@@ -459,7 +459,11 @@ mod tests {
             let steps = random(&mut rng);
             let there_is = by_trial(&steps, &mut vec![false; steps.len()], ABSENT);
             let found = found(&steps);
-            assert_eq!(found == Found::Order, there_is, "{steps:?}: {found:?}");
+            assert_eq!(
+                found == SearchResult::Order,
+                there_is,
+                "{steps:?}: {found:?}"
+            );
             if there_is {
                 orders += 1;
             } else {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::effects::needs_quorum;
 use super::fault_spans::{self, FaultSpan};
-use super::liveness::WITHIN;
+use super::liveness::RECOVERY_TIMEOUT;
 use crate::client::NO_ANSWER;
 use crate::history::{History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
@@ -28,7 +28,7 @@ const TOO_LARGE: [i32; 2] = [3, 8];
 const ANSWERED: usize = 95;
 
 /// With an election timeout below this a busy host is enough to have followers give their leader up.
-const PATIENT: Duration = Duration::from_secs(1);
+const STABLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// For so long after a fault or a pause it may explain what happens.
 const AFTERMATH: Nanos = 5_000_000_000;
@@ -64,7 +64,7 @@ pub fn judge(history: &History, election: Duration) -> Judgement {
         judgement.count("others served meanwhile", others.count());
         let alone = QuietPeriods::new(history, from, to);
         others_are_answered(&alone, &mut judgement);
-        if election >= PATIENT {
+        if election >= STABLE_ELECTION_TIMEOUT {
             leaders_stay(&alone, &mut judgement);
         }
     }
@@ -110,7 +110,7 @@ impl<'a> QuietPeriods<'a> {
 
     /// Whether a member may still make up for what a fault has cost it.
     fn recovers(&self, member: Member, at: Nanos) -> bool {
-        let since = at.saturating_sub(WITHIN);
+        let since = at.saturating_sub(RECOVERY_TIMEOUT);
         let mut fault_spans = self.fault_spans.iter();
         fault_spans.any(|life| life.members.contains(&member) && life.overlaps(since, at))
     }
@@ -221,7 +221,7 @@ mod tests {
             request: put.into(),
             outcome,
         });
-        judge(&History::of([large]), PATIENT)
+        judge(&History::of([large]), STABLE_ELECTION_TIMEOUT)
     }
 
     const SECOND: Nanos = 1_000_000_000;
@@ -272,7 +272,7 @@ mod tests {
             }));
         }
         records.extend(more);
-        judge(&History::of(records), PATIENT)
+        judge(&History::of(records), STABLE_ELECTION_TIMEOUT)
     }
 
     #[test]

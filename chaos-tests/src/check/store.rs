@@ -51,7 +51,7 @@ mod tests {
     use super::*;
     use crate::check::testing::{fault, plan};
     use crate::history::{MemberStep, Phase, Record};
-    use crate::plan::{Fault, Target, in_turn};
+    use crate::plan::{Fault, Target, sequential};
 
     #[test]
     fn only_earlier_damage_excuses_a_detected_divergence() {
@@ -67,7 +67,7 @@ mod tests {
                 event: MemberEvent::Inconsistent("found data inconsistency".into()),
             });
             let history = History::of([fault(&injected.kind(), at, Phase::Installing), detected]);
-            let faults = in_turn(0, 0, [(0, injected)]);
+            let faults = sequential(0, 0, [(0, injected)]);
             let judged = judge(&history, &Plan { faults, ..plan() });
             assert_eq!(judged.violations.len(), violations);
         }

@@ -110,7 +110,7 @@ impl Timing {
 fn called(history: &History) -> Vec<(i64, Nanos)> {
     let mut called: Vec<(i64, Nanos)> = history
         .answered()
-        .filter(|(op, _)| has_a_place(&op.request))
+        .filter(|(op, _)| is_linearizable(&op.request))
         .map(|(op, answer)| (answer.header().revision, op.called))
         .collect();
     called.sort_unstable();
@@ -127,7 +127,7 @@ fn called(history: &History) -> Vec<(i64, Nanos)> {
 }
 
 /// Whether the revision in the answer was the newest at some time after the call.
-fn has_a_place(request: &Request) -> bool {
+fn is_linearizable(request: &Request) -> bool {
     match request {
         Request::Put(_) | Request::DeleteRange(_) => true,
         Request::Range(range) => !range.serializable,

@@ -338,13 +338,13 @@ pub struct RecipeOp {
     /// The last moment at which it was certain of what it held; of everything else, the same.
     pub until: Nanos,
     /// What.
-    pub what: What,
+    pub what: RecipeEvent,
 }
 
 /// What can be done by recipes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum What {
+pub enum RecipeEvent {
     /// It held something.
     Held {
         /// With whom.
@@ -453,7 +453,7 @@ pub struct Observed {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
     /// Who.
-    pub who: Who,
+    pub who: CallerId,
     /// The user.
     pub user: String,
 }
@@ -461,7 +461,7 @@ pub struct Caller {
 /// Who calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Who {
+pub enum CallerId {
     /// A client process.
     Client(u32),
     /// A watcher.
@@ -598,9 +598,9 @@ pub struct History {
     /// What observers of elections were told, in the order they were.
     pub observed: Vec<Observed>,
     /// What was done by recipes, in the order in which it was over.
-    pub deeds: Vec<RecipeOp>,
+    pub recipe_ops: Vec<RecipeOp>,
     /// The users of those who have one.
-    pub users: BTreeMap<Who, String>,
+    pub users: BTreeMap<CallerId, String>,
     /// Steps of faults in the order they happened.
     pub faults: Vec<FaultStep>,
     /// Steps of members in the order they happened.
@@ -622,7 +622,7 @@ impl History {
                 Record::Hold(hold) => history.holds.push(hold),
                 Record::Effect(effect) => history.effects.push(effect),
                 Record::Observed(observed) => history.observed.push(observed),
-                Record::Deed(deed) => history.deeds.push(deed),
+                Record::Deed(recipe_op) => history.recipe_ops.push(recipe_op),
                 Record::Caller(Caller { who, user }) => {
                     history.users.insert(who, user);
                 }
@@ -738,7 +738,7 @@ impl Recorder {
     }
 
     /// Says as whom somebody calls, if it is anybody.
-    pub fn add_user(&self, who: Who, user: &str) {
+    pub fn add_user(&self, who: CallerId, user: &str) {
         if !user.is_empty() {
             let user = user.to_owned();
             self.add(Record::Caller(Caller { who, user }));

@@ -30,19 +30,19 @@ use crate::plan::{DiskKind, Plan, Workload};
 use crate::workload::machines::{MachineAction, Machines};
 
 /// How often each member is asked for its status.
-const OBSERVE: Duration = Duration::from_millis(250);
+const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// After so many times it is also looked at what its process takes of the host.
-const MEASURE: u64 = 8;
+const USAGE_EVERY: u64 = 8;
 
 /// How often the harness looks whether it runs itself.
 const HEARTBEAT: Duration = Duration::from_millis(20);
 
 /// From here on a pause of the harness is worth a record.
-const STALL: Duration = Duration::from_millis(200);
+const STALL_THRESHOLD: Duration = Duration::from_millis(200);
 
 /// The longest that a cluster may take to start.
-const START: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What a member said of itself last.
 #[derive(Debug, Clone, Copy)]
@@ -69,7 +69,7 @@ pub struct Cluster {
 impl Cluster {
     /// Lays the network and the disks of a plan's cluster out, with the directories of the members under `directory`, and
     /// starts nothing.
-    pub async fn lay_out(
+    pub async fn provision(
         sandbox: Sandbox,
         plan: &Plan,
         server: &Path,
@@ -92,7 +92,7 @@ impl Cluster {
             observers: JoinSet::new(),
         };
         let known = ["snapshot-catchup-entries", "value-cache-bytes"];
-        let known = known.map(|flag| knows(server, flag));
+        let known = known.map(|flag| supports_flag(server, flag));
         for member in 1..=plan.members {
             let home = directory.join(format!("m{member}"));
             fs::create_dir_all(&home)?;
@@ -146,12 +146,12 @@ impl Cluster {
             node.start()?;
         }
         for node in &self.nodes {
-            if !node.answers(START).await {
+            if !node.answers(START_TIMEOUT).await {
                 bail!(
                     "m{} does not serve{}: {}",
                     node.member,
                     ended(node.member, recorder),
-                    node.last_words()
+                    node.last_log_line()
                 );
             }
             if let Some(mutant) = mutant {
@@ -163,19 +163,19 @@ impl Cluster {
                 .spawn(observe(node.clone(), self.seen.clone(), recorder.clone()));
         }
         self.observers.spawn(record_stalls(recorder.clone()));
-        let leader = self.await_leader(START).await;
-        leader.with_context(|| format!("no leader after {START:?}"))?;
+        let leader = self.await_leader(START_TIMEOUT).await;
+        leader.with_context(|| format!("no leader after {START_TIMEOUT:?}"))?;
         Ok(())
     }
 
     /// The machines, for whoever changes the members.
     pub fn machines(&self) -> Machines {
         let nodes = self.nodes.clone();
-        Machines::new(move |member, deed| {
+        Machines::new(move |member, action| {
             let node = nodes.iter().find(|node| node.member == member).cloned();
             Box::pin(async move {
                 let Some(node) = node else { return };
-                match deed {
+                match action {
                     MachineAction::Excuse => node.leaves(true).await,
                     MachineAction::Blame => node.leaves(false).await,
                     MachineAction::Await(limit) => {
@@ -261,7 +261,7 @@ fn planted(mutant: &String) -> (OsString, OsString) {
 }
 
 /// Whether a server says that it has a flag.
-fn knows(server: &Path, flag: &str) -> bool {
+fn supports_flag(server: &Path, flag: &str) -> bool {
     let help = Command::new(server).arg("--help").output();
     help.is_ok_and(|said| {
         let said = [said.stdout, said.stderr].concat();
@@ -357,13 +357,13 @@ async fn observe(
     seen: Arc<Mutex<BTreeMap<Member, LastStatus>>>,
     recorder: Recorder,
 ) {
-    let mut ticks = tokio::time::interval(OBSERVE);
+    let mut ticks = tokio::time::interval(STATUS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut hashes = Hashes::of(node.member);
     for tick in 0_u64.. {
         ticks.tick().await;
         node.scan_log();
-        if tick % MEASURE == 0
+        if tick % USAGE_EVERY == 0
             && let Some(usage) = node.usage()
         {
             node.record(MemberEvent::Usage(usage));
@@ -397,7 +397,7 @@ pub async fn record_stalls(recorder: Recorder) {
     loop {
         tokio::time::sleep(HEARTBEAT).await;
         let pause = last.elapsed();
-        if pause > STALL {
+        if pause > STALL_THRESHOLD {
             let at = recorder.now();
             recorder.add(Record::Stalled {
                 at,

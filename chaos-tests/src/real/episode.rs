@@ -31,26 +31,26 @@ use crate::workload::witness::{Witnessed, Witnesses};
 use crate::workload::{self, Context, pulse, users};
 
 /// When a client gives a call up.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long members may take until all of them serve a load that shows when they don't.
-const STEADY: Duration = Duration::from_secs(20);
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long the load goes on after everything is healed and the cluster answers again.
-const AFTERMATH: Duration = Duration::from_secs(2);
+const LOAD_AFTER_RECOVERY: Duration = Duration::from_secs(2);
 
 /// How long a healed cluster may take until all members answer and one leads. What comes of a cluster that takes longer is
 /// for the checkers: the run goes on.
-const RECOVERY: Duration = Duration::from_secs(45);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// How long clients may take to end their work.
-const WINDING_UP: Duration = Duration::from_secs(60);
+const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long witnesses may take to see the last revision.
-const CATCHING_UP: Duration = Duration::from_secs(20);
+const WITNESS_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How long checkers may take. A run of eleven minutes takes them a few seconds, and some minutes in a build for tests.
-const JUDGING: Duration = Duration::from_secs(20 * 60);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// Plays a plan with members that run `server` and leaves everything in `directory`: plan, history, logs and verdict.
 ///
@@ -81,9 +81,9 @@ pub async fn play(
     let recorder = Recorder::begin();
     let since = SystemTime::now().duration_since(UNIX_EPOCH)?;
     let progress = Progress::show(&recorder, Duration::from_millis(plan.duration_ms));
-    made(&server, since)?.save(&directory)?;
+    run_mode(&server, since)?.save(&directory)?;
     let members = directory.join("members");
-    let mut cluster = Cluster::lay_out(sandbox, plan, &server, &members, &recorder).await?;
+    let mut cluster = Cluster::provision(sandbox, plan, &server, &members, &recorder).await?;
     let began = cluster
         .start(plan.server.mutant.as_deref(), &recorder)
         .await;
@@ -112,7 +112,7 @@ pub async fn play(
     Ok(verdict)
 }
 
-fn made(server: &Path, began: Duration) -> Result<RunMode> {
+fn run_mode(server: &Path, began: Duration) -> Result<RunMode> {
     let output = Command::new(server).arg("--version").output();
     let output = output.with_context(|| format!("cannot run {}", server.display()))?;
     let said = String::from_utf8_lossy(&output.stdout);
@@ -140,7 +140,7 @@ async fn drive(
         members: plan.members,
         recorder: recorder.clone(),
         seed: plan.seed,
-        patience: PATIENCE,
+        call_timeout: CALL_TIMEOUT,
         pause: Duration::ZERO,
         stop: stopped,
         witnessed: Witnessed::default(),
@@ -150,7 +150,7 @@ async fn drive(
         errors.push("users could not be set up".to_owned());
     }
     let mut witnesses = Witnesses::start(&context);
-    let (mut changes, mut loads) = workload::start_apart(plan, &context, is_over.clone());
+    let (mut changes, mut loads) = workload::start_in_two_groups(plan, &context, is_over.clone());
     let nemesis = Arc::new(Nemesis::new(
         cluster.clone(),
         recorder.clone(),
@@ -161,7 +161,7 @@ async fn drive(
     ));
     if plan.has(Workload::Pulse) {
         let is_steady = || async { pulse::is_steady(recorder, plan.members).then_some(()) };
-        until(STEADY, is_steady).await;
+        until(WARM_UP_TIMEOUT, is_steady).await;
     }
     let began = Instant::now();
     let mut faults = JoinSet::new();
@@ -192,12 +192,12 @@ async fn drive(
     if let Err(error) = heal(cluster).await {
         errors.push(format!("cannot heal everything: {error:#}"));
     }
-    wind_up(&mut changes, errors).await;
+    join_workloads(&mut changes, errors).await;
     recover(cluster).await;
-    tokio::time::sleep(AFTERMATH).await;
+    tokio::time::sleep(LOAD_AFTER_RECOVERY).await;
     progress.stage(Stage::LastLooks);
     stop.send_replace(true);
-    wind_up(&mut loads, errors).await;
+    join_workloads(&mut loads, errors).await;
     let everybody: Vec<u64> = (1..=plan.members).collect();
     let last = final_reads::run(&context, &everybody).await;
     // Reads and HashKV may be served from memory. A backup shows what the state store holds.
@@ -212,7 +212,7 @@ async fn drive(
         }
     }
     let last = last.max(last_revision(cluster).await);
-    witnesses.reach(&everybody, last, CATCHING_UP).await;
+    witnesses.reach(&everybody, last, WITNESS_TIMEOUT).await;
     witnesses.stop().await;
     for node in &cluster.nodes {
         node.scan_log();
@@ -225,7 +225,7 @@ async fn drive(
 }
 
 /// Waits for the end of loads that were told to end.
-async fn wind_up(loads: &mut JoinSet<()>, errors: &mut Vec<String>) {
+async fn join_workloads(loads: &mut JoinSet<()>, errors: &mut Vec<String>) {
     let winding_up = async {
         while let Some(load) = loads.join_next().await {
             if let Err(error) = load {
@@ -233,9 +233,12 @@ async fn wind_up(loads: &mut JoinSet<()>, errors: &mut Vec<String>) {
             }
         }
     };
-    if tokio::time::timeout(WINDING_UP, winding_up).await.is_err() {
+    if tokio::time::timeout(STOP_TIMEOUT, winding_up)
+        .await
+        .is_err()
+    {
         errors.push(format!(
-            "a workload goes on {WINDING_UP:?} after it was to end"
+            "a workload goes on {STOP_TIMEOUT:?} after it was to end"
         ));
     }
 }
@@ -259,10 +262,11 @@ async fn heal(cluster: &Cluster) -> Result<()> {
 async fn recover(cluster: &Cluster) {
     let began = Instant::now();
     for node in &cluster.nodes {
-        node.answers(RECOVERY.saturating_sub(began.elapsed())).await;
+        node.answers(RECOVERY_TIMEOUT.saturating_sub(began.elapsed()))
+            .await;
     }
     cluster
-        .await_leader(RECOVERY.saturating_sub(began.elapsed()))
+        .await_leader(RECOVERY_TIMEOUT.saturating_sub(began.elapsed()))
         .await;
 }
 
@@ -281,7 +285,7 @@ async fn last_revision(cluster: &Cluster) -> i64 {
 /// harness's fault.
 pub async fn judge(history: History, plan: &Plan) -> Verdict {
     let judged = plan.clone();
-    let verdict = at_most(JUDGING, move || check::verdict(&history, &judged)).await;
+    let verdict = run_with_timeout(CHECK_TIMEOUT, move || check::verdict(&history, &judged)).await;
     verdict.unwrap_or_else(|why| {
         let mut checkers = Judgement::new("checkers", "Every checker comes to an end.");
         checkers.harness_errors.push(why);
@@ -290,7 +294,7 @@ pub async fn judge(history: History, plan: &Plan) -> Verdict {
 }
 
 /// Does work in a thread that is left to itself when it takes longer, which a runtime would wait for.
-async fn at_most<T: Send + 'static>(
+async fn run_with_timeout<T: Send + 'static>(
     limit: Duration,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, String> {
@@ -320,9 +324,10 @@ mod tests {
     #[tokio::test]
     async fn a_checker_that_hangs_or_crashes_comes_to_a_verdict_of_its_own() {
         let (_never, waits) = std::sync::mpsc::channel::<()>();
-        let hangs = at_most(Duration::ZERO, move || waits.recv()).await;
+        let hangs = run_with_timeout(Duration::ZERO, move || waits.recv()).await;
         assert!(hangs.unwrap_err().contains("no end"));
-        let crashes: Result<(), String> = at_most(JUDGING, || panic!("as planted")).await;
+        let crashes: Result<(), String> =
+            run_with_timeout(CHECK_TIMEOUT, || panic!("as planted")).await;
         assert!(crashes.unwrap_err().contains("crashed"));
     }
 }

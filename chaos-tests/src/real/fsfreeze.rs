@@ -9,7 +9,7 @@ use std::thread;
 use parking_lot::Mutex;
 
 use super::host::program;
-use super::wait::LOOK_AGAIN;
+use super::wait::POLL_INTERVAL;
 
 /// Mount points of the frozen filesystems.
 pub(super) static FROZEN: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
@@ -38,6 +38,6 @@ pub(super) fn thaw_blocking(mount: &Path) {
             return;
         }
         // The freeze may still be in progress.
-        thread::sleep(LOOK_AGAIN);
+        thread::sleep(POLL_INTERVAL);
     }
 }

@@ -11,7 +11,7 @@ use super::net::CLIENT_PORT;
 use crate::history::Member;
 
 /// The longest that an answer may take.
-const ANSWER: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Asks a member for a page, as the observer: the status and the body of its answer.
 pub async fn ask(member: Member, method: &str, path: &str) -> Result<(u16, String)> {
@@ -44,7 +44,7 @@ async fn send(member: Member, method: &str, path: &str, headers: &str) -> Result
         stream.read_to_string(&mut answer).await?;
         anyhow::Ok(answer)
     };
-    let answer = tokio::time::timeout(ANSWER, exchange).await??;
+    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, exchange).await??;
     let (head, body) = answer.split_once("\r\n\r\n").context("no answer of HTTP")?;
     let status = head.split(' ').nth(1).context("no status")?.parse()?;
     Ok((status, body.to_owned()))

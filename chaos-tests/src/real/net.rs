@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::address::Party;
 use super::tls::Certificates;
 use super::tool::{run, run_with};
-use super::udp_probe::{self, KNOCK};
+use super::udp_probe::{self, PING};
 use crate::client::{Dial, Stream};
 use crate::history::Member;
 use crate::workload::members::PORTS;
@@ -72,16 +72,16 @@ pub async fn build(members: u64) -> Result<()> {
 
 /// Waits until a new link carries packets, which the kernel sees to in its own time.
 async fn carries(member: Member) -> Result<()> {
-    const PATIENCE: Duration = Duration::from_secs(10);
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let began = Instant::now();
     loop {
-        let knock = udp_probe::send(Party::Member(member), Party::Observer, KNOCK).await?;
+        let knock = udp_probe::send(Party::Member(member), Party::Observer, PING).await?;
         if knock.arrived > 0 {
             return Ok(());
         }
         let so_far = began.elapsed();
         anyhow::ensure!(
-            so_far < PATIENCE,
+            so_far < TIMEOUT,
             "the link of m{member} carries nothing after {so_far:?}"
         );
     }

@@ -31,7 +31,7 @@ use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder, Usage};
 use crate::workload::auth::ROOT;
 
 /// The longest that a server may take to answer the observer.
-const ANSWER: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Words in a log that no server writes while it is well.
 const ALARMING: [&str; 6] = [
@@ -419,7 +419,7 @@ impl Node {
         let channel = self.observer.channel(self.member, ROOT);
         let mut client = MaintenanceClient::new(channel);
         let asked = client.status(pb::StatusRequest::default());
-        match tokio::time::timeout(ANSWER, asked).await {
+        match tokio::time::timeout(RESPONSE_TIMEOUT, asked).await {
             Ok(answer) => Ok(answer?.into_inner()),
             Err(_) => Err(Status::deadline_exceeded("no answer in time")),
         }
@@ -471,7 +471,7 @@ impl Node {
     }
 
     /// The last line of its log, for what a fault brought about.
-    pub fn last_words(&self) -> String {
+    pub fn last_log_line(&self) -> String {
         let text = fs::read(self.log()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         text.lines().last().unwrap_or_default().to_owned()

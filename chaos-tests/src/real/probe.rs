@@ -17,7 +17,7 @@ use super::net::{self, Rule, between, duplicate};
 use super::sandbox::Sandbox;
 use super::shaper::Shaper;
 use super::tool::run;
-use super::udp_probe::{self, KNOCK};
+use super::udp_probe::{self, PING};
 use super::{clock, host};
 use crate::plan::DiskKind;
 use crate::seed;
@@ -26,7 +26,7 @@ const FIRST: Party = Party::Member(1);
 const SECOND: Party = Party::Member(2);
 
 /// Everything that faults need, and whether it is here.
-pub async fn abilities(sandbox: Sandbox) -> Vec<Capability> {
+pub async fn capabilities(sandbox: Sandbox) -> Vec<Capability> {
     let mut found = Vec::new();
     for name in NAMES {
         let missing = missing(sandbox, name).await;
@@ -89,13 +89,13 @@ async fn on_a_network(what: impl Future<Output = Result<()>>) -> Result<()> {
 
 async fn cuts() -> Result<()> {
     let rule = Rule::install(&between(&[FIRST], &[SECOND]), "", "drop").await?;
-    let seen = udp_probe::send(FIRST, SECOND, KNOCK).await?;
+    let seen = udp_probe::send(FIRST, SECOND, PING).await?;
     ensure!(
         seen.arrived == 0 && rule.hits().await? > 0,
         "a cut has no effect"
     );
     rule.remove().await?;
-    let seen = udp_probe::send(FIRST, SECOND, KNOCK).await?;
+    let seen = udp_probe::send(FIRST, SECOND, PING).await?;
     ensure!(seen.arrived > 0, "a cut does not heal");
     Ok(())
 }
@@ -104,7 +104,7 @@ async fn repeats() -> Result<()> {
     let _rule = duplicate(&[1, 2], 100).await?;
     let burst = udp_probe::Burst {
         linger: true,
-        ..KNOCK
+        ..PING
     };
     let seen = udp_probe::send(FIRST, SECOND, burst).await?;
     ensure!(seen.again > 0, "packets do not come twice");
@@ -114,7 +114,7 @@ async fn repeats() -> Result<()> {
 async fn delays() -> Result<()> {
     let delay = Duration::from_millis(50);
     let shaper = Shaper::install(delay, Duration::ZERO, seed::stream(0, "probe")).await?;
-    let seen = udp_probe::send(FIRST, SECOND, KNOCK).await?;
+    let seen = udp_probe::send(FIRST, SECOND, PING).await?;
     shaper.remove().await?;
     ensure!(seen.median() >= delay, "packets are not late");
     Ok(())

@@ -24,7 +24,7 @@ const LONGEST: u32 = 65_536;
 const HEAD_BYTES: u16 = 64;
 
 /// How often it looks for packets that came and packets that are due.
-const LOOK: Duration = Duration::from_millis(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 /// A shaper at work.
 #[derive(Debug)]
@@ -155,7 +155,7 @@ impl Shape {
                     if stopping && held.is_empty() {
                         return;
                     }
-                    thread::sleep(LOOK);
+                    thread::sleep(POLL_INTERVAL);
                 }
                 // The kernel had more to say than fits; what it said is lost.
                 Err(_) => {}

@@ -10,7 +10,7 @@ use tokio::process::Command;
 use super::host::program;
 
 /// The longest that any of them may take.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a program and returns what it wrote.
 pub async fn run(name: &str, arguments: &[&str]) -> Result<String> {
@@ -34,7 +34,7 @@ pub async fn run_with(name: &str, arguments: &[&str], input: &str) -> Result<Str
         // One that reads nothing may be gone already; its exit says whether that is well.
         let _ = stdin.write_all(input.as_bytes()).await;
     }
-    let Ok(output) = tokio::time::timeout(PATIENCE, child.wait_with_output()).await else {
+    let Ok(output) = tokio::time::timeout(TIMEOUT, child.wait_with_output()).await else {
         bail!("{name} {} does not end", arguments.join(" "));
     };
     let output = output?;

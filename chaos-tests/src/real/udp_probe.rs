@@ -24,17 +24,17 @@ pub struct Burst {
     /// How large each is, in bytes; at least 16.
     pub bytes: usize,
     /// How long the last one is waited for.
-    pub patience: Duration,
+    pub timeout: Duration,
     /// Whether to wait for that long even when all have arrived, for some may arrive again.
     pub linger: bool,
 }
 
 /// A few, to see whether a path is open.
-pub const KNOCK: Burst = Burst {
+pub const PING: Burst = Burst {
     count: 3,
     gap: Duration::from_millis(10),
     bytes: 16,
-    patience: Duration::from_millis(250),
+    timeout: Duration::from_millis(250),
     linger: false,
 };
 
@@ -70,11 +70,11 @@ pub async fn send(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
     // A thread of its own: it changes its network namespace and must not be used for anything else after that.
     thread::Builder::new()
         .name("crossing".into())
-        .spawn(move || answer.send(cross(from, to, burst)))?;
+        .spawn(move || answer.send(run_probe(from, to, burst)))?;
     answered.await.context("the probing thread is gone")?
 }
 
-fn cross(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
+fn run_probe(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
     let home = File::open("/proc/thread-self/ns/net")?;
     let receiver = socket(to, &home)?;
     let sender = socket(from, &home)?;
@@ -83,7 +83,7 @@ fn cross(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
     let mut seen = BTreeSet::new();
     let mut result = ProbeResult::default();
     let mut next = began;
-    let mut end = began + burst.gap * burst.count + burst.patience;
+    let mut end = began + burst.gap * burst.count + burst.timeout;
     loop {
         let now = Instant::now();
         if now >= next && result.sent < burst.count {
@@ -96,7 +96,7 @@ fn cross(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
             result.sent += 1;
             next += burst.gap;
             // A stall of this thread must not shorten the wait for the last datagram.
-            end = end.max(Instant::now() + burst.patience);
+            end = end.max(Instant::now() + burst.timeout);
             continue;
         }
         let all = result.sent == burst.count;

@@ -8,7 +8,7 @@ use crate::check::effects::{self, Kind};
 use crate::history::{History, Nanos, Operation, Outcome, Request, WatchStep};
 use crate::report::anchors::{MORE, chosen, moment};
 use crate::report::logs::Logs;
-use crate::report::timeline::{Effect, Lane, Role, Timeline};
+use crate::report::timeline::{Effect, MemberLane, Role, Timeline};
 use crate::report::{clients, describe, svg};
 use crate::run::Run;
 use crate::verdict::{Judgement, Verdict, Violation};
@@ -108,7 +108,7 @@ fn writers(history: &History, revision: Option<i64>) -> Vec<&Operation> {
 /// What was the matter at that time: who led, and which faults were in force or had just gone.
 fn then(timeline: &Timeline<'_>, at: Nanos) -> String {
     const JUST: Nanos = 2_000_000_000;
-    let leads = |lane: &&Lane| {
+    let leads = |lane: &&MemberLane| {
         lane.role(at)
             .is_some_and(|stretch| stretch.role == Role::Leader)
     };

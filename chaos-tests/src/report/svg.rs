@@ -9,7 +9,7 @@ use crate::history::{History, Nanos, Operation};
 use crate::plan::Plan;
 use crate::report::anchors::{anchor, chosen, moment};
 use crate::report::scale::{LEFT, PLOT, Part, Scale, WIDTH, px};
-use crate::report::timeline::{Band, Effect, Lane, Role, Timeline};
+use crate::report::timeline::{Band, Effect, MemberLane, Role, Timeline};
 use crate::report::{clients, curves, describe};
 use crate::verdict::{Verdict, Violation};
 
@@ -197,7 +197,7 @@ fn tale(band: &Band) -> String {
 }
 
 /// A member: which faults are about it, its role and term, and how far it has applied.
-fn member(lane: &Lane, timeline: &Timeline<'_>, scale: Scale) -> Part {
+fn member(lane: &MemberLane, timeline: &Timeline<'_>, scale: Scale) -> Part {
     let most = timeline
         .lanes
         .iter()
@@ -279,7 +279,7 @@ fn role(role: Role) -> &'static str {
     }
 }
 
-fn points(lane: &Lane, scale: Scale, most: u64) -> String {
+fn points(lane: &MemberLane, scale: Scale, most: u64) -> String {
     // A point for each pixel at most: statuses come more often than that in long runs.
     let mut last = f64::MIN;
     let mut points = Vec::new();

@@ -234,7 +234,7 @@ fn band_cell(band: &Band, column: usize) -> char {
 
 fn leader_cell(timeline: &Timeline<'_>, column: usize) -> char {
     let (from, to) = span(column);
-    let leads = |lane: &&crate::report::timeline::Lane| {
+    let leads = |lane: &&crate::report::timeline::MemberLane| {
         lane.role(from + (to - from) / 2)
             .is_some_and(|stretch| stretch.role == Role::Leader)
     };

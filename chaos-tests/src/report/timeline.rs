@@ -94,7 +94,7 @@ pub struct Stretch {
 
 /// A member through the run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Lane {
+pub struct MemberLane {
     /// Which.
     pub member: Member,
     /// What it was, without gaps from its first step on.
@@ -128,7 +128,7 @@ pub struct Timeline<'a> {
     /// Faults by when they were begun.
     pub bands: Vec<Band>,
     /// Members by number.
-    pub lanes: Vec<Lane>,
+    pub lanes: Vec<MemberLane>,
     /// Workloads in the order of the plan; those that it does not name, such as final reads, after them.
     pub groups: Vec<Group<'a>>,
 }
@@ -214,10 +214,10 @@ fn bands(plan: &Plan, history: &History, end: Nanos) -> Vec<Band> {
     bands
 }
 
-fn lane(member: Member, history: &History, end: Nanos) -> Lane {
-    let mut lane = Lane {
+fn lane(member: Member, history: &History, end: Nanos) -> MemberLane {
+    let mut lane = MemberLane {
         member,
-        ..Lane::default()
+        ..MemberLane::default()
     };
     let mut heard = 0;
     for step in history.members.iter().filter(|step| step.member == member) {
@@ -267,7 +267,7 @@ fn lane(member: Member, history: &History, end: Nanos) -> Lane {
     lane
 }
 
-impl Lane {
+impl MemberLane {
     fn turn(&mut self, at: Nanos, role: Role, term: Option<u64>) {
         if let Some(last) = self.stretches.last_mut() {
             last.until = at;

@@ -5,7 +5,7 @@ use rand::seq::IteratorRandom;
 
 use super::edit::add_revision;
 use crate::check::recipes::{counting, following, guarding, jobs, pace, sharing};
-use crate::history::{History, RecipeOp, Share, What};
+use crate::history::{History, RecipeEvent, RecipeOp, Share};
 use crate::workload::recipes::{ARRIVALS, GUARDED};
 
 mutations! {
@@ -14,10 +14,10 @@ mutations! {
         "two hold what one can hold" => hold_both,
         "more permits are out than there are" => |history, rng| {
             change(history, rng, |what| match what {
-                What::Held {
+                RecipeEvent::Held {
                     share: Share::Permits(_),
                     token,
-                } => Some(What::Held {
+                } => Some(RecipeEvent::Held {
                     share: Share::Permits(20),
                     token: *token,
                 }),
@@ -28,15 +28,15 @@ mutations! {
     counting::CHECKER {
         "a counter jumps" => |history, rng| {
             change(history, rng, |what| match what {
-                What::Added(Some(sum)) => Some(What::Added(Some(sum + 1000))),
+                RecipeEvent::Added(Some(sum)) => Some(RecipeEvent::Added(Some(sum + 1000))),
                 _ => None,
             })
         },
-        "an id is given twice" => |history, rng| repeat(history, rng, |what| matches!(what, What::Drew(_))),
+        "an id is given twice" => |history, rng| repeat(history, rng, |what| matches!(what, RecipeEvent::Drew(_))),
         "a latch opens early" => open_latch,
     }
     jobs::CHECKER {
-        "a job is acknowledged twice" => |history, rng| repeat(history, rng, |what| *what == What::Done),
+        "a job is acknowledged twice" => |history, rng| repeat(history, rng, |what| *what == RecipeEvent::Done),
     }
     guarding::CHECKER {
         "a guarded key is changed by an earlier holder" => |history, _| {
@@ -48,10 +48,10 @@ mutations! {
         },
     }
     pace::CHECKER {
-        "a time is started twice" => |history, rng| repeat(history, rng, |what| matches!(what, What::Started(_))),
+        "a time is started twice" => |history, rng| repeat(history, rng, |what| matches!(what, RecipeEvent::Started(_))),
         "more is permitted than a rate allows" => |history, rng| {
             change(history, rng, |what| match what {
-                What::Permitted(_) => Some(What::Permitted(1000)),
+                RecipeEvent::Permitted(_) => Some(RecipeEvent::Permitted(1000)),
                 _ => None,
             })
         },
@@ -61,10 +61,10 @@ mutations! {
         "a member that has gone is found" => find_gone,
         "a configuration is used in part" => |history, rng| {
             change(history, rng, |what| match what {
-                What::Used {
+                RecipeEvent::Used {
                     numbers: (one, other),
                     revision,
-                } => Some(What::Used {
+                } => Some(RecipeEvent::Used {
                     numbers: (*one, other + 1),
                     revision: *revision,
                 }),
@@ -75,33 +75,47 @@ mutations! {
 }
 
 /// Changes one of the deeds that can be changed so.
-fn change(history: &mut History, rng: &mut SmallRng, change: fn(&What) -> Option<What>) -> bool {
-    let deeds = history.deeds.iter_mut();
-    let changed = deeds.filter_map(|deed| change(&deed.what).map(|what| (deed, what)));
-    let Some((deed, what)) = changed.choose(rng) else {
+fn change(
+    history: &mut History,
+    rng: &mut SmallRng,
+    change: fn(&RecipeEvent) -> Option<RecipeEvent>,
+) -> bool {
+    let recipe_ops = history.recipe_ops.iter_mut();
+    let changed =
+        recipe_ops.filter_map(|recipe_op| change(&recipe_op.what).map(|what| (recipe_op, what)));
+    let Some((recipe_op, what)) = changed.choose(rng) else {
         return false;
     };
-    deed.what = what;
+    recipe_op.what = what;
     true
 }
 
 /// Has one of these deeds done a second time.
-fn repeat(history: &mut History, rng: &mut SmallRng, is_one: fn(&What) -> bool) -> bool {
-    let deeds = history.deeds.iter().filter(|deed| is_one(&deed.what));
-    let again = deeds.choose(rng).cloned();
-    history.deeds.extend(again.clone());
+fn repeat(history: &mut History, rng: &mut SmallRng, is_one: fn(&RecipeEvent) -> bool) -> bool {
+    let recipe_ops = history
+        .recipe_ops
+        .iter()
+        .filter(|recipe_op| is_one(&recipe_op.what));
+    let again = recipe_ops.choose(rng).cloned();
+    history.recipe_ops.extend(again.clone());
     again.is_some()
 }
 
-fn is_alone(deed: &RecipeOp) -> bool {
+fn is_alone(recipe_op: &RecipeOp) -> bool {
     let alone = Share::Alone;
-    matches!(deed.what, What::Held { share, .. } if share == alone) && deed.told < deed.until
+    matches!(recipe_op.what, RecipeEvent::Held { share, .. } if share == alone)
+        && recipe_op.told < recipe_op.until
 }
 
 /// The earlier of two holds lasts into the later one.
 fn hold_both(history: &mut History, rng: &mut SmallRng) -> bool {
-    let deeds = &history.deeds;
-    let held = || deeds.iter().enumerate().filter(|(_, deed)| is_alone(deed));
+    let recipe_ops = &history.recipe_ops;
+    let held = || {
+        recipe_ops
+            .iter()
+            .enumerate()
+            .filter(|(_, recipe_op)| is_alone(recipe_op))
+    };
     let pairs = held().flat_map(|(at, first)| {
         let later = held().filter(|(_, it)| it.name == first.name && it.told > first.until);
         later.map(move |(_, second)| (at, second.told + 1))
@@ -109,25 +123,28 @@ fn hold_both(history: &mut History, rng: &mut SmallRng) -> bool {
     let Some((at, until)) = pairs.choose(rng) else {
         return false;
     };
-    history.deeds[at].until = until;
+    history.recipe_ops[at].until = until;
     true
 }
 
 /// Where so few ever arrived that it stays closed.
 fn open_latch(history: &mut History, rng: &mut SmallRng) -> bool {
-    let deeds = &history.deeds;
+    let recipe_ops = &history.recipe_ops;
     let is_closed = |name: &str| {
-        let of_latch = deeds.iter().filter(|deed| deed.name == name);
-        let arrived = of_latch.filter(|deed| matches!(deed.what, What::Arrived(_)));
+        let of_latch = recipe_ops.iter().filter(|recipe_op| recipe_op.name == name);
+        let arrived =
+            of_latch.filter(|recipe_op| matches!(recipe_op.what, RecipeEvent::Arrived(_)));
         arrived.count() < ARRIVALS as usize
     };
-    let looks = deeds.iter().enumerate();
-    let looks = looks.filter(|(_, deed)| matches!(deed.what, What::Missing(_)));
-    let look = looks.filter(|(_, deed)| is_closed(&deed.name)).choose(rng);
+    let looks = recipe_ops.iter().enumerate();
+    let looks = looks.filter(|(_, recipe_op)| matches!(recipe_op.what, RecipeEvent::Missing(_)));
+    let look = looks
+        .filter(|(_, recipe_op)| is_closed(&recipe_op.name))
+        .choose(rng);
     let Some((at, _)) = look else {
         return false;
     };
-    history.deeds[at].what = What::Missing(0);
+    history.recipe_ops[at].what = RecipeEvent::Missing(0);
     true
 }
 
@@ -137,43 +154,54 @@ fn look(
     rng: &mut SmallRng,
     is_told: fn(&RecipeOp, &RecipeOp) -> bool,
 ) -> Option<(usize, RecipeOp)> {
-    let looks = history.deeds.iter().enumerate();
-    let looks = looks.filter(|(_, look)| matches!(look.what, What::Found(_)));
+    let looks = history.recipe_ops.iter().enumerate();
+    let looks = looks.filter(|(_, look)| matches!(look.what, RecipeEvent::Found(_)));
     let pairs = looks.flat_map(|(at, look)| {
-        let of_directory = history.deeds.iter().filter(|deed| {
-            let directory = deed.name.rsplit_once('/').map(|(directory, _)| directory);
-            directory == Some(&look.name) && deed.told < look.asked
+        let of_directory = history.recipe_ops.iter().filter(|recipe_op| {
+            let directory = recipe_op
+                .name
+                .rsplit_once('/')
+                .map(|(directory, _)| directory);
+            directory == Some(&look.name) && recipe_op.told < look.asked
         });
-        let told = of_directory.filter(move |deed| is_told(deed, look));
-        told.map(move |deed| (at, deed.clone()))
+        let told = of_directory.filter(move |recipe_op| is_told(recipe_op, look));
+        told.map(move |recipe_op| (at, recipe_op.clone()))
     });
     pairs.choose(rng)
 }
 
-fn name_of(deed: &RecipeOp) -> String {
-    deed.name.rsplit('/').next().unwrap_or_default().to_owned()
+fn name_of(recipe_op: &RecipeOp) -> String {
+    recipe_op
+        .name
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .to_owned()
 }
 
 fn overlook(history: &mut History, rng: &mut SmallRng) -> bool {
-    let is_there = |deed: &RecipeOp, look: &RecipeOp| {
-        matches!(deed.what, What::There(_)) && look.told <= deed.until
+    let is_there = |recipe_op: &RecipeOp, look: &RecipeOp| {
+        matches!(recipe_op.what, RecipeEvent::There(_)) && look.told <= recipe_op.until
     };
-    let Some((at, deed)) = look(history, rng, is_there) else {
+    let Some((at, recipe_op)) = look(history, rng, is_there) else {
         return false;
     };
-    if let What::Found(found) = &mut history.deeds[at].what {
-        found.remove(&name_of(&deed));
+    if let RecipeEvent::Found(found) = &mut history.recipe_ops[at].what {
+        found.remove(&name_of(&recipe_op));
     }
     true
 }
 
 fn find_gone(history: &mut History, rng: &mut SmallRng) -> bool {
-    let has_gone = |deed: &RecipeOp, _: &RecipeOp| matches!(deed.what, What::Gone(_));
-    let Some((at, deed)) = look(history, rng, has_gone) else {
+    let has_gone =
+        |recipe_op: &RecipeOp, _: &RecipeOp| matches!(recipe_op.what, RecipeEvent::Gone(_));
+    let Some((at, recipe_op)) = look(history, rng, has_gone) else {
         return false;
     };
-    if let (What::Found(found), What::Gone(value)) = (&mut history.deeds[at].what, &deed.what) {
-        found.insert(name_of(&deed), value.clone());
+    if let (RecipeEvent::Found(found), RecipeEvent::Gone(value)) =
+        (&mut history.recipe_ops[at].what, &recipe_op.what)
+    {
+        found.insert(name_of(&recipe_op), value.clone());
     }
     true
 }

@@ -62,7 +62,7 @@ pub async fn event(
                 drop(stream);
                 return WaitResult::GivenUp;
             }
-            received = stream.receive_within(context.patience) => received,
+            received = stream.receive_within(context.call_timeout) => received,
         };
         match received {
             Ok(Some((_, response))) if response.canceled => return WaitResult::Unsure,

@@ -18,7 +18,7 @@ use super::Context;
 use super::await_event::{WaitResult, event};
 use super::kv_ops::{by_creation, created_at, delete, get, prefix_end, put, ranges, txn};
 use super::session::Session;
-use super::wait_queue::AGAIN;
+use super::wait_queue::RETRY_DELAY;
 use crate::client::Client;
 use crate::history::{Answer, Outcome};
 
@@ -65,7 +65,7 @@ impl Actor {
     async fn go_elsewhere(&mut self) {
         let member = self.context.any_member(&mut self.rng);
         self.client.move_to(member);
-        self.context.sleep(AGAIN).await;
+        self.context.sleep(RETRY_DELAY).await;
     }
 
     async fn stopped(context: Context) {

@@ -22,7 +22,7 @@ use super::await_event::{WaitResult, event};
 use super::kv_ops::{created_at, created_before, delete, first_created, get, put, ranges, txn};
 use super::resource::{Reading, Resources};
 use super::session::Session;
-use super::wait_queue::{AGAIN, Behavior, Held, LONGEST_WAIT};
+use super::wait_queue::{Behavior, Held, RETRY_DELAY, WAIT_MAX};
 use crate::client::Client;
 use crate::history::{Answer, HoldEnd, Nanos, Outcome, Request};
 
@@ -145,7 +145,7 @@ impl<P: Contended> Contender<P> {
     /// The same, after a pause.
     pub async fn go_elsewhere(&mut self) {
         self.go_elsewhere_at_once();
-        self.context.sleep(AGAIN).await;
+        self.context.sleep(RETRY_DELAY).await;
     }
 
     /// Its line: the name by which the service knows it.
@@ -289,14 +289,14 @@ impl<P: Contended> Contender<P> {
         manner: Behavior,
         request: impl Into<Request>,
     ) -> Option<Outcome> {
-        let limit = manner.patience(&mut self.rng);
+        let limit = manner.call_timeout(&mut self.rng);
         if manner == Behavior::Outlived {
             return self.outlive(session, request).await;
         }
         tokio::select! {
             biased;
             () = patience_ends(&self.context, session, limit) => None,
-            outcome = self.client.call_within(request, LONGEST_WAIT * 2) => Some(outcome),
+            outcome = self.client.call_within(request, WAIT_MAX * 2) => Some(outcome),
         }
     }
 
@@ -306,7 +306,7 @@ impl<P: Contended> Contender<P> {
         let member = self.context.any_member(&mut self.rng);
         let mut other = self.context.client(P::WORKLOAD, member);
         let limit = Duration::from_millis(self.rng.random_range(1..=100));
-        let mut answer = pin!(self.client.call_within(request, LONGEST_WAIT * 2));
+        let mut answer = pin!(self.client.call_within(request, WAIT_MAX * 2));
         tokio::select! {
             biased;
             answer = &mut answer => return Some(answer),
@@ -328,7 +328,7 @@ impl<P: Contended> Contender<P> {
 
     /// Stands in line by keys, as clients do that know nothing of services.
     async fn stand(&mut self, session: &Session, manner: Behavior, value: Bytes) -> Attempt {
-        let limit = manner.patience(&mut self.rng);
+        let limit = manner.call_timeout(&mut self.rng);
         let attempt = self.come_first(session, value, limit).await;
         let walks_away = P::LOOKS_BACK && manner == Behavior::WalksAway && session.is_alive();
         if !matches!(attempt, Attempt::Unclear) || !walks_away {

@@ -17,7 +17,7 @@ use super::kv_ops::{created_at, first_created, prefix_end, put, txn};
 use super::resource::Resources;
 use super::session::Session;
 use super::stream::Stream;
-use super::wait_queue::{AGAIN, Behavior, Held};
+use super::wait_queue::{Behavior, Held, RETRY_DELAY};
 use crate::client::Client;
 use crate::history::{Answer, Observed, Outcome, Record, Request};
 
@@ -188,7 +188,7 @@ impl Observer {
             }
             let member = self.context.any_member(&mut self.rng);
             self.client.move_to(member);
-            self.context.sleep(AGAIN).await;
+            self.context.sleep(RETRY_DELAY).await;
         }
     }
 

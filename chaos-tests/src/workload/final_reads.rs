@@ -14,13 +14,13 @@ use crate::history::{Answer, Member, Outcome, Request};
 pub const FINAL: &str = "final";
 
 /// How long each of these is tried at each member, and how long all may take to name one leader.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout for reading or hashing all keys, which takes seconds after large writes.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The pause between two tries.
-const AGAIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Takes the last look at `members`, all of which have to answer, and returns the last revision that was seen.
 ///
@@ -41,7 +41,7 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
             }
             .into()
         };
-        last = last.max(until_answered(client, put, context.patience).await);
+        last = last.max(until_answered(client, put, context.call_timeout).await);
     }
     if last == 0 {
         // Who answers nothing is not asked for more.
@@ -63,8 +63,8 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
         until_answered(client, hash, SCAN_TIMEOUT).await;
     }
     let began = Instant::now();
-    while !agree(&mut clients).await && began.elapsed() < PATIENCE {
-        tokio::time::sleep(AGAIN).await;
+    while !agree(&mut clients).await && began.elapsed() < RETRY_TIMEOUT {
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     last
 }
@@ -92,7 +92,7 @@ async fn until_answered(
 ) -> i64 {
     let began = Instant::now();
     let mut attempt = 0;
-    while began.elapsed() < PATIENCE {
+    while began.elapsed() < RETRY_TIMEOUT {
         attempt += 1;
         if let Outcome::Ok(answer) = client.call_within(request(attempt), timeout).await {
             return match answer {
@@ -100,7 +100,7 @@ async fn until_answered(
                 _ => 0,
             };
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
     0
 }

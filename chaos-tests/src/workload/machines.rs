@@ -37,8 +37,8 @@ impl Machines {
     }
 
     /// Does something to the machine of a member, and returns when it is done.
-    pub async fn act(&self, member: Member, deed: MachineAction) {
-        self.0(member, deed).await;
+    pub async fn act(&self, member: Member, action: MachineAction) {
+        self.0(member, action).await;
     }
 }
 

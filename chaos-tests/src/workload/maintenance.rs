@@ -107,8 +107,8 @@ impl Operator {
 
     /// Whether some witness has seen this revision, which can be compacted then without a loss to the log.
     async fn was_witnessed(&self, revision: i64) -> bool {
-        let patience = self.context.patience;
-        self.context.witnessed.has(revision, patience).await
+        let call_timeout = self.context.call_timeout;
+        self.context.witnessed.has(revision, call_timeout).await
     }
 
     /// Compacts at the very revision at which a key was deleted, and watches from there at every member: the deletion has to
@@ -170,7 +170,7 @@ impl Operator {
         let Ok(mut stream) = opening.await else {
             return;
         };
-        let limit = Instant::now() + self.context.patience;
+        let limit = Instant::now() + self.context.call_timeout;
         while Instant::now() < limit {
             match stream.receive_within(limit - Instant::now()).await {
                 Ok(Some((_, response))) => {

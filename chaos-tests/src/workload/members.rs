@@ -26,19 +26,19 @@ pub const MEMBERS: &str = "members";
 pub const PORTS: [u16; 2] = [2380, 2381];
 
 /// With this flag members come and go faster: servers wait otherwise until those who came last have been connected for long.
-pub const HURRY: &str = "--strict-reconfig-check=false";
+pub const NO_STRICT_RECONFIG: &str = "--strict-reconfig-check=false";
 
 /// The longest pause of an operator between two changes.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// How long the process of a member that was removed is given to end by itself.
-pub const ENDS: Duration = Duration::from_secs(12);
+pub const EXIT_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The pause between two tries.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// How long an operator goes on with what it has begun once it is to end.
-const GIVES_UP: Duration = Duration::from_secs(45);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Runs `clients` operators, each of whom works on one machine at a time.
 pub async fn run(context: Context, clients: u32) {
@@ -150,7 +150,7 @@ impl Operator {
             }
             // Some are in a hurry.
             if self.rng.random_bool(0.7) {
-                self.act(place, MachineAction::Await(ENDS)).await;
+                self.act(place, MachineAction::Await(EXIT_TIMEOUT)).await;
             }
             let Some(added) = self.add(place).await else {
                 return;
@@ -192,7 +192,7 @@ impl Operator {
                 Outcome::Failed(_) => {}
                 Outcome::Unknown(_) => may_be_under_way = true,
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         false
     }
@@ -228,7 +228,7 @@ impl Operator {
                     });
                 }
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         None
     }
@@ -246,7 +246,7 @@ impl Operator {
             if !place.is_learner {
                 return;
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 
@@ -257,7 +257,7 @@ impl Operator {
             if let Outcome::Ok(Answer::MemberList(list)) = self.ask(request).await {
                 return Some(list.members);
             }
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
         None
     }
@@ -265,7 +265,7 @@ impl Operator {
     /// Whether there is time left for what was begun.
     fn goes_on(&mut self) -> bool {
         let now = Instant::now();
-        !self.context.stopped() || now < *self.limit.get_or_insert(now + GIVES_UP)
+        !self.context.stopped() || now < *self.limit.get_or_insert(now + DRAIN_TIMEOUT)
     }
 
     /// Asks, and goes to another member if that fails.
@@ -278,8 +278,8 @@ impl Operator {
         outcome
     }
 
-    async fn act(&self, place: &Host, deed: MachineAction) {
-        self.context.machines.act(place.machine, deed).await;
+    async fn act(&self, place: &Host, action: MachineAction) {
+        self.context.machines.act(place.machine, action).await;
     }
 
     fn note(&self, member: Member, event: MemberEvent) {

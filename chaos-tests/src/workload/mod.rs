@@ -54,7 +54,7 @@ pub fn start(loads: impl IntoIterator<Item = Load>, context: &Context) -> JoinSe
 
 /// Starts the loads of a plan in two sets. The first ends when `is_over` turns true, before all members must serve again: it has
 /// membership changes, and large writes, which could keep a member from catching up. The second has all other loads.
-pub fn start_apart(
+pub fn start_in_two_groups(
     plan: &Plan,
     context: &Context,
     is_over: tokio::sync::watch::Receiver<bool>,
@@ -105,7 +105,7 @@ pub struct Context {
     /// The seed of the run.
     pub seed: u64,
     /// When a call is given up.
-    pub patience: Duration,
+    pub call_timeout: Duration,
     /// The longest pause between two operations of a client.
     pub pause: Duration,
     /// Turns true when the load is to end.
@@ -124,13 +124,19 @@ impl Context {
 
     /// A client of `workload` at `member`.
     pub fn client(&self, workload: &'static str, member: Member) -> Client {
-        Client::new(&self.dial, &self.recorder, workload, member, self.patience)
+        Client::new(
+            &self.dial,
+            &self.recorder,
+            workload,
+            member,
+            self.call_timeout,
+        )
     }
 
     /// The same, for another user than that of the workload.
     pub fn client_of_user(&self, workload: &'static str, member: Member, user: &str) -> Client {
         let (dial, recorder) = (&self.dial, &self.recorder);
-        Client::of_user(dial, recorder, workload, member, self.patience, user)
+        Client::of_user(dial, recorder, workload, member, self.call_timeout, user)
     }
 
     /// Any member.

@@ -173,11 +173,11 @@ impl Overload {
                 serializable: self.rng.random(),
                 ..Default::default()
             };
-            let patience = self.context.patience;
+            let call_timeout = self.context.call_timeout;
             tasks.spawn(async move {
                 let mut kv = KvClient::new(channel).max_decoding_message_size(usize::MAX);
                 // Any end of it will do: what matters is what the others meet meanwhile.
-                let _ = tokio::time::timeout(patience, kv.range(request)).await;
+                let _ = tokio::time::timeout(call_timeout, kv.range(request)).await;
             });
         }
         tasks.join_all().await;
@@ -208,7 +208,7 @@ impl Overload {
                 let requests = stream::once(ready(first))
                     .chain(stream::once(ended).filter_map(|_| ready(None)));
                 let mut watch = WatchClient::new(channel);
-                let opening = tokio::time::timeout(context.patience, watch.watch(requests));
+                let opening = tokio::time::timeout(context.call_timeout, watch.watch(requests));
                 let open = opening.await;
                 context.sleep(IDLE).await;
                 drop((open, end));

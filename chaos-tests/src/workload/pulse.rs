@@ -20,7 +20,7 @@ const PULSE: &str = "pulse";
 
 /// When a call is given up: as late as a patient client would, for some faults make all calls slow, and others are begun
 /// meanwhile.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The seconds of leases that outlive a run.
 const TTL: i64 = 3600;
@@ -131,7 +131,7 @@ async fn beat(context: Context, first: Caller) {
     let mut over = pin!(async {
         // Nobody is left to ask for calls if it is never said.
         let _ = stop.wait_for(|stop| *stop).await;
-        tokio::time::sleep(PATIENCE).await;
+        tokio::time::sleep(TIMEOUT).await;
     });
     let mut beats = tokio::time::interval(context.pause.max(Duration::from_millis(1)));
     beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -183,12 +183,12 @@ impl Caller {
         let outcome = match self.service {
             Service::Writes => {
                 let write = put(&self.name, number.to_string(), 0);
-                client.call_within(write, PATIENCE).await
+                client.call_within(write, TIMEOUT).await
             }
-            Service::Reads => client.call_within(get(&self.name), PATIENCE).await,
+            Service::Reads => client.call_within(get(&self.name), TIMEOUT).await,
             Service::Renewals => {
                 let renewal = pb::LeaseKeepAliveRequest { id: self.leases[1] };
-                client.call_within(renewal, PATIENCE).await
+                client.call_within(renewal, TIMEOUT).await
             }
             Service::Handovers => self.hand_over(number).await,
         };
@@ -201,20 +201,20 @@ impl Caller {
             name: format!("{}/{number}", self.name).into(),
             lease,
         });
-        let held = match self.before.call_within(holder, PATIENCE).await {
+        let held = match self.before.call_within(holder, TIMEOUT).await {
             Outcome::Ok(Answer::Lock(held)) => held,
             other => return other,
         };
         let (inherited, _) = tokio::join!(
-            self.client.call_within(heir, PATIENCE),
+            self.client.call_within(heir, TIMEOUT),
             self.before
-                .call_within(lock::UnlockRequest { key: held.key }, PATIENCE),
+                .call_within(lock::UnlockRequest { key: held.key }, TIMEOUT),
         );
         if let Outcome::Ok(Answer::Lock(held)) = &inherited {
             let unlock = lock::UnlockRequest {
                 key: held.key.clone(),
             };
-            self.before.call_within(unlock, PATIENCE).await;
+            self.before.call_within(unlock, TIMEOUT).await;
         }
         inherited
     }

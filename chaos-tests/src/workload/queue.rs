@@ -21,7 +21,7 @@ use super::Context;
 use super::generator::compare;
 use super::kv_ops::{by_creation, created_at, delete, prefix_end, put, ranges, txn};
 use super::session::Session;
-use super::wait_queue::{AGAIN, Behavior, Held};
+use super::wait_queue::{Behavior, Held, RETRY_DELAY};
 use crate::client::Client;
 use crate::history::{Answer, HoldEnd, Nanos, Outcome};
 
@@ -110,7 +110,7 @@ impl Actor {
     async fn go_elsewhere(&mut self) {
         let member = self.context.any_member(&mut self.rng);
         self.client.move_to(member);
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 
     async fn pause(&mut self) {

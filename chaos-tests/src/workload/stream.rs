@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 
 use super::Context;
 use crate::client::Client;
-use crate::history::{Member, Record, Recorder, WatchEvent, WatchStep, Who};
+use crate::history::{CallerId, Member, Record, Recorder, WatchEvent, WatchStep};
 
 /// The watch id of a message that is for every watcher of its stream.
 pub const EVERY_WATCHER: i64 = -1;
@@ -63,7 +63,8 @@ struct Journal {
 
 impl Journal {
     fn asked(&self, watcher: u32, create: &pb::WatchCreateRequest) {
-        self.recorder.add_user(Who::Watcher(watcher), &self.user);
+        self.recorder
+            .add_user(CallerId::Watcher(watcher), &self.user);
         self.add(watcher, WatchEvent::Asked(create.clone()));
     }
 
@@ -120,7 +121,7 @@ impl Stream {
         let _ = requests.send(request(RequestUnion::CreateRequest(create)));
         let mut service = client.watch();
         let opening = service.watch(UnboundedReceiverStream::new(receiver));
-        let opened = tokio::time::timeout(context.patience, opening)
+        let opened = tokio::time::timeout(context.call_timeout, opening)
             .await
             .unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")));
         match opened {

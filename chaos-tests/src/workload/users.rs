@@ -34,7 +34,7 @@ const LIMITED: [&str; 10] = [
 ];
 
 /// How long setting everybody up may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The user as whom clients of a workload call.
 pub fn of(workload: &'static str) -> &'static str {
@@ -69,7 +69,7 @@ pub async fn set_up(context: &Context) -> bool {
     }
     requests.extend(roles::USERS.map(user));
     requests.push(pb::AuthEnableRequest::default().into());
-    let limit = Instant::now() + PATIENCE;
+    let limit = Instant::now() + TIMEOUT;
     for request in requests {
         if !settle(&mut client, request, limit).await {
             return false;

@@ -10,9 +10,9 @@ use crate::client::Client;
 use crate::history::{Hold, HoldEnd, Nanos, Record};
 
 /// The longest that a place in line is waited for.
-pub const LONGEST_WAIT: Duration = Duration::from_secs(15);
+pub const WAIT_MAX: Duration = Duration::from_secs(15);
 /// The pause before something that failed is tried again.
-pub const AGAIN: Duration = Duration::from_millis(50);
+pub const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// What a contender is about to do with its place, or with what it stands in line for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,10 +42,10 @@ impl Behavior {
     }
 
     /// How long its place is waited for.
-    pub fn patience(self, rng: &mut SmallRng) -> Duration {
+    pub fn call_timeout(self, rng: &mut SmallRng) -> Duration {
         match self {
             Self::WalksAway => Duration::from_millis(rng.random_range(1..=400)),
-            _ => LONGEST_WAIT,
+            _ => WAIT_MAX,
         }
     }
 

@@ -52,11 +52,11 @@ impl Witnessed {
         });
     }
 
-    /// Waits until `revision` was seen. False if it was not after `patience`.
-    pub async fn has(&self, revision: i64, patience: Duration) -> bool {
+    /// Waits until `revision` was seen. False if it was not after `call_timeout`.
+    pub async fn has(&self, revision: i64, call_timeout: Duration) -> bool {
         let mut seen = self.0.subscribe();
         let seen = seen.wait_for(|seen| *seen >= revision);
-        tokio::time::timeout(patience, seen).await.is_ok()
+        tokio::time::timeout(call_timeout, seen).await.is_ok()
     }
 }
 
@@ -89,16 +89,16 @@ impl Witnesses {
     }
 
     /// Waits until the witnesses at `members` have seen everything up to and including `revision`, and returns those that
-    /// have not after `patience`, with how far they came.
+    /// have not after `call_timeout`, with how far they came.
     ///
     /// Ask for a revision that something was written at: nothing else tells a witness that it is there.
     pub async fn reach(
         &mut self,
         members: &[Member],
         revision: i64,
-        patience: Duration,
+        call_timeout: Duration,
     ) -> Vec<(Member, i64)> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + call_timeout;
         let mut late = Vec::new();
         for (member, seen) in (1..).zip(&mut self.seen) {
             if !members.contains(&member) {
@@ -154,14 +154,14 @@ async fn follow(
     let mut asked = false;
     loop {
         // One that was asked how far it is gets more time, so that a silence that a busy host explains is no long one.
-        let patience = context.patience * if asked { 2 } else { 1 };
+        let call_timeout = context.call_timeout * if asked { 2 } else { 1 };
         let received = tokio::select! {
             biased;
             _ = stop.wait_for(|stop| *stop) => {
                 drop(stream);
                 return;
             }
-            received = stream.receive_within(patience) => received,
+            received = stream.receive_within(call_timeout) => received,
         };
         match received {
             Ok(Some((_, response))) => {
@@ -182,7 +182,7 @@ async fn follow(
             }
             // A member that was cut off or lost its power leaves a connection that never says anything again.
             Ok(None) if asked => {
-                let silence = nanos(context.patience * 3) / 1_000_000;
+                let silence = nanos(context.call_timeout * 3) / 1_000_000;
                 let status = format!("{SILENCE} {silence} ms");
                 stream.give_up(&Status::deadline_exceeded(status));
                 return;

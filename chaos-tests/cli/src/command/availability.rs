@@ -8,13 +8,13 @@ use std::thread;
 use anyhow::{Context, Result, anyhow, ensure};
 use chaos_tests::availability::catalogue::{Row, rows};
 use chaos_tests::availability::comparison::middle;
-use chaos_tests::availability::outage::{Figures, Missing, figures};
+use chaos_tests::availability::outage::{Measurements, Missing, figures};
 use chaos_tests::availability::table::{PLACE, RowResult, head, markdown, put};
 use chaos_tests::history::History;
 use chaos_tests::real::{host, interrupt};
 use chaos_tests::verdict::Outcome;
 
-use super::series::{Common, Series, lighten};
+use super::series::{Series, SeriesOptions, remove_history_and_logs};
 
 /// The products, in the order of the columns: the first is judged.
 const PRODUCTS: [&str; 2] = ["baton", "etcd"];
@@ -48,7 +48,7 @@ pub struct Availability {
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
     #[command(flatten)]
-    common: Common,
+    common: SeriesOptions,
 }
 
 impl Availability {
@@ -73,7 +73,7 @@ impl Availability {
             println!("{}", row.line());
             for run in products.iter_mut().flat_map(|it| it.runs.drain(..)) {
                 if !self.common.keep && row.worse().is_empty() {
-                    lighten(&run);
+                    remove_history_and_logs(&run);
                 }
             }
             played.push(row);
@@ -151,7 +151,7 @@ struct Product {
 
 impl Product {
     /// Plays a row once.
-    fn play(&mut self, row: &Row, round: usize) -> Result<Result<Figures, Missing>> {
+    fn play(&mut self, row: &Row, round: usize) -> Result<Result<Measurements, Missing>> {
         let plan = row.plan(&round.to_string());
         let outcome = self.series.play(&plan)?;
         let episode = self.series.last_episode();
@@ -190,7 +190,7 @@ impl Product {
 
 /// Plays a row on all products, and again if the first did worse or something is not clear.
 fn play(products: &mut [Product], row: Row, at_most: usize) -> Result<RowResult> {
-    let mut rounds: Vec<Vec<Figures>> = vec![Vec::new(); products.len()];
+    let mut rounds: Vec<Vec<Measurements>> = vec![Vec::new(); products.len()];
     let mut round = 0;
     loop {
         round += 1;
@@ -221,7 +221,7 @@ fn play_once(
     products: &mut [Product],
     row: &Row,
     round: usize,
-) -> Result<Vec<(&'static str, Result<Figures, Missing>)>> {
+) -> Result<Vec<(&'static str, Result<Measurements, Missing>)>> {
     thread::scope(|scope| {
         let begun = products
             .iter_mut()

@@ -5,7 +5,7 @@ use chaos_tests::known_bad::{CASES, Case, CaseResult};
 use chaos_tests::real::host;
 use chaos_tests::verdict::Outcome;
 
-use super::series::{Common, Series};
+use super::series::{Series, SeriesOptions};
 
 /// How often a case may be run. A defect does not show in every run, and a busy host sees too little in some; what must not
 /// be found must not be found in any.
@@ -18,7 +18,7 @@ pub struct KnownBad {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     #[command(flatten)]
-    common: Common,
+    common: SeriesOptions,
 }
 
 impl KnownBad {

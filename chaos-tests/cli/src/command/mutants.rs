@@ -13,7 +13,7 @@ use chaos_tests::real::interrupt;
 use chaos_tests::verdict::Outcome;
 use serde::Deserialize;
 
-use super::series::{Common, Series};
+use super::series::{Series, SeriesOptions};
 
 /// The command `mutants`.
 #[derive(clap::Args)]
@@ -28,7 +28,7 @@ pub struct Mutants {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     #[command(flatten)]
-    common: Common,
+    common: SeriesOptions,
 }
 
 impl Mutants {
@@ -39,7 +39,7 @@ impl Mutants {
             None => build()?,
         };
         self.common.bin = Some(bin.clone());
-        let mut hunter = MutantRunner {
+        let mut runner = MutantRunner {
             series: Series::begin(self.common, "mutants")?,
             chaos: bin.with_file_name("chaos"),
             seed: self.seed,
@@ -54,16 +54,16 @@ impl Mutants {
         let turn = usize::try_from(self.seed).unwrap_or_default() % trials.len();
         trials.rotate_left(turn);
         trials.truncate(self.some.unwrap_or(trials.len()));
-        let mut hunts = BTreeMap::new();
+        let mut results = BTreeMap::new();
         for trial in trials {
-            hunts.insert(trial.mutant, hunter.hunt(trial)?);
+            results.insert(trial.mutant, runner.run_trial(trial)?);
         }
-        for (mutant, hunt) in &hunts {
-            println!("{mutant:26} {hunt}");
+        for (mutant, run_trial) in &results {
+            println!("{mutant:26} {run_trial}");
         }
-        let outcomes = || hunts.values().map(MutantResult::outcome);
+        let outcomes = || results.values().map(MutantResult::outcome);
         let failed = outcomes().filter(|outcome| *outcome != Outcome::Valid);
-        println!("{} bugs, {} not caught", hunts.len(), failed.count());
+        println!("{} bugs, {} not caught", results.len(), failed.count());
         Ok(outcomes().max().unwrap_or(Outcome::Valid))
     }
 }
@@ -130,14 +130,14 @@ impl MutantRunner {
     pub fn begin(bin: PathBuf, out: PathBuf, seed: u64) -> Result<Self> {
         Ok(Self {
             chaos: bin.with_file_name("chaos"),
-            series: Series::begin(Common::of(bin, out), "")?,
+            series: Series::begin(SeriesOptions::of(bin, out), "")?,
             seed,
         })
     }
 
     /// Plays runs until a checker that is to find the bug has, and that same run without the bug, which must not be found to
     /// be wrong. That may see too little: some bugs come to light in what is not enough otherwise.
-    pub fn hunt(&mut self, trial: &Trial) -> Result<MutantResult> {
+    pub fn run_trial(&mut self, trial: &Trial) -> Result<MutantResult> {
         let began = Instant::now();
         for run in 1..=trial.runs {
             if interrupt::is_requested() {

@@ -16,20 +16,20 @@ pub struct Probe {
 impl Probe {
     /// Tries everything, and says what works.
     pub fn run(self) -> Result<Outcome> {
-        let mut abilities = vec![Capability {
+        let mut capabilities = vec![Capability {
             name: "a box".into(),
             missing: sandbox::missing(),
         }];
-        abilities.extend(host::programs());
-        if abilities[0].missing.is_none() {
+        capabilities.extend(host::programs());
+        if capabilities[0].missing.is_none() {
             let sandbox = sandbox::enter()?;
-            abilities.extend(super::runtime()?.block_on(probe::abilities(sandbox)));
+            capabilities.extend(super::runtime()?.block_on(probe::capabilities(sandbox)));
         }
         if self.json {
-            println!("{}", serde_json::to_string_pretty(&abilities)?);
+            println!("{}", serde_json::to_string_pretty(&capabilities)?);
             return Ok(Outcome::Valid);
         }
-        for Capability { name, missing } in &abilities {
+        for Capability { name, missing } in &capabilities {
             match missing {
                 None => println!("{name:<24} yes"),
                 Some(reason) => println!("{name:<24} no: {reason}"),

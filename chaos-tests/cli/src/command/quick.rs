@@ -9,7 +9,7 @@ use chaos_tests::plan::Plan;
 use chaos_tests::real::interrupt;
 use chaos_tests::verdict::Outcome;
 
-use super::series::{Common, Series};
+use super::series::{Series, SeriesOptions};
 
 /// Factors by which a run is stretched when it is repeated for lack of coverage.
 const STRETCH_FACTORS: [u64; 2] = [2, 3];
@@ -27,13 +27,13 @@ pub struct Quick {
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
     #[command(flatten)]
-    common: Common,
+    common: SeriesOptions,
 }
 
 impl Quick {
     /// Tries the checkers, simulates, and plays the runs.
     pub fn run(self) -> Result<Outcome> {
-        ensure_as_shipped(&super::server(self.common.bin.clone())?)?;
+        ensure_no_failpoints(&super::server(self.common.bin.clone())?)?;
         let mut series = Series::begin(self.common, "quick")?;
         let is_whole = self.only.is_none();
         let only = self.only.unwrap_or_default();
@@ -60,7 +60,7 @@ impl Quick {
         if is_whole {
             add_missing_coverage(&mut series, &plans)?;
         }
-        outcome = outcome.max(series.end(campaign::SEEN_BY_QUICK.iter().filter(|_| is_whole))?);
+        outcome = outcome.max(series.end(campaign::QUICK_COVERAGE.iter().filter(|_| is_whole))?);
         println!("{outcome}");
         Ok(outcome)
     }
@@ -109,7 +109,7 @@ fn last_run_lacks_only_coverage(series: &Series) -> bool {
 }
 
 /// Fails if the server was built with failpoints and mutants.
-fn ensure_as_shipped(server: &Path) -> Result<()> {
+fn ensure_no_failpoints(server: &Path) -> Result<()> {
     let named = || server.display().to_string();
     let program = fs::read(server).with_context(named)?;
     ensure!(

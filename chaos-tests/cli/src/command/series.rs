@@ -19,7 +19,7 @@ const INTERRUPTED: &str = "it was interrupted";
 
 /// What the runs of a series have in common.
 #[derive(clap::Args)]
-pub struct Common {
+pub struct SeriesOptions {
     /// The server. `batond` beside this program or in the path if it is not given.
     #[arg(long, value_name = "PATH")]
     pub bin: Option<PathBuf>,
@@ -39,7 +39,7 @@ pub struct Common {
     pub keep: bool,
 }
 
-impl Common {
+impl SeriesOptions {
     /// This server, and runs that are kept there.
     pub fn of(bin: PathBuf, out: PathBuf) -> Self {
         Self {
@@ -65,7 +65,7 @@ impl Common {
 }
 
 /// Removes the history and the logs of a run.
-pub fn lighten(run: &Path) {
+pub fn remove_history_and_logs(run: &Path) {
     let _ = fs::remove_file(run.join("history.jsonl"));
     let _ = fs::remove_dir_all(run.join("members"));
 }
@@ -83,7 +83,7 @@ pub struct Series {
 
 impl Series {
     /// None yet; they go into `name` under `out` if nothing else is asked for.
-    pub fn begin(common: Common, name: &str) -> Result<Self> {
+    pub fn begin(common: SeriesOptions, name: &str) -> Result<Self> {
         let out = common.out.unwrap_or_else(|| Path::new("out").join(name));
         fs::create_dir_all(&out).with_context(|| format!("cannot make {}", out.display()))?;
         interrupt::listen()?;
@@ -179,7 +179,7 @@ impl Series {
             println!("{}", self.campaign.line());
         }
         if outcome == Outcome::Valid && !self.keep {
-            lighten(&directory);
+            remove_history_and_logs(&directory);
         }
         self.save()?;
         Ok(outcome)
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn a_run_that_fails_when_its_verdict_is_written_is_not_valid() {
         let home = tempfile::tempdir().unwrap();
-        let common = Common::of(PathBuf::new(), home.path().to_owned());
+        let common = SeriesOptions::of(PathBuf::new(), home.path().to_owned());
         let written = home.path().join("written");
         let valid = Summary::of(Verdict::of(Vec::new(), &[]), &History::default());
         write_json(&written, &valid).unwrap();

@@ -10,7 +10,7 @@ use chaos_tests::real::interrupt;
 use chaos_tests::verdict::Outcome;
 
 use super::mutants::MutantRunner;
-use super::series::{Common, Series};
+use super::series::{Series, SeriesOptions};
 
 /// After so many runs a planted bug is looked for.
 const PLANTED_EVERY: u64 = 10;
@@ -42,7 +42,7 @@ pub struct Soak {
     #[arg(long)]
     store: bool,
     #[command(flatten)]
-    common: Common,
+    common: SeriesOptions,
 }
 
 impl Soak {
@@ -58,12 +58,12 @@ impl Soak {
         println!("seed {seed}");
         let mut series = Series::begin(self.common, &format!("soak-{seed}"))?;
         let planted = series.out().join("planted");
-        let mut hunter = self
+        let mut runner = self
             .planted_bin
             .clone()
             .map(|bin| MutantRunner::begin(bin, planted, seed))
             .transpose()?;
-        let mut hunts = Vec::new();
+        let mut results = Vec::new();
         let began = Instant::now();
         while began.elapsed() < length && !interrupt::is_requested() {
             let number = self.from + series.len();
@@ -79,20 +79,20 @@ impl Soak {
                 }
             }
             let turn = (number + 1) / PLANTED_EVERY;
-            if let Some(hunter) = &mut hunter
+            if let Some(runner) = &mut runner
                 && (number + 1).is_multiple_of(PLANTED_EVERY)
                 && let Some(trial) = TRIALS.iter().cycle().nth(usize::try_from(turn)?)
             {
-                let hunt = hunter.hunt(trial)?;
-                hunts.push((trial.mutant, hunt));
+                let run_trial = runner.run_trial(trial)?;
+                results.push((trial.mutant, run_trial));
             }
         }
-        let wanted = [campaign::SEEN_BY_QUICK, campaign::SEEN_BY_SOAK].concat();
+        let wanted = [campaign::QUICK_COVERAGE, campaign::SOAK_COVERAGE].concat();
         let enough = series.len() >= ENOUGH && !self.store;
         let mut outcome = series.end(wanted.iter().filter(|_| enough))?;
-        for (mutant, hunt) in &hunts {
-            println!("planted: {mutant:26} {hunt}");
-            outcome = outcome.max(hunt.outcome());
+        for (mutant, run_trial) in &results {
+            println!("planted: {mutant:26} {run_trial}");
+            outcome = outcome.max(run_trial.outcome());
         }
         println!("{outcome}");
         Ok(outcome)

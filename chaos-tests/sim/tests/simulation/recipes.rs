@@ -1,7 +1,7 @@
 //! The recipes keep their guarantees under faults, and their checkers detect misuse.
 
 use baton_chaos_sim::episode::{self, Episode};
-use chaos_tests::plan::{DiskKind, Fault, Load, Plan, Server, Target, Workload, in_turn};
+use chaos_tests::plan::{DiskKind, Fault, Load, Plan, Server, Target, Workload, sequential};
 use chaos_tests::verdict::Outcome;
 
 /// A run with recipes alone.
@@ -20,7 +20,7 @@ fn run(seed: u64, workload: Workload, duration_ms: u64, faults: Vec<(u64, Fault)
             clients: 6,
             pause_ms: 5,
         }],
-        faults: in_turn(1000, 500, faults),
+        faults: sequential(1000, 500, faults),
         gates: Vec::new(),
     };
     episode::run(&plan).expect("a run that ends")

@@ -35,7 +35,7 @@ pub struct Revocation {
 
 /// An answer that it is gone.
 #[derive(Debug, Clone, Copy)]
-pub struct Gone {
+pub struct SeenGone {
     /// The operation.
     pub op: u64,
     /// When it was called.
@@ -46,7 +46,7 @@ pub struct Gone {
 
 /// An answer that it is there.
 #[derive(Debug, Clone, Copy)]
-pub struct Left {
+pub struct RemainingTtl {
     /// The operation.
     pub op: u64,
     /// The member that answered.
@@ -88,9 +88,9 @@ pub struct Account {
     /// Requests to revoke it that were, or may have been, carried out.
     pub revocations: Vec<Revocation>,
     /// Answers that it is gone.
-    pub gone: Vec<Gone>,
+    pub gone: Vec<SeenGone>,
     /// Answers that it is there.
-    pub left: Vec<Left>,
+    pub left: Vec<RemainingTtl>,
     /// Grants of unknown outcome under its number.
     maybe_granted: usize,
 }
@@ -183,7 +183,7 @@ fn promise(op: &Operation, ttl: i64) -> Promise {
 }
 
 fn enter(accounts: &mut BTreeMap<i64, Account>, op: &Operation) {
-    let gone = Gone {
+    let gone = SeenGone {
         op: op.id,
         called: op.called,
         returned: op.returned,
@@ -230,7 +230,7 @@ fn enter(accounts: &mut BTreeMap<i64, Account>, op: &Operation) {
             if answer.ttl < 0 {
                 account.gone.push(gone);
             } else {
-                account.left.push(Left {
+                account.left.push(RemainingTtl {
                     op: op.id,
                     member: op.member,
                     called: op.called,

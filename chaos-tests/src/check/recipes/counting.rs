@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{by_name, violation};
-use crate::history::{History, Nanos, RecipeOp, What};
+use crate::history::{History, Nanos, RecipeEvent, RecipeOp};
 use crate::verdict::Judgement;
 use crate::workload::recipes::ARRIVALS;
 
@@ -22,104 +22,112 @@ const PROMISE: &str =
 /// Judges counters, sequences, and work that is done once.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    for deeds in by_name(history).values() {
-        sums(&mut judgement, deeds);
-        ids(&mut judgement, deeds);
-        results(&mut judgement, deeds);
-        arrivals(&mut judgement, deeds);
+    for recipe_ops in by_name(history).values() {
+        sums(&mut judgement, recipe_ops);
+        ids(&mut judgement, recipe_ops);
+        results(&mut judgement, recipe_ops);
+        arrivals(&mut judgement, recipe_ops);
     }
     judgement
 }
 
-fn sums(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
+fn sums(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     let added = || {
-        deeds.iter().filter_map(|deed| match deed.what {
-            What::Added(sum) => Some((deed, sum)),
-            _ => None,
-        })
+        recipe_ops
+            .iter()
+            .filter_map(|recipe_op| match recipe_op.what {
+                RecipeEvent::Added(sum) => Some((recipe_op, sum)),
+                _ => None,
+            })
     };
-    let mut asked: Vec<Nanos> = added().map(|(deed, _)| deed.asked).collect();
+    let mut asked: Vec<Nanos> = added().map(|(recipe_op, _)| recipe_op.asked).collect();
     let known = added().filter(|(_, sum)| sum.is_some());
-    let mut told: Vec<Nanos> = known.map(|(deed, _)| deed.told).collect();
+    let mut told: Vec<Nanos> = known.map(|(recipe_op, _)| recipe_op.told).collect();
     asked.sort_unstable();
     told.sort_unstable();
     let mut seen = BTreeSet::new();
-    for deed in deeds {
-        let (sum, own) = match deed.what {
-            What::Added(Some(sum)) => (sum, 1),
-            What::Counted(sum) => (sum, 0),
+    for recipe_op in recipe_ops {
+        let (sum, own) = match recipe_op.what {
+            RecipeEvent::Added(Some(sum)) => (sum, 1),
+            RecipeEvent::Counted(sum) => (sum, 0),
             _ => continue,
         };
         judgement.count("sums", 1);
-        let least = told.partition_point(|told| *told < deed.asked) + own;
-        let most = asked.partition_point(|asked| *asked < deed.told);
+        let least = told.partition_point(|told| *told < recipe_op.asked) + own;
+        let most = asked.partition_point(|asked| *asked < recipe_op.told);
         let sum = usize::try_from(sum).unwrap_or(0);
         if !(least..=most).contains(&sum) {
             let what = format!("was told {sum}, and there were {least} to {most}");
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
         if own == 1 && !seen.insert(sum) {
             let what = format!("made it {sum}, as another did");
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
     }
 }
 
-fn ids(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
+fn ids(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     let mut drawn = BTreeMap::new();
-    for deed in deeds {
-        let What::Drew(id) = deed.what else { continue };
+    for recipe_op in recipe_ops {
+        let RecipeEvent::Drew(id) = recipe_op.what else {
+            continue;
+        };
         judgement.count("ids", 1);
-        if let Some(other) = drawn.insert(id, deed.client) {
+        if let Some(other) = drawn.insert(id, recipe_op.client) {
             let what = format!("was given {id}, which client {other} has");
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
     }
 }
 
-fn results(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
-    let results = deeds.iter().filter_map(|deed| match &deed.what {
-        What::Ran(result) => Some((deed, result)),
-        _ => None,
-    });
-    let Some((first, result)) = results.clone().min_by_key(|(deed, _)| deed.told) else {
+fn results(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
+    let results = recipe_ops
+        .iter()
+        .filter_map(|recipe_op| match &recipe_op.what {
+            RecipeEvent::Ran(result) => Some((recipe_op, result)),
+            _ => None,
+        });
+    let Some((first, result)) = results.clone().min_by_key(|(recipe_op, _)| recipe_op.told) else {
         return;
     };
-    for (deed, other) in results {
+    for (recipe_op, other) in results {
         judgement.count("results", 1);
         if other != result {
             let what = format!("was told {other:?}, and client {} {result:?}", first.client);
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
     }
-    let begun = deeds
-        .iter()
-        .filter(|deed| matches!(deed.what, What::Held { .. }) && deed.told > first.told);
-    for deed in begun {
+    let begun = recipe_ops.iter().filter(|recipe_op| {
+        matches!(recipe_op.what, RecipeEvent::Held { .. }) && recipe_op.told > first.told
+    });
+    for recipe_op in begun {
         let what = format!("began it, though client {} knew its result", first.client);
-        judgement.violated(violation(deed, what));
+        judgement.violated(violation(recipe_op, what));
     }
 }
 
-fn arrivals(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
+fn arrivals(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     let missing = |is_there: &dyn Fn(&RecipeOp) -> bool| {
-        let arrived = deeds.iter().filter_map(|deed| match &deed.what {
-            What::Arrived(who) if is_there(deed) => Some(who),
-            _ => None,
-        });
+        let arrived = recipe_ops
+            .iter()
+            .filter_map(|recipe_op| match &recipe_op.what {
+                RecipeEvent::Arrived(who) if is_there(recipe_op) => Some(who),
+                _ => None,
+            });
         let arrived = arrived.collect::<BTreeSet<_>>().len();
         ARRIVALS.saturating_sub(u32::try_from(arrived).unwrap_or(u32::MAX))
     };
-    for deed in deeds {
-        let What::Missing(told) = deed.what else {
+    for recipe_op in recipe_ops {
+        let RecipeEvent::Missing(told) = recipe_op.what else {
             continue;
         };
         judgement.count("looks at latches", 1);
-        let most = missing(&|arrived| arrived.told < deed.asked);
-        let least = missing(&|arrived| arrived.asked < deed.told);
+        let most = missing(&|arrived| arrived.told < recipe_op.asked);
+        let least = missing(&|arrived| arrived.asked < recipe_op.told);
         if !(least..=most).contains(&told) {
             let what = format!("was told that {told} are missing, and it were {least} to {most}");
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
     }
 }
@@ -129,38 +137,44 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn deed(asked: Nanos, told: Nanos, what: What) -> RecipeOp {
-        planted::deed("a", [asked, told, told], what)
+    fn recipe_op(asked: Nanos, told: Nanos, what: RecipeEvent) -> RecipeOp {
+        planted::recipe_op("a", [asked, told, told], what)
     }
 
-    fn wrong(deeds: Vec<RecipeOp>) -> usize {
-        planted::violations(judge, deeds)
+    fn wrong(recipe_ops: Vec<RecipeOp>) -> usize {
+        planted::violations(judge, recipe_ops)
     }
 
     #[test]
     fn a_sum_has_all_that_was_certainly_added_and_nothing_that_was_not_asked_for() {
         let counted = |sum| {
-            let lost = deed(1, Nanos::MAX, What::Added(None));
-            let added = deed(2, 3, What::Added(Some(1)));
-            let later = deed(8, 9, What::Added(Some(3)));
-            wrong(vec![lost, added, deed(5, 6, What::Counted(sum)), later])
+            let lost = recipe_op(1, Nanos::MAX, RecipeEvent::Added(None));
+            let added = recipe_op(2, 3, RecipeEvent::Added(Some(1)));
+            let later = recipe_op(8, 9, RecipeEvent::Added(Some(3)));
+            wrong(vec![
+                lost,
+                added,
+                recipe_op(5, 6, RecipeEvent::Counted(sum)),
+                later,
+            ])
         };
         assert_eq!([0, 1, 2, 3].map(counted), [1, 0, 0, 1]);
     }
 
     #[test]
     fn an_addition_that_overwrites_another_is_found() {
-        let twice = [(1, 5), (2, 6)].map(|(asked, told)| deed(asked, told, What::Added(Some(1))));
+        let twice = [(1, 5), (2, 6)]
+            .map(|(asked, told)| recipe_op(asked, told, RecipeEvent::Added(Some(1))));
         assert_eq!(wrong(twice.into()), 1);
     }
 
     #[test]
     fn a_latch_counts_names_that_have_arrived_and_no_others() {
         let missing = |told| {
-            let arrived = |who: &str| What::Arrived(who.into());
-            let twice = [1, 3].map(|at| deed(at, at + 1, arrived("ann")));
-            let lost = deed(5, Nanos::MAX, arrived("bob"));
-            let look = deed(7, 8, What::Missing(told));
+            let arrived = |who: &str| RecipeEvent::Arrived(who.into());
+            let twice = [1, 3].map(|at| recipe_op(at, at + 1, arrived("ann")));
+            let lost = recipe_op(5, Nanos::MAX, arrived("bob"));
+            let look = recipe_op(7, 8, RecipeEvent::Missing(told));
             wrong(twice.into_iter().chain([lost, look]).collect())
         };
         assert_eq!([0, 1, 2, 3].map(missing), [1, 0, 0, 1]);

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::timing::Timing;
 use super::violation;
-use crate::history::{History, RecipeOp, What, nanos};
+use crate::history::{History, RecipeEvent, RecipeOp, nanos};
 use crate::verdict::Judgement;
-use crate::workload::recipes::UNDONE;
+use crate::workload::recipes::CLEANUP_TIMEOUT;
 
 /// Its name.
 pub const CHECKER: &str = "following";
@@ -24,11 +24,11 @@ pub fn judge(history: &History) -> Judgement {
     looks(&mut judgement, history);
     configurations(&mut judgement, history);
     let timing = Timing::of(history);
-    for deed in &history.deeds {
-        let since = deed.told.saturating_sub(nanos(UNDONE));
-        if deed.what == What::Overlooked && timing.is_calm(since, deed.told) {
+    for recipe_op in &history.recipe_ops {
+        let since = recipe_op.told.saturating_sub(nanos(CLEANUP_TIMEOUT));
+        if recipe_op.what == RecipeEvent::Overlooked && timing.is_calm(since, recipe_op.told) {
             let what = "did what others were to be told of, and they were not".to_owned();
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
     }
     judgement
@@ -37,30 +37,30 @@ pub fn judge(history: &History) -> Judgement {
 fn looks(judgement: &mut Judgement, history: &History) {
     // By the directory and the name in it.
     let mut stays: BTreeMap<&str, Vec<(&str, &RecipeOp)>> = BTreeMap::new();
-    for deed in &history.deeds {
-        if let What::There(_) | What::Gone(_) = deed.what
-            && let Some((directory, name)) = deed.name.rsplit_once('/')
+    for recipe_op in &history.recipe_ops {
+        if let RecipeEvent::There(_) | RecipeEvent::Gone(_) = recipe_op.what
+            && let Some((directory, name)) = recipe_op.name.rsplit_once('/')
         {
-            stays.entry(directory).or_default().push((name, deed));
+            stays.entry(directory).or_default().push((name, recipe_op));
         }
     }
-    for look in &history.deeds {
-        let What::Found(found) = &look.what else {
+    for look in &history.recipe_ops {
+        let RecipeEvent::Found(found) = &look.what else {
             continue;
         };
         judgement.count("looks", 1);
-        for (name, deed) in stays.get(&*look.name).into_iter().flatten() {
-            if deed.told >= look.asked {
+        for (name, recipe_op) in stays.get(&*look.name).into_iter().flatten() {
+            if recipe_op.told >= look.asked {
                 continue;
             }
             let value = found.get(*name);
-            let what = match &deed.what {
-                What::There(own) if look.told <= deed.until => {
+            let what = match &recipe_op.what {
+                RecipeEvent::There(own) if look.told <= recipe_op.until => {
                     judgement.count("found", 1);
                     let is_found = value == Some(own);
                     (!is_found).then(|| format!("did not find {name} with {own:?}, but {value:?}"))
                 }
-                What::Gone(own) if value == Some(own) => {
+                RecipeEvent::Gone(own) if value == Some(own) => {
                     Some(format!("found {name} with {own:?}, which had gone"))
                 }
                 _ => None,
@@ -73,22 +73,25 @@ fn looks(judgement: &mut Judgement, history: &History) {
 }
 
 fn configurations(judgement: &mut Judgement, history: &History) {
-    let set = history.deeds.iter().filter_map(|deed| match deed.what {
-        What::Set(number) => Some(number),
-        _ => None,
-    });
+    let set = history
+        .recipe_ops
+        .iter()
+        .filter_map(|recipe_op| match recipe_op.what {
+            RecipeEvent::Set(number) => Some(number),
+            _ => None,
+        });
     let set: BTreeSet<i64> = set.collect();
     let mut last = BTreeMap::new();
-    let mut used: Vec<&RecipeOp> = history.deeds.iter().collect();
-    used.sort_by_key(|deed| deed.told);
-    for deed in used {
-        let What::Used { numbers, revision } = deed.what else {
+    let mut used: Vec<&RecipeOp> = history.recipe_ops.iter().collect();
+    used.sort_by_key(|recipe_op| recipe_op.told);
+    for recipe_op in used {
+        let RecipeEvent::Used { numbers, revision } = recipe_op.what else {
             continue;
         };
         judgement.count("configurations used", 1);
         let (one, other) = numbers;
         let before = last
-            .insert((&deed.name, deed.client), revision)
+            .insert((&recipe_op.name, recipe_op.client), revision)
             .unwrap_or(0);
         let what = if one < 0 || other < 0 {
             format!("used {numbers:?}, which is bad")
@@ -99,29 +102,29 @@ fn configurations(judgement: &mut Judgement, history: &History) {
         } else {
             continue;
         };
-        judgement.violated(violation(deed, what));
+        judgement.violated(violation(recipe_op, what));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::recipes::planted::{self, deed};
+    use crate::check::recipes::planted::{self, recipe_op};
     use crate::history::Nanos;
 
-    fn wrong(deeds: Vec<RecipeOp>) -> usize {
-        planted::violations(judge, deeds)
+    fn wrong(recipe_ops: Vec<RecipeOp>) -> usize {
+        planted::violations(judge, recipe_ops)
     }
 
     #[test]
     fn whoever_is_there_has_to_be_found_and_whoever_has_gone_must_not() {
         let look = |at: Nanos, value: Option<&str>| {
             let found = value.map(|value| ("ann".to_owned(), value.to_owned()));
-            let found = What::Found(found.into_iter().collect());
+            let found = RecipeEvent::Found(found.into_iter().collect());
             wrong(vec![
-                deed("g/ann", [1, 5, 20], What::There("1".into())),
-                deed("g/ann", [21, 30, 30], What::Gone("1".into())),
-                deed("g", [at, at + 1, at + 1], found),
+                recipe_op("g/ann", [1, 5, 20], RecipeEvent::There("1".into())),
+                recipe_op("g/ann", [21, 30, 30], RecipeEvent::Gone("1".into())),
+                recipe_op("g", [at, at + 1, at + 1], found),
             ])
         };
         // While it comes, while it is there, while it leaves, and after that.
@@ -133,10 +136,11 @@ mod tests {
     #[test]
     fn a_configuration_that_is_torn_bad_or_older_is_found() {
         let used = |one, other, revision| {
-            let used = |numbers, revision| What::Used { numbers, revision };
-            let set = [7, 8, -9].map(|number| deed("config", [1, 2, 2], What::Set(number)));
-            let first = deed("config", [3, 4, 4], used((7, 7), 5));
-            let second = deed("config", [5, 6, 6], used((one, other), revision));
+            let used = |numbers, revision| RecipeEvent::Used { numbers, revision };
+            let set =
+                [7, 8, -9].map(|number| recipe_op("config", [1, 2, 2], RecipeEvent::Set(number)));
+            let first = recipe_op("config", [3, 4, 4], used((7, 7), 5));
+            let second = recipe_op("config", [5, 6, 6], used((one, other), revision));
             wrong(set.into_iter().chain([first, second]).collect())
         };
         assert_eq!(used(8, 8, 6), 0);

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use baton_proto::mvccpb::Event;
 
 use super::super::event_log;
-use crate::history::{History, What};
+use crate::history::{History, RecipeEvent};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::recipes::{GUARD, GUARDED};
@@ -21,9 +21,9 @@ const PROMISE: &str = "What is guarded by a lock is changed only by who holds it
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let refused = history
-        .deeds
+        .recipe_ops
         .iter()
-        .filter(|deed| deed.what == What::TurnedAway);
+        .filter(|recipe_op| recipe_op.what == RecipeEvent::TurnedAway);
     judgement.count("changes refused", refused.count());
     let place = format!("{GUARD}/");
     // Those in line, by their tokens.

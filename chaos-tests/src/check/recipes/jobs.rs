@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::event_log;
 use super::{by_name, changes, violation};
-use crate::history::{History, Nanos, RecipeOp, What};
+use crate::history::{History, Nanos, RecipeEvent, RecipeOp};
 use crate::verdict::Judgement;
 use crate::workload::recipes::{ATTEMPTS, QUEUE, RESULTS};
 
@@ -29,7 +29,7 @@ struct JobHistory<'a> {
 
 impl<'a> JobHistory<'a> {
     fn pushed(&self) -> Option<&'a RecipeOp> {
-        self.pushed.map(|(deed, _)| deed)
+        self.pushed.map(|(recipe_op, _)| recipe_op)
     }
 }
 
@@ -48,27 +48,30 @@ pub fn judge(history: &History) -> Judgement {
         }
     }
     let all = by_name(history);
-    let jobs = all
-        .iter()
-        .filter_map(|(name, deeds)| Some((name.strip_prefix("job/")?, fate(deeds))));
+    let jobs = all.iter().filter_map(|(name, recipe_ops)| {
+        Some((name.strip_prefix("job/")?, job_history(recipe_ops)))
+    });
     let jobs: BTreeMap<&str, JobHistory<'_>> = jobs.collect();
-    let drained = history.deeds.iter().find(|deed| deed.what == What::Drained);
-    for (job, fate) in &jobs {
-        let Some((pushed, _)) = fate.pushed else {
+    let drained = history
+        .recipe_ops
+        .iter()
+        .find(|recipe_op| recipe_op.what == RecipeEvent::Drained);
+    for (job, job_history) in &jobs {
+        let Some((pushed, _)) = job_history.pushed else {
             continue;
         };
         judgement.count("pushed", 1);
-        judgement.count("acknowledged", fate.acknowledged);
+        judgement.count("acknowledged", job_history.acknowledged);
         let written = results.get(job).copied().unwrap_or(0);
-        if fate.acknowledged > 1 || written > 1 {
+        if job_history.acknowledged > 1 || written > 1 {
             let what = format!("pushed it, and it was acknowledged {written} times");
             judgement.violated(violation(pushed, what));
         }
-        if fate.acknowledged > 0 && written == 0 && witness.lost.is_none() {
+        if job_history.acknowledged > 0 && written == 0 && witness.lost.is_none() {
             let what = "pushed it, and its result was lost".to_owned();
             judgement.violated(violation(pushed, what));
         }
-        if let Some((id, attempts)) = fate.dead {
+        if let Some((id, attempts)) = job_history.dead {
             judgement.count("dead", 1);
             let claimed = claims.get(id).copied().unwrap_or(0);
             if attempts.min(claimed) < ATTEMPTS && witness.lost.is_none() {
@@ -79,7 +82,7 @@ pub fn judge(history: &History) -> Judgement {
             }
         }
         let is_known = pushed.told != Nanos::MAX;
-        if drained.is_some() && is_known && written == 0 && fate.dead.is_none() {
+        if drained.is_some() && is_known && written == 0 && job_history.dead.is_none() {
             judgement.violated(violation(pushed, "pushed it, and it was lost".to_owned()));
         }
     }
@@ -87,63 +90,70 @@ pub fn judge(history: &History) -> Judgement {
         let why = "there were jobs left when the run ended";
         judgement.inconclusive.push(why.to_owned());
     }
-    let groups = jobs.values().filter_map(|fate| fate.pushed?.1);
+    let groups = jobs
+        .values()
+        .filter_map(|job_history| job_history.pushed?.1);
     for group in groups.collect::<BTreeSet<&str>>() {
-        let of_group =
-            |fate: &&JobHistory<'_>| fate.pushed.is_some_and(|(_, of)| of == Some(group));
+        let of_group = |job_history: &&JobHistory<'_>| {
+            job_history.pushed.is_some_and(|(_, of)| of == Some(group))
+        };
         in_order(&mut judgement, jobs.values().filter(of_group).collect());
     }
     judgement
 }
 
-fn fate<'a>(deeds: &[&'a RecipeOp]) -> JobHistory<'a> {
-    let mut fate = JobHistory::default();
-    for deed in deeds {
-        match &deed.what {
-            What::Pushed(group) => fate.pushed = Some((deed, group.as_deref())),
-            What::Held { .. } => {
-                fate.taken = Some(fate.taken.map_or(deed.told, |at| at.min(deed.told)));
+fn job_history<'a>(recipe_ops: &[&'a RecipeOp]) -> JobHistory<'a> {
+    let mut job_history = JobHistory::default();
+    for recipe_op in recipe_ops {
+        match &recipe_op.what {
+            RecipeEvent::Pushed(group) => job_history.pushed = Some((recipe_op, group.as_deref())),
+            RecipeEvent::Held { .. } => {
+                job_history.taken = Some(
+                    job_history
+                        .taken
+                        .map_or(recipe_op.told, |at| at.min(recipe_op.told)),
+                );
             }
-            What::Done | What::GaveUp => {
-                fate.over = Some(deed.asked);
-                fate.acknowledged += usize::from(deed.what == What::Done);
+            RecipeEvent::Done | RecipeEvent::GaveUp => {
+                job_history.over = Some(recipe_op.asked);
+                job_history.acknowledged += usize::from(recipe_op.what == RecipeEvent::Done);
             }
-            What::Dead { id, attempts } => fate.dead = Some((id, *attempts)),
+            RecipeEvent::Dead { id, attempts } => job_history.dead = Some((id, *attempts)),
             _ => {}
         }
     }
-    fate
+    job_history
 }
 
 /// No job is in a worker's hands while one that was certainly pushed before it is not over. Those that were pushed together
 /// come in the order of their names.
 fn in_order(judgement: &mut Judgement, jobs: Vec<&JobHistory<'_>>) {
     let mut earlier = jobs.clone();
-    earlier.sort_by_key(|fate| fate.pushed().map(|deed| deed.told));
+    earlier.sort_by_key(|job_history| job_history.pushed().map(|recipe_op| recipe_op.told));
     let mut later = jobs;
-    later.sort_by_key(|fate| fate.pushed().map(|deed| deed.asked));
+    later.sort_by_key(|job_history| job_history.pushed().map(|recipe_op| recipe_op.asked));
     let mut earlier = earlier.into_iter().peekable();
     let mut over = 0;
     let mut together = ((0, 0), 0);
-    for fate in later {
-        let (Some(deed), Some(taken)) = (fate.pushed(), fate.taken) else {
+    for job_history in later {
+        let (Some(recipe_op), Some(taken)) = (job_history.pushed(), job_history.taken) else {
             continue;
         };
         let is_before =
-            |other: &&JobHistory<'_>| other.pushed().is_some_and(|it| it.told < deed.asked);
+            |other: &&JobHistory<'_>| other.pushed().is_some_and(|it| it.told < recipe_op.asked);
         while let Some(before) = earlier.next_if(is_before) {
             over = over.max(before.over.unwrap_or(0));
         }
         judgement.count("jobs of groups", 1);
-        let push = (deed.client, deed.asked);
+        let push = (recipe_op.client, recipe_op.asked);
         if together.0 != push {
             together = (push, 0);
         }
         let over = over.max(together.1);
-        together.1 = over.max(fate.over.unwrap_or(0));
+        together.1 = over.max(job_history.over.unwrap_or(0));
         if taken < over {
             let what = "pushed it, and it was begun before one that was pushed earlier was over";
-            judgement.violated(violation(deed, what.to_owned()));
+            judgement.violated(violation(recipe_op, what.to_owned()));
         }
     }
 }
@@ -153,28 +163,28 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn deed(name: &str, asked: Nanos, what: What) -> RecipeOp {
-        planted::deed(name, [asked, asked + 1, asked + 1], what)
+    fn recipe_op(name: &str, asked: Nanos, what: RecipeEvent) -> RecipeOp {
+        planted::recipe_op(name, [asked, asked + 1, asked + 1], what)
     }
 
-    fn held() -> What {
+    fn held() -> RecipeEvent {
         let share = crate::history::Share::Alone;
-        What::Held { share, token: 1 }
+        RecipeEvent::Held { share, token: 1 }
     }
 
     /// Whether it is noticed that the second job of a group, pushed and begun at these times, is begun too early. The first is
     /// pushed at 1 and over at 20.
     fn is_early(pushed: Nanos, begun: Nanos) -> bool {
-        let in_group = || What::Pushed(Some("g".into()));
-        let deeds = vec![
-            deed("job/a", 1, in_group()),
-            deed("job/b", pushed, in_group()),
-            deed("job/a", 10, held()),
-            deed("job/a", 20, What::Done),
-            deed("job/b", begun, held()),
+        let in_group = || RecipeEvent::Pushed(Some("g".into()));
+        let recipe_ops = vec![
+            recipe_op("job/a", 1, in_group()),
+            recipe_op("job/b", pushed, in_group()),
+            recipe_op("job/a", 10, held()),
+            recipe_op("job/a", 20, RecipeEvent::Done),
+            recipe_op("job/b", begun, held()),
         ];
         let history = History {
-            deeds,
+            recipe_ops,
             ..History::default()
         };
         let found = judge(&history).violations;
@@ -193,12 +203,12 @@ mod tests {
 
     #[test]
     fn a_job_that_is_neither_done_nor_dead_in_the_end_was_lost() {
-        let deeds = vec![
-            deed("job/a", 1, What::Pushed(None)),
-            deed("jobs", 9, What::Drained),
+        let recipe_ops = vec![
+            recipe_op("job/a", 1, RecipeEvent::Pushed(None)),
+            recipe_op("jobs", 9, RecipeEvent::Drained),
         ];
         let history = History {
-            deeds,
+            recipe_ops,
             ..History::default()
         };
         let found = judge(&history).violations;

@@ -17,14 +17,18 @@ use crate::verdict::Violation;
 /// What was done, by the name of what it was done with.
 fn by_name(history: &History) -> BTreeMap<&str, Vec<&RecipeOp>> {
     let mut by_name: BTreeMap<&str, Vec<&RecipeOp>> = BTreeMap::new();
-    for deed in &history.deeds {
-        by_name.entry(&deed.name).or_default().push(deed);
+    for recipe_op in &history.recipe_ops {
+        by_name.entry(&recipe_op.name).or_default().push(recipe_op);
     }
     by_name
 }
 
-fn violation(deed: &RecipeOp, what: String) -> Violation {
-    Violation::new(format!("{}: client {} {what}", deed.name, deed.client)).at(deed.until)
+fn violation(recipe_op: &RecipeOp, what: String) -> Violation {
+    Violation::new(format!(
+        "{}: client {} {what}",
+        recipe_op.name, recipe_op.client
+    ))
+    .at(recipe_op.until)
 }
 
 /// The changes of keys that the recipes made, with their revisions: the key, its version, 0 if it was deleted.
@@ -41,10 +45,10 @@ fn changes(witness: &EventLog) -> impl Iterator<Item = (i64, &str, i64)> {
 #[cfg(test)]
 mod planted {
     use super::{History, RecipeOp};
-    use crate::history::{Nanos, What};
+    use crate::history::{Nanos, RecipeEvent};
     use crate::verdict::Judgement;
 
-    pub fn deed(name: &str, [asked, told, until]: [Nanos; 3], what: What) -> RecipeOp {
+    pub fn recipe_op(name: &str, [asked, told, until]: [Nanos; 3], what: RecipeEvent) -> RecipeOp {
         RecipeOp {
             client: 1,
             by_call: false,
@@ -57,9 +61,9 @@ mod planted {
     }
 
     /// How many violations a judge finds in them.
-    pub fn violations(judge: fn(&History) -> Judgement, deeds: Vec<RecipeOp>) -> usize {
+    pub fn violations(judge: fn(&History) -> Judgement, recipe_ops: Vec<RecipeOp>) -> usize {
         let history = History {
-            deeds,
+            recipe_ops,
             ..History::default()
         };
         judge(&history).violations.len()

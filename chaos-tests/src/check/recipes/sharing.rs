@@ -11,9 +11,9 @@ use std::collections::BTreeSet;
 use super::super::event_log;
 use super::super::timing::Timing;
 use super::{by_name, changes, violation};
-use crate::history::{History, Nanos, RecipeOp, Share, What, nanos};
+use crate::history::{History, Nanos, RecipeEvent, RecipeOp, Share, nanos};
 use crate::verdict::Judgement;
-use crate::workload::recipes::{ELECTION, PERMITS, STUCK, UNDONE};
+use crate::workload::recipes::{CLEANUP_TIMEOUT, ELECTION, PERMITS, STUCK_AFTER};
 
 /// Its name.
 pub const CHECKER: &str = "sharing";
@@ -24,51 +24,55 @@ const PROMISE: &str = "What recipes share is held by those alone who may hold it
 /// Judges all that was held.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
-    for deeds in by_name(history).values() {
-        holds(&mut judgement, deeds);
+    for recipe_ops in by_name(history).values() {
+        holds(&mut judgement, recipe_ops);
     }
     handed_over(&mut judgement, history);
     let timing = Timing::of(history);
-    for deed in &history.deeds {
-        let (what, since) = match &deed.what {
-            What::Stuck => ("waited for what nobody had".to_owned(), nanos(STUCK)),
-            What::Left(keys) => (format!("left {keys} behind"), nanos(UNDONE)),
-            What::Refused(why) => (format!("was refused: {why}"), 0),
+    for recipe_op in &history.recipe_ops {
+        let (what, since) = match &recipe_op.what {
+            RecipeEvent::Stuck => ("waited for what nobody had".to_owned(), nanos(STUCK_AFTER)),
+            RecipeEvent::Left(keys) => (format!("left {keys} behind"), nanos(CLEANUP_TIMEOUT)),
+            RecipeEvent::Refused(why) => (format!("was refused: {why}"), 0),
             _ => continue,
         };
-        if since == 0 || timing.is_calm(deed.told.saturating_sub(since), deed.told) {
-            judgement.violated(violation(deed, what));
+        if since == 0 || timing.is_calm(recipe_op.told.saturating_sub(since), recipe_op.told) {
+            judgement.violated(violation(recipe_op, what));
         }
     }
     judgement
 }
 
 /// What was held of one thing: whether those who held it together may do so, and whether tokens grow.
-fn holds(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
-    let held = deeds.iter().filter_map(|deed| match deed.what {
-        // Who learned of it too late to count on it never held it.
-        What::Held { share, token } if deed.told < deed.until => Some((*deed, share, token)),
-        _ => None,
-    });
+fn holds(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
+    let held = recipe_ops
+        .iter()
+        .filter_map(|recipe_op| match recipe_op.what {
+            // Who learned of it too late to count on it never held it.
+            RecipeEvent::Held { share, token } if recipe_op.told < recipe_op.until => {
+                Some((*recipe_op, share, token))
+            }
+            _ => None,
+        });
     let mut held: Vec<(&RecipeOp, Share, i64)> = held.collect();
-    held.sort_by_key(|(deed, ..)| deed.told);
+    held.sort_by_key(|(recipe_op, ..)| recipe_op.told);
     judgement.count("holds", held.len());
-    let by_call = held.iter().filter(|(deed, ..)| deed.by_call);
+    let by_call = held.iter().filter(|(recipe_op, ..)| recipe_op.by_call);
     judgement.count("holds by calls", by_call.count());
     let mut others: Vec<(&RecipeOp, Share)> = Vec::new();
     let mut newest = 0;
-    for (deed, share, token) in held {
-        others.retain(|(other, _)| other.until > deed.told);
+    for (recipe_op, share, token) in held {
+        others.retain(|(other, _)| other.until > recipe_op.told);
         let shares = |other: &Share| *other != Share::Alone && share != Share::Alone;
         if let Some((other, _)) = others.iter().find(|(_, other)| !shares(other)) {
             let what = format!("held it while client {} did", other.client);
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
         judgement.count("holds beside others", usize::from(!others.is_empty()));
-        others.push((deed, share));
+        others.push((recipe_op, share));
         if token < newest {
             let what = format!("held it with token {token}, after token {newest}");
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
         if share == Share::Alone {
             newest = newest.max(token);
@@ -80,21 +84,23 @@ fn holds(judgement: &mut Judgement, deeds: &[&RecipeOp]) {
         let permits: u32 = permits.sum();
         // The last of them was given its permits between these two.
         let from = others.iter().map(|(other, _)| other.asked).max();
-        let limit = limit(deeds, from.unwrap_or(0), deed.told);
+        let limit = limit(recipe_ops, from.unwrap_or(0), recipe_op.told);
         if permits > limit {
             let what = format!("made it {permits} permits that were out, of {limit}");
-            judgement.violated(violation(deed, what));
+            judgement.violated(violation(recipe_op, what));
         }
     }
 }
 
 /// The greatest limit of a semaphore that may have stood between two times.
-fn limit(deeds: &[&RecipeOp], from: Nanos, to: Nanos) -> u32 {
+fn limit(recipe_ops: &[&RecipeOp], from: Nanos, to: Nanos) -> u32 {
     let first = (0, 0, PERMITS);
-    let set = deeds.iter().filter_map(|deed| match deed.what {
-        What::Limit(limit) => Some((deed.asked, deed.told, limit)),
-        _ => None,
-    });
+    let set = recipe_ops
+        .iter()
+        .filter_map(|recipe_op| match recipe_op.what {
+            RecipeEvent::Limit(limit) => Some((recipe_op.asked, recipe_op.told, limit)),
+            _ => None,
+        });
     let all: Vec<(Nanos, Nanos, u32)> = set.chain([first]).collect();
     let stood = all.iter().filter(|(asked, told, _)| {
         // Unless another came certainly after it, and before that time.
@@ -117,15 +123,15 @@ fn handed_over(judgement: &mut Judgement, history: &History) {
             _ => came.insert(revision),
         };
     }
-    for deed in &history.deeds {
-        let What::HandedOver(revision) = deed.what else {
+    for recipe_op in &history.recipe_ops {
+        let RecipeEvent::HandedOver(revision) = recipe_op.what else {
             continue;
         };
         judgement.count("leaderships handed over", 1);
         let is_seen = revision <= witness.end();
         if is_seen && !(came.contains(&revision) && left.contains(&revision)) {
             let what = format!("handed it over at revision {revision}, and nobody led");
-            judgement.violated(violation(deed, what).at_revision(revision));
+            judgement.violated(violation(recipe_op, what).at_revision(revision));
         }
     }
 }
@@ -135,19 +141,19 @@ mod tests {
     use super::*;
     use crate::check::recipes::planted;
 
-    fn deed(asked: Nanos, told: Nanos, until: Nanos, what: What) -> RecipeOp {
-        planted::deed("a", [asked, told, until], what)
+    fn recipe_op(asked: Nanos, told: Nanos, until: Nanos, what: RecipeEvent) -> RecipeOp {
+        planted::recipe_op("a", [asked, told, until], what)
     }
 
     fn held(asked: Nanos, told: Nanos, until: Nanos, share: Share) -> RecipeOp {
         let token = i64::try_from(told).unwrap();
-        deed(asked, told, until, What::Held { share, token })
+        recipe_op(asked, told, until, RecipeEvent::Held { share, token })
     }
 
     /// What is wrong with what was done with one thing.
-    fn wrong(deeds: &[RecipeOp]) -> usize {
+    fn wrong(recipe_ops: &[RecipeOp]) -> usize {
         let mut judgement = Judgement::new(CHECKER, PROMISE);
-        holds(&mut judgement, &deeds.iter().collect::<Vec<_>>());
+        holds(&mut judgement, &recipe_ops.iter().collect::<Vec<_>>());
         judgement.violations.len()
     }
 
@@ -166,7 +172,7 @@ mod tests {
     fn permits_are_counted_against_the_greatest_limit_that_may_have_stood() {
         let two = Share::Permits(2);
         let both = |limit: RecipeOp| wrong(&[held(1, 2, 90, two), held(30, 40, 50, two), limit]);
-        let limit = |asked, told| deed(asked, told, told, What::Limit(5));
+        let limit = |asked, told| recipe_op(asked, told, told, RecipeEvent::Limit(5));
         // Set before the second asked, at some time, while it waited, and after it was told.
         assert_eq!(both(limit(10, 20)), 0);
         assert_eq!(both(limit(10, Nanos::MAX)), 0);

@@ -19,7 +19,7 @@ use self::rules::{Certainty, Moment, Rules, State};
 use super::effects::{self, Kind};
 use super::timing::Timing;
 use super::watch::subscription::{self, Subscription};
-use crate::history::{History, Nanos, Operation, Outcome, WatchEvent, Who};
+use crate::history::{CallerId, History, Nanos, Operation, Outcome, WatchEvent};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::roles::ROLES;
 use crate::workload::witness::WITNESS;
@@ -32,7 +32,7 @@ const FORBIDDEN: &str = "permission denied";
 
 /// How long a watch may go on without the right to it where nothing stands in the way of its end. Servers end it at once; this
 /// only has to tell what is late from what never comes, on a machine that does much else.
-const LATE: Nanos = 10_000_000_000;
+const DELAY_MAX: Nanos = 10_000_000_000;
 
 /// Judges a history.
 pub fn judge(history: &History) -> Judgement {
@@ -46,7 +46,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement.count("changes of rules", rules.changes());
     let written = written(history);
     for operation in &history.operations {
-        let Some(user) = history.users.get(&Who::Client(operation.client)) else {
+        let Some(user) = history.users.get(&CallerId::Client(operation.client)) else {
             continue;
         };
         if let Some(what) = wrong(operation, user, &rules, &written, &mut judgement) {
@@ -65,7 +65,7 @@ pub fn judge(history: &History) -> Judgement {
     tokens::judge(history, &mut judgement);
     let timing = Timing::of(history);
     for subscription in &subscription::sort(history).subscriptions {
-        let Some(user) = history.users.get(&Who::Watcher(subscription.watcher)) else {
+        let Some(user) = history.users.get(&CallerId::Watcher(subscription.watcher)) else {
             continue;
         };
         if let Some(violation) =
@@ -221,7 +221,7 @@ fn forbidden_watch(
     let forbidden = rules.forbidden(user, &need, first.at, until);
     let too_long = forbidden
         .into_iter()
-        .find(|(from, to)| to - from > LATE && timing.is_calm(*from, from + LATE));
+        .find(|(from, to)| to - from > DELAY_MAX && timing.is_calm(*from, from + DELAY_MAX));
     too_long.map(|(from, to)| {
         let what = format!(
             "a watch of {user} at member {} went on for {} ms without the right to it",

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use crate::check::effects::{self, Kind};
-use crate::history::{History, Operation, Outcome, Request, Who};
+use crate::history::{CallerId, History, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 
 /// Judges what users could do after their passwords were changed. Those whose passwords are, log in once.
@@ -23,7 +23,7 @@ pub fn judge(history: &History, judged: &mut Judgement) {
         return;
     }
     for operation in operations {
-        let user = history.users.get(&Who::Client(operation.client));
+        let user = history.users.get(&CallerId::Client(operation.client));
         let Some(change) = user.and_then(|user| changed.get(user)) else {
             continue;
         };

@@ -32,13 +32,13 @@ pub const PROMISE: &str = "A watch delivers every event once, in revision order,
 
 /// How long an event may take to a watcher that nothing stands in the way of. Servers deliver within milliseconds; this only
 /// has to tell what is late from what is lost, on a machine that does much else.
-const LATE: Nanos = 10_000_000_000;
+const DELAY_MAX: Nanos = 10_000_000_000;
 
 /// How long a member that has applied a revision may keep it from a watch on which it says nothing at all.
-const SILENT: Nanos = 4_000_000_000;
+const SILENCE_MAX: Nanos = 4_000_000_000;
 
 /// A member that was asked for its status so shortly before was there.
-const JUST_BEFORE: Nanos = 1_000_000_000;
+const STATUS_AGE_MAX: Nanos = 1_000_000_000;
 
 /// Faults between members: what a member has applied it can tell its watches all the same.
 const BETWEEN_MEMBERS: [&str; 6] = ["isolate", "one_way", "bridge", "ring", "flap", "swizzle"];
@@ -483,7 +483,7 @@ impl Judge<'_> {
         }
         let end = subscription.cancelled.unwrap_or(self.end);
         let Some(due) = end
-            .checked_sub(LATE)
+            .checked_sub(DELAY_MAX)
             .filter(|due| subscription.asked < *due)
         else {
             return Ok(());
@@ -530,7 +530,7 @@ impl Judge<'_> {
             .messages
             .last()
             .map_or(subscription.asked, |last| last.at);
-        let due = end.saturating_sub(SILENT);
+        let due = end.saturating_sub(SILENCE_MAX);
         if watch.from.is_none() || due < heard || self.is_kept_silent(subscription, heard, end) {
             return Ok(());
         }
@@ -545,9 +545,10 @@ impl Judge<'_> {
             })
             .max()
         };
-        let (Some(applied), Some(_)) =
-            (said(heard, due), said(end.saturating_sub(JUST_BEFORE), end))
-        else {
+        let (Some(applied), Some(_)) = (
+            said(heard, due),
+            said(end.saturating_sub(STATUS_AGE_MAX), end),
+        ) else {
             return Ok(());
         };
         judged.count("watches that fell silent", 1);

@@ -62,7 +62,7 @@ impl Message<'_> {
 
 /// A message that came for a watch that nobody had asked for.
 #[derive(Debug)]
-pub struct Stray {
+pub struct StrayMessage {
     /// The number it was kept under.
     pub watcher: u32,
     /// Where it came from.
@@ -79,7 +79,7 @@ pub struct Subscriptions<'a> {
     /// In the order in which they were asked for.
     pub subscriptions: Vec<Subscription<'a>>,
     /// What belongs to none.
-    pub strays: Vec<Stray>,
+    pub strays: Vec<StrayMessage>,
 }
 
 /// Sorts the steps of all watchers.
@@ -108,7 +108,7 @@ pub fn sort(history: &History) -> Subscriptions<'_> {
             .get(&step.watcher)
             .and_then(|at| sorted.subscriptions.get_mut(*at));
         match (&step.step, subscription) {
-            (WatchEvent::Received(response), None) => sorted.strays.push(Stray {
+            (WatchEvent::Received(response), None) => sorted.strays.push(StrayMessage {
                 watcher: step.watcher,
                 member: step.member,
                 at: step.at,

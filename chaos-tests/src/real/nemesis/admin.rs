@@ -6,7 +6,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use rand::seq::SliceRandom;
 
-use super::process::{kill_all, start_again};
+use super::process::{kill_all, restart_stopped};
 use super::{Abort, Injection, idle, names};
 use crate::client::Client;
 use crate::history::{Answer, Member, Outcome};
@@ -18,18 +18,18 @@ use crate::real::wait::until;
 const NEMESIS: &str = "nemesis";
 
 /// When a call is given up.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// When giving space back is given up.
-const DEFRAGMENTS: Duration = Duration::from_secs(30);
+const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) async fn compact(act: &mut Injection, behind: i64) -> Result<(), Abort> {
-    let mut order = act.everybody();
-    order.shuffle(&mut act.rng);
-    act.installing();
+pub(super) async fn compact(injection: &mut Injection, behind: i64) -> Result<(), Abort> {
+    let mut order = injection.everybody();
+    order.shuffle(&mut injection.rng);
+    injection.installing();
     for member in order {
-        act.members = vec![member];
-        let mut client = client(act, member);
+        injection.members = vec![member];
+        let mut client = client(injection, member);
         let look = pb::RangeRequest {
             key: b"\0".as_slice().into(),
             count_only: true,
@@ -43,7 +43,12 @@ pub(super) async fn compact(act: &mut Injection, behind: i64) -> Result<(), Abor
         if revision < 2 {
             return idle("there is no history to forget yet");
         }
-        if !act.nemesis.witnessed.has(revision, PATIENCE).await {
+        if !injection
+            .nemesis
+            .witnessed
+            .has(revision, CALL_TIMEOUT)
+            .await
+        {
             return idle("no witness has seen what would be forgotten");
         }
         let request = pb::CompactionRequest {
@@ -51,25 +56,25 @@ pub(super) async fn compact(act: &mut Injection, behind: i64) -> Result<(), Abor
             physical: false,
         };
         match client.call(request).await {
-            Outcome::Ok(_) => act.proved(format!("compacted at {revision} of {newest}")),
+            Outcome::Ok(_) => injection.proved(format!("compacted at {revision} of {newest}")),
             // Somebody else has compacted further.
             Outcome::Failed(error) => return idle(error.message),
             Outcome::Unknown(_) => continue,
         }
-        act.healing();
-        act.healed("there is nothing to take back");
+        injection.healing();
+        injection.healed("there is nothing to take back");
         return Ok(());
     }
     idle("no member answers")
 }
 
-pub(super) async fn defragment(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let targets = act.aim(target).await?;
-    act.installing();
+pub(super) async fn defragment(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let targets = injection.aim(target).await?;
+    injection.installing();
     let mut done = Vec::new();
     for member in targets {
-        let mut client = client(act, member);
-        let asked = client.call_within(pb::DefragmentRequest {}, DEFRAGMENTS);
+        let mut client = client(injection, member);
+        let asked = client.call_within(pb::DefragmentRequest {}, DEFRAGMENT_TIMEOUT);
         if let Outcome::Ok(_) = asked.await {
             done.push(member);
         }
@@ -77,105 +82,112 @@ pub(super) async fn defragment(act: &mut Injection, target: Target) -> Result<()
     if done.is_empty() {
         return idle("no target answers");
     }
-    act.proved(format!("done by {}", names(&done)));
-    act.healing();
-    act.healed("there is nothing to take back");
+    injection.proved(format!("done by {}", names(&done)));
+    injection.healing();
+    injection.healed("there is nothing to take back");
     Ok(())
 }
 
-pub(super) async fn backup(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let targets = act.aim(target).await?;
-    act.installing();
+pub(super) async fn backup(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let targets = injection.aim(target).await?;
+    injection.installing();
     let mut done = Vec::new();
     for node in targets
         .iter()
-        .filter_map(|member| act.cluster().node(*member))
+        .filter_map(|member| injection.cluster().node(*member))
     {
-        if let Ok(bytes) = backup::take(node, &act.nemesis.dial, &act.nemesis.recorder).await {
+        if let Ok(bytes) =
+            backup::take(node, &injection.nemesis.dial, &injection.nemesis.recorder).await
+        {
             done.push(format!("{bytes} bytes from m{}", node.member));
         }
     }
     if done.is_empty() {
         return idle("no target sent a backup");
     }
-    act.proved(format!("downloaded {}", done.join(", ")));
-    act.healing();
-    act.healed("there is nothing to take back");
+    injection.proved(format!("downloaded {}", done.join(", ")));
+    injection.healing();
+    injection.healed("there is nothing to take back");
     Ok(())
 }
 
-pub(super) async fn move_leader(act: &mut Injection) -> Result<(), Abort> {
-    let (leader, heir) = leader_and_heir(act).await?;
-    act.members = vec![leader, heir];
-    act.installing();
-    let request = request_to_lead(act, heir).await?;
-    let mut at_leader = client(act, leader);
+pub(super) async fn move_leader(injection: &mut Injection) -> Result<(), Abort> {
+    let (leader, successor) = leader_and_successor(injection).await?;
+    injection.members = vec![leader, successor];
+    injection.installing();
+    let request = request_to_lead(injection, successor).await?;
+    let mut at_leader = client(injection, leader);
     match at_leader.call(request).await {
         Outcome::Ok(_) => {}
         Outcome::Failed(error) | Outcome::Unknown(error) => return idle(error.message),
     }
-    let other = || async { act.cluster().leader().filter(|now| *now != leader) };
-    until(PATIENCE, other).await;
-    let now = act.cluster().leader();
+    let other = || async { injection.cluster().leader().filter(|now| *now != leader) };
+    until(CALL_TIMEOUT, other).await;
+    let now = injection.cluster().leader();
     let leads = now.map_or("nobody".to_owned(), |now| format!("m{now}"));
-    let text = format!("m{leader} handed leadership to m{heir}; {leads} leads now");
+    let text = format!("m{leader} handed leadership to m{successor}; {leads} leads now");
     // Whether anybody can follow at once is for other faults to say.
-    act.proved_if(now != Some(leader), text);
-    act.healing();
-    act.healed("there is nothing to take back");
+    injection.proved_if(now != Some(leader), text);
+    injection.healing();
+    injection.healed("there is nothing to take back");
     Ok(())
 }
 
-pub(super) async fn move_leader_to_dead(act: &mut Injection) -> Result<(), Abort> {
-    let (leader, heir) = leader_and_heir(act).await?;
-    act.members = vec![heir];
-    let nodes = act.claim(&[heir])?;
-    let request = request_to_lead(act, heir).await?;
-    act.installing();
+pub(super) async fn move_leader_to_dead(injection: &mut Injection) -> Result<(), Abort> {
+    let (leader, successor) = leader_and_successor(injection).await?;
+    injection.members = vec![successor];
+    let nodes = injection.claim(&[successor])?;
+    let request = request_to_lead(injection, successor).await?;
+    injection.installing();
     kill_all(&nodes).await;
-    let answer = match client(act, leader).call(request).await {
+    let answer = match client(injection, leader).call(request).await {
         Outcome::Ok(_) => "it says that this is done".to_owned(),
         Outcome::Failed(error) | Outcome::Unknown(error) => error.message,
     };
-    act.proved(format!(
-        "m{leader} was to hand leadership to m{heir}, which was dead: {answer}"
+    injection.proved(format!(
+        "m{leader} was to hand leadership to m{successor}, which was dead: {answer}"
     ));
-    act.hold().await;
-    act.healing();
-    let text = start_again(&nodes).await?;
-    act.healed(text);
+    injection.hold().await;
+    injection.healing();
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(text);
     Ok(())
 }
 
 /// Who leads, and somebody else.
-async fn leader_and_heir(act: &mut Injection) -> Result<(Member, Member), Abort> {
-    let leader = act.aim(Target::Leader).await?[0];
-    let mut others = act.everybody();
+async fn leader_and_successor(injection: &mut Injection) -> Result<(Member, Member), Abort> {
+    let leader = injection.aim(Target::Leader).await?[0];
+    let mut others = injection.everybody();
     others.retain(|member| *member != leader);
-    others.shuffle(&mut act.rng);
+    others.shuffle(&mut injection.rng);
     match others.first() {
-        Some(heir) => Ok((leader, *heir)),
+        Some(successor) => Ok((leader, *successor)),
         None => idle("there is nobody to lead instead"),
     }
 }
 
-/// What the leader is asked for so that `heir` leads.
-async fn request_to_lead(act: &Injection, heir: Member) -> Result<pb::MoveLeaderRequest, Abort> {
-    let asked = client(act, heir).call(pb::StatusRequest::default()).await;
+/// What the leader is asked for so that `successor` leads.
+async fn request_to_lead(
+    injection: &Injection,
+    successor: Member,
+) -> Result<pb::MoveLeaderRequest, Abort> {
+    let asked = client(injection, successor)
+        .call(pb::StatusRequest::default())
+        .await;
     let Outcome::Ok(Answer::Status(status)) = asked else {
-        return idle(format!("m{heir} does not answer"));
+        return idle(format!("m{successor} does not answer"));
     };
     Ok(pb::MoveLeaderRequest {
         target_id: status.header.unwrap_or_default().member_id,
     })
 }
 
-fn client(act: &Injection, member: Member) -> Client {
+fn client(injection: &Injection, member: Member) -> Client {
     Client::new(
-        &act.nemesis.dial,
-        &act.nemesis.recorder,
+        &injection.nemesis.dial,
+        &injection.nemesis.recorder,
         NEMESIS,
         member,
-        PATIENCE,
+        CALL_TIMEOUT,
     )
 }

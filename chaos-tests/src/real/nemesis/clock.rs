@@ -13,24 +13,28 @@ use crate::plan::Target;
 use crate::real::clock::{self, Clock, RIGHT};
 use crate::real::http;
 use crate::real::node::Node;
-use crate::real::wait::{LOOK_AGAIN, until};
+use crate::real::wait::{POLL_INTERVAL, until};
 
 /// How wrong a clock may seem that is right: as long as a line may take to be logged and read.
 const SLACK: f64 = 2.0;
 
 /// How long a member is waited for that says no time.
-const COMES_BACK: Duration = Duration::from_secs(5);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a server may take to log a line.
-const LOGS: Duration = Duration::from_secs(2);
+const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a clock with a wrong rate is watched.
-const WATCHED: Duration = Duration::from_millis(1500);
+const RATE_WINDOW: Duration = Duration::from_millis(1500);
 
-pub(super) async fn jump(act: &mut Injection, target: Target, seconds: i64) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
+pub(super) async fn jump(
+    injection: &mut Injection,
+    target: Target,
+    seconds: i64,
+) -> Result<(), Abort> {
+    let nodes = injection.take(target).await?;
     let clocks = clocks(&nodes)?;
-    act.installing();
+    injection.installing();
     for clock in &clocks {
         clock.set(&format!("{seconds:+}"))?;
     }
@@ -40,20 +44,20 @@ pub(super) async fn jump(act: &mut Injection, target: Target, seconds: i64) -> R
     let so = found
         .iter()
         .all(|found| found.is_some_and(|ahead| (ahead - wanted).abs() < SLACK));
-    act.proved_if(so, say(&found));
-    act.hold().await;
-    set_right(act, &nodes, &clocks).await
+    injection.proved_if(so, say(&found));
+    injection.hold().await;
+    set_right(injection, &nodes, &clocks).await
 }
 
 pub(super) async fn strobe(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     ms: i64,
     period_ms: u64,
 ) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
+    let nodes = injection.take(target).await?;
     let clocks = clocks(&nodes)?;
-    act.installing();
+    injection.installing();
     #[allow(clippy::cast_precision_loss, reason = "milliseconds of a plan are few")]
     let wanted = ms as f64 / 1000.0;
     let there = format!("{wanted:+}");
@@ -63,28 +67,32 @@ pub(super) async fn strobe(
     let found = all_ahead(&nodes).await;
     let moved = |ahead: f64| (ahead - wanted).abs() < (wanted.abs() / 2.0).min(SLACK);
     let so = found.iter().all(|found| found.is_some_and(moved));
-    act.proved_if(so, say(&found));
+    injection.proved_if(so, say(&found));
     let mut away = true;
-    while act.holds() {
-        act.wait(Duration::from_millis(period_ms)).await;
+    while injection.holds() {
+        injection.wait(Duration::from_millis(period_ms)).await;
         away = !away;
         for clock in &clocks {
             clock.set(if away { &there } else { RIGHT })?;
         }
     }
-    set_right(act, &nodes, &clocks).await
+    set_right(injection, &nodes, &clocks).await
 }
 
-pub(super) async fn rate(act: &mut Injection, target: Target, percent: u32) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
+pub(super) async fn rate(
+    injection: &mut Injection,
+    target: Target,
+    percent: u32,
+) -> Result<(), Abort> {
+    let nodes = injection.take(target).await?;
     let clocks = clocks(&nodes)?;
-    act.installing();
+    injection.installing();
     let rate = f64::from(percent) / 100.0;
     for clock in &clocks {
         clock.set(&format!("+0 x{rate}"))?;
     }
     let before = all_ahead(&nodes).await;
-    tokio::time::sleep(WATCHED).await;
+    tokio::time::sleep(RATE_WINDOW).await;
     let after = all_ahead(&nodes).await;
     let mut so = true;
     let mut said = Vec::new();
@@ -95,21 +103,21 @@ pub(super) async fn rate(act: &mut Injection, target: Target, percent: u32) -> R
             continue;
         };
         let gained = after - before;
-        let wanted = WATCHED.as_secs_f64() * (rate - 1.0);
+        let wanted = RATE_WINDOW.as_secs_f64() * (rate - 1.0);
         so &= gained.signum() == wanted.signum() && gained.abs() > wanted.abs() / 2.0;
-        said.push(format!("{gained:+.2} s in {WATCHED:?}"));
+        said.push(format!("{gained:+.2} s in {RATE_WINDOW:?}"));
     }
-    act.proved_if(so, said.join(", "));
-    act.hold().await;
-    set_right(act, &nodes, &clocks).await
+    injection.proved_if(so, said.join(", "));
+    injection.hold().await;
+    set_right(injection, &nodes, &clocks).await
 }
 
 async fn set_right(
-    act: &mut Injection,
+    injection: &mut Injection,
     nodes: &[Arc<Node>],
     clocks: &[&Clock],
 ) -> Result<(), Abort> {
-    act.healing();
+    injection.healing();
     for clock in clocks {
         clock.set(RIGHT)?;
     }
@@ -118,7 +126,7 @@ async fn set_right(
     if !found.iter().all(right) {
         return Err(anyhow::anyhow!("clocks are still wrong: {}", say(&found)).into());
     }
-    act.healed(say(&found));
+    injection.healed(say(&found));
     Ok(())
 }
 
@@ -144,7 +152,7 @@ async fn all_ahead(nodes: &[Arc<Node>]) -> Vec<Option<f64>> {
     let began = Instant::now();
     let mut found = Vec::new();
     for node in nodes {
-        let left = COMES_BACK.saturating_sub(began.elapsed());
+        let left = RECOVERY_TIMEOUT.saturating_sub(began.elapsed());
         found.push(until(left, || async { ahead(node).await.ok() }).await);
     }
     found
@@ -182,9 +190,9 @@ async fn ahead(node: &Node) -> anyhow::Result<f64> {
             });
         }
         anyhow::ensure!(
-            began.elapsed() < LOGS,
+            began.elapsed() < LOG_TIMEOUT,
             "it logs nothing of a request for {host}"
         );
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

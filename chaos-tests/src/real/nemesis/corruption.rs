@@ -15,7 +15,7 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 
-use super::process::{kill_all, start_again};
+use super::process::{kill_all, restart_stopped};
 use super::{Abort, Injection, NetworkFaultGuard, idle, need, parties, skip};
 use crate::check::faults::REFUSED;
 use crate::plan::{FileKind, Target};
@@ -25,10 +25,10 @@ use crate::real::node::Node;
 use crate::real::tool::run;
 
 /// How long a member may take to refuse its files.
-const REFUSES: Duration = Duration::from_secs(2);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a member may take to make its state anew and answer.
-const REBUILDS: Duration = Duration::from_secs(15);
+const REBUILD_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What is done to files.
 #[derive(Debug, Clone, Copy)]
@@ -44,12 +44,12 @@ pub(super) enum Corruption {
 }
 
 pub(super) async fn files(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     kind: FileKind,
     harm: Corruption,
 ) -> Result<(), Abort> {
-    let nodes = take_few(act, target).await?;
+    let nodes = take_minority(injection, target).await?;
     let needed = if matches!(harm, Corruption::Swap) {
         2
     } else {
@@ -60,18 +60,18 @@ pub(super) async fn files(
             return idle(format!("m{} has too few files of this kind", node.member));
         }
     }
-    act.installing();
+    injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
     kill_all(&nodes).await;
     let mut said = Vec::new();
     for node in &nodes {
-        copy(node.data(), &saved(act, node)).await?;
-        let done = harm.apply(node.data(), kind, &mut act.rng)?;
+        copy(node.data(), &saved(injection, node)).await?;
+        let done = harm.apply(node.data(), kind, &mut injection.rng)?;
         said.push(format!("m{}: {done}", node.member));
     }
-    let cut_off = cut_off(act, &nodes).await?;
-    let refused = start_alone(&nodes, &mut said).await?;
-    act.proved(said.join("; "));
+    let cut_off = cut_off(injection, &nodes).await?;
+    let refused = start_isolated(&nodes, &mut said).await?;
+    injection.proved(said.join("; "));
     let rebuilds = kind == FileKind::State && !refused;
     let mut cut_off = Some(cut_off);
     let mut answered = false;
@@ -81,73 +81,73 @@ pub(super) async fn files(
         }
         answered = true;
         for node in &nodes {
-            answered &= node.answers(REBUILDS).await;
+            answered &= node.answers(REBUILD_TIMEOUT).await;
         }
     }
-    act.hold().await;
-    act.healing();
+    injection.hold().await;
+    injection.healing();
     if answered {
         for node in &nodes {
-            fs::remove_dir_all(saved(act, node))?;
+            fs::remove_dir_all(saved(injection, node))?;
         }
         drop(excuses);
-        let text = start_again(&nodes).await?;
-        act.healed(format!("made anew by the member itself; {text}"));
+        let text = restart_stopped(&nodes).await?;
+        injection.healed(format!("made anew by the member itself; {text}"));
         return Ok(());
     }
     if rebuilds && nodes.iter().any(|node| node.runs()) {
         // It may have taken part by now, so what was saved is not the newest any more.
         drop(excuses);
-        act.healed("left to the member, which runs and has not answered yet");
+        injection.healed("left to the member, which runs and has not answered yet");
         return Ok(());
     }
     for node in &nodes {
         node.kill().await;
-        put_back(&saved(act, node), node).await?;
+        restore(&saved(injection, node), node).await?;
     }
     if let Some((rule, _network)) = cut_off {
         rule.remove().await?;
     }
     drop(excuses);
-    let text = start_again(&nodes).await?;
-    act.healed(format!("its files were put back; {text}"));
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(format!("its files were put back; {text}"));
     Ok(())
 }
 
-pub(super) async fn roll_back(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let nodes = take_few(act, target).await?;
-    act.installing();
+pub(super) async fn roll_back(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let nodes = take_minority(injection, target).await?;
+    injection.installing();
     kill_all(&nodes).await;
     let old = |node: &Node| node.home().join(format!("old-{}", node.member));
     for node in &nodes {
         copy(node.data(), &old(node)).await?;
     }
-    start_again(&nodes).await?;
+    restart_stopped(&nodes).await?;
     // There has to be something that it forgets.
-    act.until = tokio::time::Instant::now() + act.hold;
-    act.hold().await;
+    injection.until = tokio::time::Instant::now() + injection.hold;
+    injection.hold().await;
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
     kill_all(&nodes).await;
     let mut said = Vec::new();
     for node in &nodes {
-        copy(node.data(), &saved(act, node)).await?;
-        put_back(&old(node), node).await?;
-        let aged = age(&saved(act, node), node.data())?;
+        copy(node.data(), &saved(injection, node)).await?;
+        restore(&old(node), node).await?;
+        let aged = age(&saved(injection, node), node.data())?;
         said.push(format!("m{}: {aged}", node.member));
     }
-    let (rule, network) = cut_off(act, &nodes).await?;
-    start_alone(&nodes, &mut said).await?;
-    act.proved(said.join("; "));
-    act.healing();
+    let (rule, network) = cut_off(injection, &nodes).await?;
+    start_isolated(&nodes, &mut said).await?;
+    injection.proved(said.join("; "));
+    injection.healing();
     for node in &nodes {
         node.kill().await;
-        put_back(&saved(act, node), node).await?;
+        restore(&saved(injection, node), node).await?;
     }
     rule.remove().await?;
     drop(network);
     drop(excuses);
-    let text = start_again(&nodes).await?;
-    act.healed(format!("its newest files were put back; {text}"));
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(format!("its newest files were put back; {text}"));
     Ok(())
 }
 
@@ -213,11 +213,11 @@ fn used(bytes: &[u8]) -> usize {
 }
 
 /// Targets of damage: no more than a minority.
-async fn take_few(act: &mut Injection, target: Target) -> Result<Vec<Arc<Node>>, Abort> {
+async fn take_minority(injection: &mut Injection, target: Target) -> Result<Vec<Arc<Node>>, Abort> {
     need("cp")?;
     need("nft")?;
-    let nodes = act.take(target).await?;
-    if nodes.len() > (act.everybody().len() - 1) / 2 {
+    let nodes = injection.take(target).await?;
+    if nodes.len() > (injection.everybody().len() - 1) / 2 {
         return skip("damage to more than a minority loses what was acknowledged");
     }
     Ok(nodes)
@@ -261,8 +261,8 @@ fn kind_of(path: &Path) -> Option<FileKind> {
 }
 
 /// Where what a member knew last is kept.
-fn saved(act: &Injection, node: &Node) -> PathBuf {
-    node.home().join(format!("saved-{}", act.number))
+fn saved(injection: &Injection, node: &Node) -> PathBuf {
+    node.home().join(format!("saved-{}", injection.number))
 }
 
 async fn copy(from: &Path, to: &Path) -> Result<()> {
@@ -274,7 +274,7 @@ async fn copy(from: &Path, to: &Path) -> Result<()> {
 }
 
 /// Replaces a member's data by what was saved.
-async fn put_back(saved: &Path, node: &Node) -> Result<()> {
+async fn restore(saved: &Path, node: &Node) -> Result<()> {
     fs::remove_dir_all(node.data())?;
     copy(saved, node.data()).await?;
     // A later power cut must not take what the member itself had synced.
@@ -285,10 +285,10 @@ async fn put_back(saved: &Path, node: &Node) -> Result<()> {
 }
 
 /// Cuts members off from all others and from clients, which counts as a fault of the network for as long as the rule stands.
-async fn cut_off(act: &Injection, nodes: &[Arc<Node>]) -> Result<(Rule, NetworkFaultGuard)> {
-    let network = act.on_the_network();
+async fn cut_off(injection: &Injection, nodes: &[Arc<Node>]) -> Result<(Rule, NetworkFaultGuard)> {
+    let network = injection.on_the_network();
     let inside: Vec<_> = nodes.iter().map(|node| node.member).collect();
-    let mut outside = act.everybody();
+    let mut outside = injection.everybody();
     outside.retain(|member| !inside.contains(member));
     let mut outside = parties(&outside);
     outside.push(Party::Clients);
@@ -300,15 +300,15 @@ async fn cut_off(act: &Injection, nodes: &[Arc<Node>]) -> Result<(Rule, NetworkF
 }
 
 /// Starts members that are cut off and adds what each does to what is said; whether one refuses.
-async fn start_alone(nodes: &[Arc<Node>], said: &mut [String]) -> Result<bool> {
+async fn start_isolated(nodes: &[Arc<Node>], said: &mut [String]) -> Result<bool> {
     for node in nodes {
         node.start()?;
     }
     let mut refused = false;
     for (node, said) in nodes.iter().zip(said) {
-        if node.ended(REFUSES).await {
+        if node.ended(REFUSAL_TIMEOUT).await {
             refused = true;
-            said.push_str(&format!(", and {REFUSED}: {}", node.last_words()));
+            said.push_str(&format!(", and {REFUSED}: {}", node.last_log_line()));
         } else {
             said.push_str(", and it starts");
         }

@@ -13,30 +13,30 @@ use rustix::fs::{FallocateFlags, fallocate};
 use rustix::process::Signal;
 use tokio::sync::oneshot;
 
-use super::process::{kill_all, settle, start_again};
+use super::process::{kill_all, restart_stopped, settle};
 use super::{Abort, Injection, need, skip};
 use crate::plan::{DiskKind, Target};
 use crate::real::disk::{self, Disk};
 use crate::real::node::Node;
 
 /// How long a write may take on a disk that answers.
-const WRITES: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A write that takes longer than this hangs.
-const HANGS: Duration = Duration::from_millis(300);
+const HANG_THRESHOLD: Duration = Duration::from_millis(300);
 
-pub(super) async fn power_cut(act: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn power_cut(injection: &mut Injection, target: Target) -> Result<(), Abort> {
     need("xfs_io")?;
-    let nodes = act.take(target).await?;
-    let disks = disks(act, &nodes)?;
-    act.installing();
+    let nodes = injection.take(target).await?;
+    let disks = disks(injection, &nodes)?;
+    injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
     // The lights go out everywhere before anybody notices that a disk is gone.
     for node in &nodes {
         node.signal(Signal::STOP);
     }
     for disk in &disks {
-        plant(&disk.path().join("lost"), false)?;
+        write_marker(&disk.path().join("lost"), false)?;
     }
     for disk in &disks {
         disk.cut_power().await?;
@@ -47,74 +47,74 @@ pub(super) async fn power_cut(act: &mut Injection, target: Target) -> Result<(),
         disk.unmount().await?;
         disk.mount().await?;
         let lost = disk.path().join("lost");
-        proof &= disk.keeps() && !is_planted(&lost);
+        proof &= disk.keeps() && !has_marker(&lost);
         // It may be gone already, which is what was just looked at.
         let _ = fs::remove_file(lost);
     }
-    act.proved_if(proof, "what was synced is there, what was not is gone");
-    act.hold().await;
-    act.healing();
+    injection.proved_if(proof, "what was synced is there, what was not is gone");
+    injection.hold().await;
+    injection.healing();
     drop(excuses);
-    let text = start_again(&nodes).await?;
-    act.healed(text);
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(text);
     Ok(())
 }
 
-pub(super) async fn full(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
-    let disks = disks(act, &nodes)?;
-    act.installing();
+pub(super) async fn full(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let nodes = injection.take(target).await?;
+    let disks = disks(injection, &nodes)?;
+    injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
     let mut proof = true;
     for disk in &disks {
         proof &= fill(&disk.path().join("filler"))?;
     }
-    act.proved_if(proof, "a write fails with `no space left`");
-    act.hold().await;
-    act.healing();
+    injection.proved_if(proof, "a write fails with `no space left`");
+    injection.hold().await;
+    injection.healing();
     for disk in &disks {
         fs::remove_file(disk.path().join("filler"))?;
         let probe = disk.path().join("probe");
-        plant(&probe, true).context("the disk is still full")?;
+        write_marker(&probe, true).context("the disk is still full")?;
         fs::remove_file(probe)?;
     }
     settle(&nodes).await;
     drop(excuses);
-    let text = start_again(&nodes).await?;
-    act.healed(format!("writes go through; {text}"));
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(format!("writes go through; {text}"));
     Ok(())
 }
 
-pub(super) async fn hang(act: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn hang(injection: &mut Injection, target: Target) -> Result<(), Abort> {
     need("fsfreeze")?;
-    let nodes = act.take(target).await?;
-    let disks = disks(act, &nodes)?;
-    act.installing();
+    let nodes = injection.take(target).await?;
+    let disks = disks(injection, &nodes)?;
+    injection.installing();
     let frozen = Frozen::new(&disks).await?;
-    let mut writes: Vec<_> = disks.iter().map(|disk| write_aside(disk)).collect();
-    tokio::time::sleep(HANGS).await;
+    let mut writes: Vec<_> = disks.iter().map(|disk| write_in_background(disk)).collect();
+    tokio::time::sleep(HANG_THRESHOLD).await;
     let hang = writes.iter_mut().all(|write| write.try_recv().is_err());
-    act.proved_if(hang, format!("a write has waited for {HANGS:?}"));
-    act.hold().await;
-    act.healing();
+    injection.proved_if(hang, format!("a write has waited for {HANG_THRESHOLD:?}"));
+    injection.hold().await;
+    injection.healing();
     frozen.thaw().await?;
     for write in writes {
-        let written = tokio::time::timeout(WRITES, write).await;
+        let written = tokio::time::timeout(WRITE_TIMEOUT, write).await;
         let ended = written.map_err(|_| anyhow!("a write still waits"))?;
         ended.context("the writing thread is gone")?;
     }
-    act.healed("the write has ended");
+    injection.healed("the write has ended");
     Ok(())
 }
 
-pub(super) async fn read_only(act: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn read_only(injection: &mut Injection, target: Target) -> Result<(), Abort> {
     need("e2fsck")?;
-    let nodes = act.take(target).await?;
-    let disks = disks(act, &nodes)?;
+    let nodes = injection.take(target).await?;
+    let disks = disks(injection, &nodes)?;
     if disks.iter().any(|disk| disk.kind() != DiskKind::Ext4) {
         return skip("only ext4 turns read-only after an error");
     }
-    act.installing();
+    injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
     for disk in &disks {
         disk.turn_read_only()?;
@@ -124,27 +124,27 @@ pub(super) async fn read_only(act: &mut Injection, target: Target) -> Result<(),
         probe.is_err_and(|error| error.kind() == ErrorKind::ReadOnlyFilesystem)
     };
     let proof = disks.iter().all(refused);
-    act.proved_if(proof, "a new file is refused with `read-only file system`");
-    act.hold().await;
-    act.healing();
+    injection.proved_if(proof, "a new file is refused with `read-only file system`");
+    injection.hold().await;
+    injection.healing();
     kill_all(&nodes).await;
     for disk in &disks {
         disk.repair().await?;
         let probe = disk.path().join("probe");
-        plant(&probe, true).context("the disk is still read-only")?;
+        write_marker(&probe, true).context("the disk is still read-only")?;
         fs::remove_file(probe)?;
     }
     drop(excuses);
-    let text = start_again(&nodes).await?;
-    act.healed(format!("repaired and written to; {text}"));
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(format!("repaired and written to; {text}"));
     Ok(())
 }
 
 /// The disks of members.
-fn disks<'a>(act: &Injection, nodes: &'a [Arc<Node>]) -> Result<Vec<&'a Disk>, Abort> {
+fn disks<'a>(injection: &Injection, nodes: &'a [Arc<Node>]) -> Result<Vec<&'a Disk>, Abort> {
     let disks: Vec<&Disk> = nodes.iter().filter_map(|node| node.disk.as_ref()).collect();
     if disks.len() < nodes.len() {
-        let sandbox = act.cluster().sandbox();
+        let sandbox = injection.cluster().sandbox();
         let missing = [DiskKind::Ext4, DiskKind::Xfs].map(|kind| disk::missing(sandbox, kind));
         let reason = missing.into_iter().flatten().next();
         return skip(format!(
@@ -155,12 +155,12 @@ fn disks<'a>(act: &Injection, nodes: &'a [Arc<Node>]) -> Result<Vec<&'a Disk>, A
     Ok(disks)
 }
 
-const PLANTED: &[u8] = b"planted";
+const MARKER: &[u8] = b"planted";
 
 /// Writes a file, and makes it durable or not.
-fn plant(path: &Path, sync: bool) -> std::io::Result<()> {
+fn write_marker(path: &Path, sync: bool) -> std::io::Result<()> {
     let mut file = File::create(path)?;
-    file.write_all(PLANTED)?;
+    file.write_all(MARKER)?;
     if sync {
         file.sync_all()?;
         if let Some(directory) = path.parent() {
@@ -170,8 +170,8 @@ fn plant(path: &Path, sync: bool) -> std::io::Result<()> {
     Ok(())
 }
 
-fn is_planted(path: &Path) -> bool {
-    fs::read(path).is_ok_and(|found| found == PLANTED)
+fn has_marker(path: &Path) -> bool {
+    fs::read(path).is_ok_and(|found| found == MARKER)
 }
 
 /// Takes all space there is; whether none is left.
@@ -231,12 +231,12 @@ impl Drop for Frozen<'_> {
 }
 
 /// Writes to the disk in a thread of its own, which may have to wait for very long.
-fn write_aside(disk: &Disk) -> oneshot::Receiver<()> {
+fn write_in_background(disk: &Disk) -> oneshot::Receiver<()> {
     let path = disk.path().join("probe");
     let (done, is_done) = oneshot::channel();
     thread::spawn(move || {
         // What it tells is that it came to an end.
-        let _ = plant(&path, true).and_then(|()| fs::remove_file(&path));
+        let _ = write_marker(&path, true).and_then(|()| fs::remove_file(&path));
         let _ = done.send(());
     });
     is_done

@@ -7,18 +7,18 @@ use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::process::start_again;
+use super::process::restart_stopped;
 use super::{Abort, Injection, idle, skip};
 use crate::plan::{PointAction, Target};
 use crate::real::http;
 use crate::real::node::Node;
-use crate::real::wait::LOOK_AGAIN;
+use crate::real::wait::POLL_INTERVAL;
 
 /// How long the code is given to come to a point, at least.
-const COMES: Duration = Duration::from_secs(6);
+const REACH_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// How long the end of a process may take to be known after its last connection broke.
-const ENDS: Duration = Duration::from_secs(1);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Where the server shows its points and has them armed.
 const PAGE: &str = "/debug/chaos/points";
@@ -35,12 +35,12 @@ struct Point {
 }
 
 pub(super) async fn point(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     point: &str,
     action: PointAction,
 ) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
+    let nodes = injection.take(target).await?;
     let mut before = Vec::new();
     for node in &nodes {
         match http::ask(node.member, "GET", PAGE).await {
@@ -49,7 +49,7 @@ pub(super) async fn point(
             Err(_) => return idle(format!("m{} does not answer", node.member)),
         }
     }
-    act.installing();
+    injection.installing();
     let armed = match action {
         PointAction::Crash => "crash".to_owned(),
         PointAction::Stall(ms) => format!("stall:{ms}"),
@@ -60,11 +60,11 @@ pub(super) async fn point(
         }
         arm(node, &format!("{point}={armed}")).await?;
     }
-    let patience = COMES.max(act.hold);
+    let call_timeout = REACH_TIMEOUT.max(injection.hold);
     let began = Instant::now();
     let mut reached = 0;
-    while reached < nodes.len() && began.elapsed() < patience && !*act.over.borrow() {
-        tokio::time::sleep(LOOK_AGAIN).await;
+    while reached < nodes.len() && began.elapsed() < call_timeout && !*injection.over.borrow() {
+        tokio::time::sleep(POLL_INTERVAL).await;
         reached = 0;
         for (node, before) in nodes.iter().zip(&before) {
             reached += usize::from(match action {
@@ -75,24 +75,24 @@ pub(super) async fn point(
     }
     let came = reached > 0;
     if came {
-        act.proved(format!(
+        injection.proved(format!(
             "{reached} of {} came to {point}: {armed}",
             nodes.len()
         ));
-        act.hold().await;
-        act.healing();
+        injection.hold().await;
+        injection.healing();
     }
     for node in nodes.iter().filter(|node| node.runs()) {
         arm(node, "").await?;
         node.blame();
     }
-    let text = start_again(&nodes).await?;
+    let text = restart_stopped(&nodes).await?;
     if !came {
         return idle(format!(
-            "the code did not come to {point} within {patience:?}"
+            "the code did not come to {point} within {call_timeout:?}"
         ));
     }
-    act.healed(format!("disarmed; {text}"));
+    injection.healed(format!("disarmed; {text}"));
     Ok(())
 }
 
@@ -113,7 +113,7 @@ async fn arm(node: &Arc<Node>, list: &str) -> Result<()> {
             Ok(())
         }
         // It may have come to the point while it answered.
-        Err(_) if node.ended(ENDS).await => Ok(()),
+        Err(_) if node.ended(EXIT_TIMEOUT).await => Ok(()),
         Err(error) => Err(error),
     }
 }
@@ -177,7 +177,7 @@ mod tests {
         let recorder = Recorder::begin();
         let node = short_lived(home.path(), &recorder);
         node.expect_crash();
-        assert!(node.ended(COMES).await);
+        assert!(node.ended(REACH_TIMEOUT).await);
         assert!(!node.ended_as_expected());
         let steps = recorder.history().members;
         let blamed = |event: &MemberEvent| {

@@ -9,7 +9,7 @@ use anyhow::Context;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use tokio::net::TcpStream;
 
-use super::process::{settle, start_again};
+use super::process::{restart_stopped, settle};
 use super::{Abort, Injection, skip};
 use crate::plan::Target;
 use crate::real::address::Party;
@@ -17,15 +17,19 @@ use crate::real::cgroup::{Cgroup, ENTER};
 use crate::real::net::CLIENT_PORT;
 use crate::real::node::Node;
 use crate::real::tool::run;
-use crate::real::wait::{LOOK_AGAIN, until};
+use crate::real::wait::{POLL_INTERVAL, until};
 
 /// How long a limit is given to show.
-const SHOWS: Duration = Duration::from_secs(5);
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn cpu(act: &mut Injection, target: Target, percent: u32) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
+pub(super) async fn cpu(
+    injection: &mut Injection,
+    target: Target,
+    percent: u32,
+) -> Result<(), Abort> {
+    let nodes = injection.take(target).await?;
     let groups = groups(&nodes)?;
-    act.installing();
+    injection.installing();
     let times = || groups.iter().map(|group| group.throttled());
     let before: u64 = times().sum();
     let throttled = || times().sum::<u64>() - before;
@@ -34,28 +38,28 @@ pub(super) async fn cpu(act: &mut Injection, target: Target, percent: u32) -> Re
         spin(group).await;
     }
     shows(|| throttled() > 0).await;
-    act.proved_if(
+    injection.proved_if(
         throttled() > 0,
         format!("throttled {} times so far", throttled()),
     );
-    act.hold().await;
-    act.healing();
+    injection.hold().await;
+    injection.healing();
     let times = throttled();
     for group in &groups {
         group.limit_cpu(None)?;
     }
-    act.healed(format!("no limit any more, after {times} times"));
+    injection.healed(format!("no limit any more, after {times} times"));
     Ok(())
 }
 
 pub(super) async fn memory(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     spare_mib: u64,
 ) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
+    let nodes = injection.take(target).await?;
     let groups = groups(&nodes)?;
-    act.installing();
+    injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
     let times = || groups.iter().map(|group| group.short_of_memory());
     let before: u64 = times().sum();
@@ -66,12 +70,12 @@ pub(super) async fn memory(
         press(node, group, limit).await?;
     }
     shows(|| failed() > 0).await;
-    act.proved_if(
+    injection.proved_if(
         failed() > 0,
         format!("refused memory {} times so far", failed()),
     );
-    act.hold().await;
-    act.healing();
+    injection.hold().await;
+    injection.healing();
     let times = failed();
     for group in &groups {
         group.limit_memory(None)?;
@@ -79,20 +83,20 @@ pub(super) async fn memory(
     settle(&nodes).await;
     let ended = nodes.iter().filter(|node| !node.runs()).count();
     drop(excuses);
-    let text = start_again(&nodes).await?;
-    act.healed(format!(
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(format!(
         "no limit any more, after {times} times; {ended} were ended; {text}"
     ));
     Ok(())
 }
 
 pub(super) async fn descriptors(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     spare: u64,
 ) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
-    act.installing();
+    let nodes = injection.take(target).await?;
+    injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
     let mut before = Vec::new();
     let mut connections = Vec::new();
@@ -113,7 +117,7 @@ pub(super) async fn descriptors(
         before.push((process, old));
         let address = (Party::Member(node.member).address(), CLIENT_PORT);
         for _ in 0..spare + 16 {
-            let connecting = tokio::time::timeout(LOOK_AGAIN * 5, TcpStream::connect(address));
+            let connecting = tokio::time::timeout(POLL_INTERVAL * 5, TcpStream::connect(address));
             if let Ok(Ok(connection)) = connecting.await {
                 connections.push(connection);
             }
@@ -123,9 +127,9 @@ pub(super) async fn descriptors(
         proof &= enough();
         said.push(format!("m{} has {} open of {limit}", node.member, open()));
     }
-    act.proved_if(proof, said.join(", "));
-    act.hold().await;
-    act.healing();
+    injection.proved_if(proof, said.join(", "));
+    injection.hold().await;
+    injection.healing();
     drop(connections);
     for (process, old) in before {
         // One that ended took its limit along.
@@ -133,23 +137,23 @@ pub(super) async fn descriptors(
     }
     settle(&nodes).await;
     drop(excuses);
-    let text = start_again(&nodes).await?;
-    act.healed(format!("no limit any more; {text}"));
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(format!("no limit any more; {text}"));
     Ok(())
 }
 
 pub(super) async fn leak_connections(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     count: u64,
 ) -> Result<(), Abort> {
-    let members = act.aim(target).await?;
-    act.installing();
+    let members = injection.aim(target).await?;
+    injection.installing();
     let mut connections = Vec::new();
     for member in &members {
         let address = (Party::Member(*member).address(), CLIENT_PORT);
         for _ in 0..count {
-            let connecting = tokio::time::timeout(LOOK_AGAIN * 5, TcpStream::connect(address));
+            let connecting = tokio::time::timeout(POLL_INTERVAL * 5, TcpStream::connect(address));
             // One that is full takes no more.
             let Ok(Ok(connection)) = connecting.await else {
                 break;
@@ -158,11 +162,11 @@ pub(super) async fn leak_connections(
         }
     }
     let made = connections.len();
-    act.proved_if(made > 0, format!("{made} connections are left open"));
-    act.hold().await;
-    act.healing();
+    injection.proved_if(made > 0, format!("{made} connections are left open"));
+    injection.hold().await;
+    injection.healing();
     drop(connections);
-    act.healed(format!("{made} connections closed"));
+    injection.healed(format!("{made} connections closed"));
     Ok(())
 }
 
@@ -206,5 +210,5 @@ fn groups(nodes: &[Arc<Node>]) -> Result<Vec<&Cgroup>, Abort> {
 
 /// Waits a while until something shows.
 async fn shows(shown: impl Fn() -> bool) {
-    until(SHOWS, || async { shown().then_some(()) }).await;
+    until(EFFECT_TIMEOUT, || async { shown().then_some(()) }).await;
 }

@@ -13,20 +13,23 @@ use crate::real::address::Party;
 use crate::real::net::{Rule, between, duplicate, some};
 use crate::real::shaper::Shaper;
 use crate::real::tool::run;
-use crate::real::udp_probe::{self, Burst, KNOCK, ProbeResult};
+use crate::real::udp_probe::{self, Burst, PING, ProbeResult};
 use crate::real::wait::until;
 use crate::seed;
 
 /// How long after healing a link may take to be as before.
-const RECOVERS: Duration = Duration::from_secs(5);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn delay(act: &mut Injection, ms: u64, jitter_ms: u64) -> Result<(), Abort> {
+pub(super) async fn delay(injection: &mut Injection, ms: u64, jitter_ms: u64) -> Result<(), Abort> {
     need("iptables")?;
     let (delay, jitter) = (Duration::from_millis(ms), Duration::from_millis(jitter_ms));
-    let (from, to) = ends(act)?;
-    let network = act.on_the_network();
-    act.installing();
-    let rng = seed::stream(act.nemesis.seed, &format!("fault/{}/packets", act.number));
+    let (from, to) = ends(injection)?;
+    let network = injection.on_the_network();
+    injection.installing();
+    let rng = seed::stream(
+        injection.nemesis.seed,
+        &format!("fault/{}/packets", injection.number),
+    );
     let shaper = match Shaper::install(delay, jitter, rng).await {
         Ok(shaper) => shaper,
         Err(error) => return skip(format!("{error:#}")),
@@ -34,8 +37,8 @@ pub(super) async fn delay(act: &mut Injection, ms: u64, jitter_ms: u64) -> Resul
     let burst = Burst {
         count: 30,
         gap: Duration::from_millis(5),
-        patience: delay + jitter + Duration::from_millis(500),
-        ..KNOCK
+        timeout: delay + jitter + Duration::from_millis(500),
+        ..PING
     };
     let (seen, disturbed) = observe(&network, from, to, burst).await?;
     let least = delay.saturating_sub(jitter);
@@ -49,9 +52,9 @@ pub(super) async fn delay(act: &mut Injection, ms: u64, jitter_ms: u64) -> Resul
         seen.overtaken,
         shaper.delayed()
     );
-    act.proved_if(late && reordered && shaper.delayed() > 0, text);
-    act.hold().await;
-    act.healing();
+    injection.proved_if(late && reordered && shaper.delayed() > 0, text);
+    injection.hold().await;
+    injection.healing();
     let delayed = shaper.delayed();
     shaper.remove().await?;
     let quick = |seen: &ProbeResult| {
@@ -60,49 +63,49 @@ pub(super) async fn delay(act: &mut Injection, ms: u64, jitter_ms: u64) -> Resul
             .min()
             .is_some_and(|fastest| *fastest < least)
     };
-    recovered(&network, from, to, KNOCK, |seen| {
+    recovered(&network, from, to, PING, |seen| {
         least.is_zero() || quick(seen)
     })
     .await?;
-    act.healed(format!("not late any more, after {delayed} packets"));
+    injection.healed(format!("not late any more, after {delayed} packets"));
     Ok(())
 }
 
-pub(super) async fn loss(act: &mut Injection, percent: u32) -> Result<(), Abort> {
+pub(super) async fn loss(injection: &mut Injection, percent: u32) -> Result<(), Abort> {
     need("nft")?;
-    let (from, to) = ends(act)?;
-    let everybody = parties(&act.everybody());
+    let (from, to) = ends(injection)?;
+    let everybody = parties(&injection.everybody());
     let mut pairs = between(&everybody, &everybody);
     pairs.sort_unstable();
     pairs.dedup();
-    let network = act.on_the_network();
-    act.installing();
+    let network = injection.on_the_network();
+    injection.installing();
     let rule = Rule::install(&pairs, &some(percent), "drop").await?;
     let seen = udp_probe::send(from, to, many(percent)).await?;
     let hits = rule.hits().await?;
     let lost = seen.sent - seen.arrived;
-    act.proved_if(
+    injection.proved_if(
         lost > 0 && hits > 0,
         format!(
             "{lost} of {} datagrams lost, {hits} packets dropped",
             seen.sent
         ),
     );
-    act.hold().await;
-    act.healing();
+    injection.hold().await;
+    injection.healing();
     let hits = rule.hits().await?;
     rule.remove().await?;
-    recovered(&network, from, to, KNOCK, |seen| seen.arrived == seen.sent).await?;
-    act.healed(format!("datagrams arrive again, after {hits} lost packets"));
+    recovered(&network, from, to, PING, |seen| seen.arrived == seen.sent).await?;
+    injection.healed(format!("datagrams arrive again, after {hits} lost packets"));
     Ok(())
 }
 
-pub(super) async fn repeat(act: &mut Injection, percent: u32) -> Result<(), Abort> {
+pub(super) async fn repeat(injection: &mut Injection, percent: u32) -> Result<(), Abort> {
     need("nft")?;
-    let (from, to) = ends(act)?;
-    let network = act.on_the_network();
-    act.installing();
-    let rule = match duplicate(&act.everybody(), percent).await {
+    let (from, to) = ends(injection)?;
+    let network = injection.on_the_network();
+    injection.installing();
+    let rule = match duplicate(&injection.everybody(), percent).await {
         Ok(rule) => rule,
         Err(error) => return skip(format!("{error:#}")),
     };
@@ -114,46 +117,50 @@ pub(super) async fn repeat(act: &mut Injection, percent: u32) -> Result<(), Abor
     // What another fault takes from the volley may have been all that was repeated of it.
     let (seen, disturbed) = loop {
         let (seen, disturbed) = observe(&network, from, to, burst).await?;
-        if seen.again > 0 || !disturbed || began.elapsed() >= RECOVERS {
+        if seen.again > 0 || !disturbed || began.elapsed() >= RECOVERY_TIMEOUT {
             break (seen, disturbed);
         }
     };
     let hits = rule.hits().await?;
     let twice = seen.again > 0 || (seen.arrived == 0 && disturbed);
-    act.proved_if(
+    injection.proved_if(
         twice && hits > 0,
         format!(
             "{} of {} datagrams came twice, {hits} packets repeated",
             seen.again, seen.arrived
         ),
     );
-    act.hold().await;
-    act.healing();
+    injection.hold().await;
+    injection.healing();
     let hits = rule.hits().await?;
     rule.remove().await?;
     let whole = Burst {
         linger: true,
-        ..KNOCK
+        ..PING
     };
     recovered(&network, from, to, whole, |seen| seen.again == 0).await?;
-    act.healed(format!(
+    injection.healed(format!(
         "nothing comes twice, after {hits} repeated packets"
     ));
     Ok(())
 }
 
-pub(super) async fn slow(act: &mut Injection, target: Target, kbit: u64) -> Result<(), Abort> {
+pub(super) async fn slow(
+    injection: &mut Injection,
+    target: Target,
+    kbit: u64,
+) -> Result<(), Abort> {
     need("tc")?;
-    let targets = act.aim(target).await?;
+    let targets = injection.aim(target).await?;
     {
-        let mut slow = act.nemesis.slow.lock();
+        let mut slow = injection.nemesis.slow.lock();
         if targets.iter().any(|member| slow.contains(member)) {
             return idle("its link is slow already");
         }
         slow.extend(&targets);
     }
-    let network = act.on_the_network();
-    act.installing();
+    let network = injection.on_the_network();
+    injection.installing();
     let rate = format!("{kbit}kbit");
     for member in &targets {
         let shape = [
@@ -173,21 +180,21 @@ pub(super) async fn slow(act: &mut Injection, target: Target, kbit: u64) -> Resu
         count: u32::try_from(kbit / 16).unwrap_or(u32::MAX).clamp(10, 500),
         gap: Duration::from_micros(200),
         bytes: 1000,
-        patience: Duration::from_secs(4),
+        timeout: Duration::from_secs(4),
         linger: false,
     };
     let seen = udp_probe::send(from, Party::Observer, burst).await?;
     let measured = rate_of(&seen, burst.bytes);
     let slow = seen.arrived < seen.sent || measured < kbit.saturating_mul(2);
-    act.proved_if(
+    injection.proved_if(
         slow,
         format!(
             "{} of {} datagrams at {measured} kbit/s",
             seen.arrived, seen.sent
         ),
     );
-    act.hold().await;
-    act.healing();
+    injection.hold().await;
+    injection.healing();
     for member in &targets {
         let (outward, inward) = (format!("cn{member}"), format!("cv{member}"));
         run(
@@ -199,28 +206,28 @@ pub(super) async fn slow(act: &mut Injection, target: Target, kbit: u64) -> Resu
     }
     let fast = |seen: &ProbeResult| rate_of(seen, burst.bytes) > kbit;
     recovered(&network, from, Party::Observer, burst, fast).await?;
-    let mut slow = act.nemesis.slow.lock();
+    let mut slow = injection.nemesis.slow.lock();
     slow.retain(|member| !targets.contains(member));
     drop(slow);
-    act.healed("as fast as before");
+    injection.healed("as fast as before");
     Ok(())
 }
 
-pub(super) async fn reset(act: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn reset(injection: &mut Injection, target: Target) -> Result<(), Abort> {
     need("ss")?;
-    let targets = act.aim(target).await?;
-    act.installing();
-    let Some(gone) = until(RECOVERS, || some_of(&targets, true)).await else {
+    let targets = injection.aim(target).await?;
+    injection.installing();
+    let Some(gone) = until(RECOVERY_TIMEOUT, || some_of(&targets, true)).await else {
         return idle("nobody is connected to the targets");
     };
     let gone = gone?;
-    act.proved(format!("{gone} connections reset"));
-    act.hold().await;
-    act.healing();
-    let new = until(RECOVERS, || some_of(&targets, false)).await;
+    injection.proved(format!("{gone} connections reset"));
+    injection.hold().await;
+    injection.healing();
+    let new = until(RECOVERY_TIMEOUT, || some_of(&targets, false)).await;
     let new = new.transpose()?.unwrap_or_default();
     // Nothing is left of a reset: whether new connections are made is up to both ends.
-    act.healed(format!("{new} connections made since"));
+    injection.healed(format!("{new} connections made since"));
     Ok(())
 }
 
@@ -248,9 +255,9 @@ async fn connections(member: u64, reset: bool) -> anyhow::Result<usize> {
 }
 
 /// Two members whose link stands for all.
-fn ends(act: &mut Injection) -> Result<(Party, Party), Abort> {
-    act.members = act.everybody();
-    match act.members[..] {
+fn ends(injection: &mut Injection) -> Result<(Party, Party), Abort> {
+    injection.members = injection.everybody();
+    match injection.members[..] {
         [first, second, ..] => Ok((Party::Member(first), Party::Member(second))),
         _ => skip("there is no link between members"),
     }
@@ -261,7 +268,7 @@ fn many(percent: u32) -> Burst {
     Burst {
         count: (800 / percent.max(1)).clamp(50, 800),
         gap: Duration::from_micros(500),
-        ..KNOCK
+        ..PING
     }
 }
 
@@ -279,9 +286,9 @@ async fn observe(
     to: Party,
     burst: Burst,
 ) -> anyhow::Result<(ProbeResult, bool)> {
-    let before = network.has_company();
+    let before = network.has_other_faults();
     let seen = udp_probe::send(from, to, burst).await?;
-    Ok((seen, before || network.has_company()))
+    Ok((seen, before || network.has_other_faults()))
 }
 
 /// Sends datagrams until they arrive as they should.
@@ -298,7 +305,7 @@ async fn recovered(
         if well(&seen) || disturbed {
             return Ok(());
         }
-        if began.elapsed() > RECOVERS {
+        if began.elapsed() > RECOVERY_TIMEOUT {
             let what = anyhow::anyhow!("the link is not as it was: {seen:?}");
             return Err(Abort::Failed(what));
         }

@@ -35,10 +35,10 @@ use corruption::Corruption;
 use syscalls::{SYNCS, WRITES};
 
 /// How long a leader is waited for when a fault is about the leader.
-const LEADER: Duration = Duration::from_secs(3);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long a fault waits for another one to leave its members: long enough for one that is being healed.
-const HEALING: Duration = Duration::from_secs(3);
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What all faults of a run share.
 #[derive(Debug)]
@@ -88,7 +88,7 @@ impl Nemesis {
     /// Makes the fault number `number` of the plan, holds it and heals it. It comes back when that is done, and the
     /// history says how it went.
     pub async fn play(self: Arc<Self>, number: usize, planned: PlannedFault) {
-        let mut act = Injection {
+        let mut injection = Injection {
             number,
             kind: planned.fault.kind(),
             members: Vec::new(),
@@ -99,14 +99,14 @@ impl Nemesis {
             nemesis: self,
             claims: Vec::new(),
         };
-        match act.play(planned.fault).await {
+        match injection.play(planned.fault).await {
             Ok(()) => {}
-            Err(Abort::Skipped(reason)) => act.step(Phase::Skipped(reason)),
-            Err(Abort::Idle(reason)) => act.step(Phase::Idle(reason)),
+            Err(Abort::Skipped(reason)) => injection.step(Phase::Skipped(reason)),
+            Err(Abort::Idle(reason)) => injection.step(Phase::Idle(reason)),
             Err(Abort::Failed(error)) => {
-                act.step(Phase::Failed(format!("{error:#}")));
-                if let Err(error) = act.start_anew().await {
-                    act.step(Phase::Failed(format!("{error:#}")));
+                injection.step(Phase::Failed(format!("{error:#}")));
+                if let Err(error) = injection.restart_members().await {
+                    injection.step(Phase::Failed(format!("{error:#}")));
                 }
             }
         }
@@ -326,7 +326,7 @@ impl Injection {
         // Of those who are as good as others, first those whom no other fault works on.
         all.sort_by_key(|member| self.cluster().node(*member).is_some_and(|it| it.is_taken()));
         let leader = match target {
-            Target::Leader | Target::Follower => self.cluster().await_leader(LEADER).await,
+            Target::Leader | Target::Follower => self.cluster().await_leader(LEADER_TIMEOUT).await,
             _ => None,
         };
         let mut chosen: Vec<Member> = match target {
@@ -358,7 +358,7 @@ impl Injection {
             return taken;
         }
         // A fault that is being healed leaves them soon. Somebody else may be meant by then, such as a new leader.
-        let _ = tokio::time::timeout(HEALING, self.claim_in_turn(&chosen)).await;
+        let _ = tokio::time::timeout(CLAIM_TIMEOUT, self.claim_when_free(&chosen)).await;
         self.claims.clear();
         let chosen = self.aim(target).await?;
         self.claim(&chosen)
@@ -386,7 +386,7 @@ impl Injection {
     }
 
     /// The same, but waits for other faults to come to their end.
-    async fn claim_in_turn(&mut self, members: &[Member]) -> Vec<Arc<Node>> {
+    async fn claim_when_free(&mut self, members: &[Member]) -> Vec<Arc<Node>> {
         let mut taken = Vec::new();
         for &member in members {
             if let Some(node) = self.cluster().node(member).cloned() {
@@ -398,7 +398,7 @@ impl Injection {
     }
 
     /// Gives those whose processes this fault worked on new ones: what a fault that failed has left in them is not known.
-    async fn start_anew(&self) -> anyhow::Result<()> {
+    async fn restart_members(&self) -> anyhow::Result<()> {
         if self.claims.is_empty() {
             return Ok(());
         }
@@ -422,7 +422,7 @@ struct NetworkFaultGuard(Arc<Nemesis>);
 
 impl NetworkFaultGuard {
     /// Whether another one holds, which may keep a path closed that this one has opened.
-    fn has_company(&self) -> bool {
+    fn has_other_faults(&self) -> bool {
         self.0.on_the_network.load(Ordering::SeqCst) > 1
     }
 }

@@ -13,34 +13,34 @@ use crate::history::Member;
 use crate::plan::Target;
 use crate::real::address::Party;
 use crate::real::net::{PEER_PORTS, Rule, between};
-use crate::real::udp_probe::{self, KNOCK};
+use crate::real::udp_probe::{self, PING};
 use crate::real::wait::until;
 
 /// How long a path that was opened may take to let something through.
-const OPENS: Duration = Duration::from_secs(10);
+const HEAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a rule may take to meet a packet of members that talk all the time.
-const MEETS: Duration = Duration::from_secs(2);
+const FIRST_HIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn isolate(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let inside = act.aim(target).await?;
-    let outside = others(act, &inside)?;
+pub(super) async fn isolate(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let inside = injection.aim(target).await?;
+    let outside = others(injection, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
     let text = format!(
         "nothing passes between {} and {}",
         names(&inside),
         names(&outside)
     );
-    hold(act, pairs, text).await
+    hold(injection, pairs, text).await
 }
 
 pub(super) async fn one_way(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     inbound: bool,
 ) -> Result<(), Abort> {
-    let inside = act.aim(target).await?;
-    let outside = others(act, &inside)?;
+    let inside = injection.aim(target).await?;
+    let outside = others(injection, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
     let inside = parties(&inside);
     let one_way = pairs
@@ -52,60 +52,60 @@ pub(super) async fn one_way(
     } else {
         "the others hear nothing from the target"
     };
-    hold(act, one_way, text.to_owned()).await
+    hold(injection, one_way, text.to_owned()).await
 }
 
 /// Its own connections to the peer addresses of others are not met, for what comes back on them goes to other ports.
-pub(super) async fn answers_nobody(act: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn answers_nobody(injection: &mut Injection, target: Target) -> Result<(), Abort> {
     need("nft")?;
-    let inside = act.aim(target).await?;
-    let outside = others(act, &inside)?;
+    let inside = injection.aim(target).await?;
+    let outside = others(injection, &inside)?;
     let inbound: Vec<(Party, Party)> = between(&parties(&outside), &parties(&inside))
         .into_iter()
         .filter(|(_, to)| parties(&inside).contains(to))
         .collect();
-    let _network = act.on_the_network();
-    act.installing();
+    let _network = injection.on_the_network();
+    injection.installing();
     let [first, other] = PEER_PORTS;
     let to_them = format!("tcp dport {{ {first}, {other} }}");
     let rule = Rule::install(&inbound, &to_them, "drop").await?;
     let met = || async { rule.hits().await.ok().filter(|hits| *hits > 0) };
-    let hits = until(MEETS, met).await.unwrap_or_default();
-    act.proved_if(
+    let hits = until(FIRST_HIT_TIMEOUT, met).await.unwrap_or_default();
+    injection.proved_if(
         hits > 0,
         format!(
             "{hits} packets to ports {first} and {other} of {} dropped",
             names(&inside)
         ),
     );
-    act.hold().await;
-    act.healing();
+    injection.hold().await;
+    injection.healing();
     let hits = rule.hits().await?;
     rule.remove().await?;
-    act.healed(format!("its rule is gone after {hits} packets"));
+    injection.healed(format!("its rule is gone after {hits} packets"));
     Ok(())
 }
 
-pub(super) async fn link(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let one = act.aim(target).await?[0];
-    let mut others = others(act, &[one])?;
+pub(super) async fn link(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let one = injection.aim(target).await?[0];
+    let mut others = others(injection, &[one])?;
     if others.len() < 2 {
         return skip("there is nobody else to see both");
     }
-    others.shuffle(&mut act.rng);
+    others.shuffle(&mut injection.rng);
     let other = others[0];
-    act.members = vec![one, other];
+    injection.members = vec![one, other];
     let pairs = between(&parties(&[one]), &parties(&[other]));
     let text = format!("m{one} and m{other} do not see each other, and everybody else sees both");
-    hold(act, pairs, text).await
+    hold(injection, pairs, text).await
 }
 
-pub(super) async fn bridge(act: &mut Injection) -> Result<(), Abort> {
-    let mut all = act.everybody();
+pub(super) async fn bridge(injection: &mut Injection) -> Result<(), Abort> {
+    let mut all = injection.everybody();
     if all.len() < 3 {
         return skip("a bridge needs two sides");
     }
-    all.shuffle(&mut act.rng);
+    all.shuffle(&mut injection.rng);
     let (middle, sides) = (all[0], &all[1..]);
     let (left, right) = sides.split_at(sides.len() / 2);
     let pairs = between(&parties(left), &parties(right));
@@ -114,17 +114,17 @@ pub(super) async fn bridge(act: &mut Injection) -> Result<(), Abort> {
         names(left),
         names(right)
     );
-    act.members = all.clone();
-    hold(act, pairs, text).await
+    injection.members = all.clone();
+    hold(injection, pairs, text).await
 }
 
-pub(super) async fn ring(act: &mut Injection) -> Result<(), Abort> {
-    let mut all = act.everybody();
+pub(super) async fn ring(injection: &mut Injection) -> Result<(), Abort> {
+    let mut all = injection.everybody();
     let count = all.len();
     if count < 5 {
         return skip("a ring of overlapping majorities needs five members");
     }
-    all.shuffle(&mut act.rng);
+    all.shuffle(&mut injection.rng);
     let mut pairs = Vec::new();
     for (index, a) in all.iter().enumerate() {
         for (other, b) in all.iter().enumerate().skip(index + 1) {
@@ -134,31 +134,41 @@ pub(super) async fn ring(act: &mut Injection) -> Result<(), Abort> {
             }
         }
     }
-    act.members = all.clone();
+    injection.members = all.clone();
     let text = format!("each sees only its neighbours in {}", names(&all));
-    hold(act, pairs, text).await
+    hold(injection, pairs, text).await
 }
 
-pub(super) async fn clients(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let inside = act.aim(target).await?;
+pub(super) async fn clients(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let inside = injection.aim(target).await?;
     let pairs = between(&parties(&inside), &[Party::Clients]);
     let text = format!("no client gets through to {}", names(&inside));
-    hold(act, pairs, text).await
+    hold(injection, pairs, text).await
 }
 
-pub(super) async fn flap(act: &mut Injection, target: Target, period_ms: u64) -> Result<(), Abort> {
-    let inside = act.aim(target).await?;
-    let outside = others(act, &inside)?;
+pub(super) async fn flap(
+    injection: &mut Injection,
+    target: Target,
+    period_ms: u64,
+) -> Result<(), Abort> {
+    let inside = injection.aim(target).await?;
+    let outside = others(injection, &inside)?;
     let pairs = between(&parties(&inside), &parties(&outside));
     let period = Duration::from_millis(period_ms);
     need("nft")?;
-    let network = act.on_the_network();
-    act.installing();
+    let network = injection.on_the_network();
+    injection.installing();
     let mut rule = Some(Rule::install(&pairs, "", "drop").await?);
-    prove(act, &pairs, rule.as_ref(), "cut and joined, over and over").await?;
+    prove(
+        injection,
+        &pairs,
+        rule.as_ref(),
+        "cut and joined, over and over",
+    )
+    .await?;
     let mut cuts = 1;
-    while act.holds() {
-        act.wait(period).await;
+    while injection.holds() {
+        injection.wait(period).await;
         match rule.take() {
             Some(rule) => rule.remove().await?,
             None => {
@@ -167,32 +177,32 @@ pub(super) async fn flap(act: &mut Injection, target: Target, period_ms: u64) ->
             }
         }
     }
-    act.healing();
+    injection.healing();
     if let Some(rule) = rule {
         rule.remove().await?;
     }
-    healed(act, &pairs, &network, &format!(" after {cuts} cuts")).await
+    healed(injection, &pairs, &network, &format!(" after {cuts} cuts")).await
 }
 
-pub(super) async fn swizzle(act: &mut Injection) -> Result<(), Abort> {
-    let mut all = act.everybody();
+pub(super) async fn swizzle(injection: &mut Injection) -> Result<(), Abort> {
+    let mut all = injection.everybody();
     if all.len() < 2 {
         return skip("there is nobody to be cut off from");
     }
     need("nft")?;
-    act.members = all.clone();
-    let network = act.on_the_network();
-    act.installing();
-    all.shuffle(&mut act.rng);
-    let step = act.hold / u32::try_from(all.len() * 2).unwrap_or(2);
+    injection.members = all.clone();
+    let network = injection.on_the_network();
+    injection.installing();
+    all.shuffle(&mut injection.rng);
+    let step = injection.hold / u32::try_from(all.len() * 2).unwrap_or(2);
     let mut rules = Vec::new();
     let mut pairs = Vec::new();
     for member in &all {
-        let alone = between(&parties(&[*member]), &parties(&act.everybody()));
+        let alone = between(&parties(&[*member]), &parties(&injection.everybody()));
         let rule = Rule::install(&alone, "", "drop").await?;
         if rules.is_empty() {
             prove(
-                act,
+                injection,
                 &alone,
                 Some(&rule),
                 "the first is cut off, the others follow",
@@ -201,26 +211,26 @@ pub(super) async fn swizzle(act: &mut Injection) -> Result<(), Abort> {
         }
         rules.push(rule);
         pairs.extend(alone);
-        act.wait(step).await;
+        injection.wait(step).await;
     }
-    rules.shuffle(&mut act.rng);
-    act.healing();
+    rules.shuffle(&mut injection.rng);
+    injection.healing();
     let mut cut_off = rules.len();
     for rule in rules {
         rule.remove().await?;
         cut_off -= 1;
         if cut_off > 0 {
-            act.wait(step).await;
+            injection.wait(step).await;
         }
     }
     pairs.sort_unstable();
     pairs.dedup();
-    healed(act, &pairs, &network, " in another order").await
+    healed(injection, &pairs, &network, " in another order").await
 }
 
 /// Everybody who is not among `inside`.
-fn others(act: &Injection, inside: &[Member]) -> Result<Vec<Member>, Abort> {
-    let mut outside = act.everybody();
+fn others(injection: &Injection, inside: &[Member]) -> Result<Vec<Member>, Abort> {
+    let mut outside = injection.everybody();
     outside.retain(|member| !inside.contains(member));
     if outside.is_empty() {
         return skip("there is nobody to be cut off from");
@@ -228,18 +238,22 @@ fn others(act: &Injection, inside: &[Member]) -> Result<Vec<Member>, Abort> {
     Ok(outside)
 }
 
-async fn hold(act: &mut Injection, pairs: Vec<(Party, Party)>, text: String) -> Result<(), Abort> {
+async fn hold(
+    injection: &mut Injection,
+    pairs: Vec<(Party, Party)>,
+    text: String,
+) -> Result<(), Abort> {
     need("nft")?;
-    let network = act.on_the_network();
-    act.installing();
+    let network = injection.on_the_network();
+    injection.installing();
     let rule = Rule::install(&pairs, "", "drop").await?;
-    prove(act, &pairs, Some(&rule), &text).await?;
-    act.hold().await;
-    act.healing();
+    prove(injection, &pairs, Some(&rule), &text).await?;
+    injection.hold().await;
+    injection.healing();
     let hits = rule.hits().await?;
     rule.remove().await?;
     healed(
-        act,
+        injection,
         &pairs,
         &network,
         &format!(" after {hits} packets were dropped"),
@@ -248,13 +262,13 @@ async fn hold(act: &mut Injection, pairs: Vec<(Party, Party)>, text: String) -> 
 }
 
 async fn prove(
-    act: &mut Injection,
+    injection: &mut Injection,
     pairs: &[(Party, Party)],
     rule: Option<&Rule>,
     text: &str,
 ) -> Result<(), Abort> {
     let knocks = pairs.iter().map(|(from, to)| async {
-        let open = udp_probe::send(*from, *to, KNOCK).await?.arrived > 0;
+        let open = udp_probe::send(*from, *to, PING).await?.arrived > 0;
         let path = format!("{} to {}", from.address(), to.address());
         anyhow::Ok(open.then_some(path))
     });
@@ -264,31 +278,31 @@ async fn prove(
         None => 0,
     };
     if open.is_empty() && hits > 0 {
-        act.proved(format!(
+        injection.proved(format!(
             "{text}: no datagram crosses, {hits} packets dropped"
         ));
     } else {
-        act.unproved(format!("open: {}; {hits} packets dropped", open.join(", ")));
+        injection.unproved(format!("open: {}; {hits} packets dropped", open.join(", ")));
     }
     Ok(())
 }
 
 async fn healed(
-    act: &Injection,
+    injection: &Injection,
     pairs: &[(Party, Party)],
     network: &NetworkFaultGuard,
     text: &str,
 ) -> Result<(), Abort> {
     let began = Instant::now();
     for (from, to) in pairs {
-        while udp_probe::send(*from, *to, KNOCK).await?.arrived == 0 {
-            if network.has_company() {
-                act.healed(format!(
+        while udp_probe::send(*from, *to, PING).await?.arrived == 0 {
+            if network.has_other_faults() {
+                injection.healed(format!(
                     "its rules are gone{text}; another fault holds the network"
                 ));
                 return Ok(());
             }
-            if began.elapsed() > OPENS {
+            if began.elapsed() > HEAL_TIMEOUT {
                 return Err(Abort::Failed(anyhow::anyhow!(
                     "nothing gets from {} to {} though the cut is gone",
                     from.address(),
@@ -297,6 +311,6 @@ async fn healed(
             }
         }
     }
-    act.healed(format!("datagrams cross again{text}"));
+    injection.healed(format!("datagrams cross again{text}"));
     Ok(())
 }

@@ -16,57 +16,60 @@ use crate::real::wait::until;
 
 /// How long a member that was started is given to answer before the fault counts as healed anyway: whether it can serve is
 /// for others to decide when members it needs are down.
-const ANSWERS: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long a server may take to leave after SIGTERM.
-const LEAVES: Duration = Duration::from_secs(15);
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn kill(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
-    act.installing();
+pub(super) async fn kill(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let nodes = injection.take(target).await?;
+    injection.installing();
     let before = pids(&nodes);
     kill_all(&nodes).await;
     let gone = nodes.iter().all(|node| !node.runs());
-    act.proved_if(gone, format!("killed: {before}"));
-    act.hold().await;
-    act.healing();
-    let text = start_again(&nodes).await?;
-    act.healed(text);
+    injection.proved_if(gone, format!("killed: {before}"));
+    injection.hold().await;
+    injection.healing();
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(text);
     Ok(())
 }
 
-pub(super) async fn kill_in_start_up(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
-    act.installing();
+pub(super) async fn kill_in_start_up(
+    injection: &mut Injection,
+    target: Target,
+) -> Result<(), Abort> {
+    let nodes = injection.take(target).await?;
+    injection.installing();
     kill_all(&nodes).await;
     let mut killed = 0;
     let began = Instant::now();
-    while act.hold > began.elapsed() && !*act.over.borrow() {
-        let lives = Duration::from_millis(act.rng.random_range(1..150));
+    while injection.hold > began.elapsed() && !*injection.over.borrow() {
+        let lives = Duration::from_millis(injection.rng.random_range(1..150));
         start(&nodes)?;
         tokio::time::sleep(lives).await;
         killed += nodes.iter().filter(|node| node.runs()).count();
         kill_all(&nodes).await;
     }
-    act.proved_if(killed > 0, format!("killed {killed} times while starting"));
-    act.healing();
-    let text = start_again(&nodes).await?;
-    act.healed(text);
+    injection.proved_if(killed > 0, format!("killed {killed} times while starting"));
+    injection.healing();
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(text);
     Ok(())
 }
 
 pub(super) async fn kill_loop(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     period_ms: u64,
 ) -> Result<(), Abort> {
     let period = Duration::from_millis(period_ms);
-    act.installing();
+    injection.installing();
     let mut everybody_hit: Vec<Member> = Vec::new();
     let mut killed = 0;
     let began = Instant::now();
-    while act.hold > began.elapsed() && !*act.over.borrow() {
-        let nodes = match act.take(target).await {
+    while injection.hold > began.elapsed() && !*injection.over.borrow() {
+        let nodes = match injection.take(target).await {
             Ok(nodes) => nodes,
             // Whoever is drawn next may be free again.
             Err(_) if killed > 0 => {
@@ -75,79 +78,79 @@ pub(super) async fn kill_loop(
             }
             Err(trouble) => return Err(trouble),
         };
-        everybody_hit.extend(&act.members);
+        everybody_hit.extend(&injection.members);
         let before = pids(&nodes);
         kill_all(&nodes).await;
         killed += 1;
         if killed == 1 {
             let gone = nodes.iter().all(|node| !node.runs());
-            act.proved_if(gone, format!("killed: {before}, and so on"));
+            injection.proved_if(gone, format!("killed: {before}, and so on"));
         }
         start(&nodes)?;
-        act.claims.clear();
+        injection.claims.clear();
         tokio::time::sleep(period).await;
     }
     everybody_hit.sort_unstable();
     everybody_hit.dedup();
-    act.members.clone_from(&everybody_hit);
-    act.healing();
-    let nodes = act.claim_in_turn(&everybody_hit).await;
-    let text = start_again(&nodes).await?;
-    act.healed(format!("{text}, after {killed} rounds"));
+    injection.members.clone_from(&everybody_hit);
+    injection.healing();
+    let nodes = injection.claim_when_free(&everybody_hit).await;
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(format!("{text}, after {killed} rounds"));
     Ok(())
 }
 
-pub(super) async fn terminate(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
-    act.installing();
+pub(super) async fn terminate(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let nodes = injection.take(target).await?;
+    injection.installing();
     let before = pids(&nodes);
-    let left = leave(&nodes).await;
-    act.proved_if(
+    let left = stop_gracefully(&nodes).await;
+    injection.proved_if(
         left,
         format!("asked to end: {before}; ended by themselves: {left}"),
     );
-    act.hold().await;
-    act.healing();
+    injection.hold().await;
+    injection.healing();
     kill_all(&nodes).await;
-    let text = start_again(&nodes).await?;
-    act.healed(text);
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(text);
     Ok(())
 }
 
-pub(super) async fn pause(act: &mut Injection, target: Target) -> Result<(), Abort> {
-    let nodes = act.take(target).await?;
-    act.installing();
+pub(super) async fn pause(injection: &mut Injection, target: Target) -> Result<(), Abort> {
+    let nodes = injection.take(target).await?;
+    injection.installing();
     for node in &nodes {
         node.signal(Signal::STOP);
     }
     let stopped = in_state(&nodes, true).await;
-    act.proved_if(stopped, format!("stopped: {}", pids(&nodes)));
-    act.hold().await;
-    act.healing();
+    injection.proved_if(stopped, format!("stopped: {}", pids(&nodes)));
+    injection.hold().await;
+    injection.healing();
     for node in &nodes {
         node.signal(Signal::CONT);
     }
     if !in_state(&nodes, false).await {
         return Err(anyhow::anyhow!("still stopped: {}", pids(&nodes)).into());
     }
-    act.healed(format!("running: {}", pids(&nodes)));
+    injection.healed(format!("running: {}", pids(&nodes)));
     Ok(())
 }
 
-pub(super) async fn rolling_restart(act: &mut Injection) -> Result<(), Abort> {
-    let nodes = act.take(Target::All).await?;
-    act.installing();
+pub(super) async fn rolling_restart(injection: &mut Injection) -> Result<(), Abort> {
+    let nodes = injection.take(Target::All).await?;
+    injection.installing();
     let before = pids(&nodes);
     let mut left = true;
     for node in &nodes {
         let one = [node.clone()];
-        left &= leave(&one).await;
+        left &= stop_gracefully(&one).await;
         kill_all(&one).await;
-        start_again(&one).await?;
+        restart_stopped(&one).await?;
     }
-    act.proved_if(left, format!("restarted one after another: {before}"));
-    act.healing();
-    act.healed(format!("now: {}", pids(&nodes)));
+    injection.proved_if(left, format!("restarted one after another: {before}"));
+    injection.healing();
+    injection.healed(format!("now: {}", pids(&nodes)));
     Ok(())
 }
 
@@ -175,8 +178,8 @@ pub(super) async fn kill_all(nodes: &[Arc<Node>]) {
 
 /// Waits a little for those that are about to end of what was done to them.
 pub(super) async fn settle(nodes: &[Arc<Node>]) {
-    const SETTLES: Duration = Duration::from_secs(2);
-    join_all(nodes.iter().map(|node| node.ended(SETTLES))).await;
+    const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+    join_all(nodes.iter().map(|node| node.ended(EXIT_TIMEOUT))).await;
 }
 
 /// Starts those that do not run.
@@ -188,12 +191,12 @@ pub(super) fn start(nodes: &[Arc<Node>]) -> anyhow::Result<()> {
 }
 
 /// Starts those that do not run and says what became of it.
-pub(super) async fn start_again(nodes: &[Arc<Node>]) -> anyhow::Result<String> {
+pub(super) async fn restart_stopped(nodes: &[Arc<Node>]) -> anyhow::Result<String> {
     start(nodes)?;
     let mut quiet = Vec::new();
     let mut ended = Vec::new();
     for node in nodes {
-        if !node.answers(ANSWERS).await {
+        if !node.answers(START_TIMEOUT).await {
             let list = if node.runs() { &mut quiet } else { &mut ended };
             list.push(node.member);
         }
@@ -209,14 +212,14 @@ pub(super) async fn start_again(nodes: &[Arc<Node>]) -> anyhow::Result<String> {
 }
 
 /// SIGTERM to all; whether all have left because of it.
-async fn leave(nodes: &[Arc<Node>]) -> bool {
+async fn stop_gracefully(nodes: &[Arc<Node>]) -> bool {
     for node in nodes {
         node.expect_end();
         node.signal(Signal::TERM);
     }
     let mut left = true;
     for node in nodes {
-        left &= node.ended(LEAVES).await;
+        left &= node.ended(STOP_TIMEOUT).await;
     }
     left
 }

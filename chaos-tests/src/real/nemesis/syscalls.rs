@@ -11,12 +11,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
-use super::process::{kill_all, pids, settle, start_again};
+use super::process::{kill_all, pids, restart_stopped, settle};
 use super::{Abort, Injection, idle, need};
 use crate::plan::Target;
 use crate::real::host::program;
 use crate::real::node::Node;
-use crate::real::wait::{LOOK_AGAIN, until};
+use crate::real::wait::{POLL_INTERVAL, until};
 
 /// Everything that waits for a disk to keep something.
 pub(super) const SYNCS: &str = "fsync,fdatasync,sync_file_range,msync";
@@ -26,65 +26,65 @@ pub(super) const WRITES: &str = "pwrite64,pwritev,pwritev2";
 const READS: &str = "pread64,preadv,preadv2";
 
 /// How long a tracer may take to take hold or let go.
-const GRIP: Duration = Duration::from_secs(5);
+const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a call is waited for that shows the fault.
-const SHOWS: Duration = Duration::from_secs(5);
+const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) async fn slow(act: &mut Injection, target: Target, ms: u64) -> Result<(), Abort> {
+pub(super) async fn slow(injection: &mut Injection, target: Target, ms: u64) -> Result<(), Abort> {
     need("strace")?;
-    let nodes = act.take(target).await?;
-    act.installing();
-    let tracers = trace(act, &nodes, SYNCS, &longer(ms)).await?;
-    let seen = await_effect(&tracers, "DELAYED", SHOWS).await;
-    act.proved_if(seen > 0, format!("{seen} syncs took {ms} ms longer so far"));
-    act.hold().await;
-    act.healing();
+    let nodes = injection.take(target).await?;
+    injection.installing();
+    let tracers = trace(injection, &nodes, SYNCS, &longer(ms)).await?;
+    let seen = await_effect(&tracers, "DELAYED", EFFECT_TIMEOUT).await;
+    injection.proved_if(seen > 0, format!("{seen} syncs took {ms} ms longer so far"));
+    injection.hold().await;
+    injection.healing();
     let mut seen = 0;
     for tracer in tracers {
         seen += tracer.effects("DELAYED");
         tracer.detach().await?;
     }
-    act.healed(format!("not traced any more, after {seen} slow syncs"));
+    injection.healed(format!("not traced any more, after {seen} slow syncs"));
     Ok(())
 }
 
 /// Delays the writes of the flusher thread alone. Claims no member, so other faults may kill and replace the targets meanwhile.
 pub(super) async fn stall_flusher(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     ms: u64,
 ) -> Result<(), Abort> {
     need("strace")?;
-    let _one = Arc::clone(&act.nemesis.flushers).lock_owned().await;
-    let targets = act.aim(target).await?;
-    act.installing();
+    let _one = Arc::clone(&injection.nemesis.flushers).lock_owned().await;
+    let targets = injection.aim(target).await?;
+    injection.installing();
     let mut tracers = Vec::new();
     for node in targets
         .iter()
-        .filter_map(|member| act.cluster().node(*member))
+        .filter_map(|member| injection.cluster().node(*member))
     {
         let Some(thread) = flusher(node) else {
             continue;
         };
-        match Tracer::attach(act.number, node, Some(thread), "write", &longer(ms)).await {
+        match Tracer::attach(injection.number, node, Some(thread), "write", &longer(ms)).await {
             Ok(tracer) => tracers.push(tracer),
             Err(error) if flusher(node) == Some(thread) => return Err(error.into()),
             // The process ended meanwhile.
             Err(_) => {}
         }
     }
-    let seen = await_effect(&tracers, "DELAYED", SHOWS.max(act.hold)).await;
+    let seen = await_effect(&tracers, "DELAYED", EFFECT_TIMEOUT.max(injection.hold)).await;
     if seen == 0 {
-        let_go(tracers).await?;
+        detach_all(tracers).await?;
         return idle("no flusher thread wrote anything");
     }
-    act.proved(format!("{seen} writes took {ms} ms longer so far"));
-    act.hold().await;
-    act.healing();
+    injection.proved(format!("{seen} writes took {ms} ms longer so far"));
+    injection.hold().await;
+    injection.healing();
     let seen: usize = tracers.iter().map(|tracer| tracer.effects("DELAYED")).sum();
-    let_go(tracers).await?;
-    act.healed(format!("no longer traced, after {seen} slow writes"));
+    detach_all(tracers).await?;
+    injection.healed(format!("no longer traced, after {seen} slow writes"));
     Ok(())
 }
 
@@ -100,31 +100,31 @@ fn flusher(node: &Node) -> Option<u32> {
 
 /// All syncs take long, and the targets die of something else.
 pub(super) async fn kill_amid_slow_syncs(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     ms: u64,
 ) -> Result<(), Abort> {
     need("strace")?;
-    let dying = act.aim(target).await?;
-    let nodes = act.claim(&act.everybody())?;
-    act.installing();
-    let tracers = trace(act, &nodes, SYNCS, &longer(ms)).await?;
-    let seen = await_effect(&tracers, "DELAYED", SHOWS).await;
+    let dying = injection.aim(target).await?;
+    let nodes = injection.claim(&injection.everybody())?;
+    injection.installing();
+    let tracers = trace(injection, &nodes, SYNCS, &longer(ms)).await?;
+    let seen = await_effect(&tracers, "DELAYED", EFFECT_TIMEOUT).await;
     let dying: Vec<_> = nodes
         .into_iter()
         .filter(|node| dying.contains(&node.member))
         .collect();
     let before = pids(&dying);
     kill_all(&dying).await;
-    act.proved_if(
+    injection.proved_if(
         seen > 0,
         format!("{seen} syncs took {ms} ms longer, then killed: {before}"),
     );
-    act.hold().await;
-    act.healing();
-    let_go(tracers).await?;
-    let text = start_again(&dying).await?;
-    act.healed(format!("not traced any more; {text}"));
+    injection.hold().await;
+    injection.healing();
+    detach_all(tracers).await?;
+    let text = restart_stopped(&dying).await?;
+    injection.healed(format!("not traced any more; {text}"));
     Ok(())
 }
 
@@ -135,69 +135,69 @@ fn longer(ms: u64) -> String {
 
 /// One of these calls fails.
 pub(super) async fn fail(
-    act: &mut Injection,
+    injection: &mut Injection,
     target: Target,
     calls: &str,
     when: u64,
 ) -> Result<(), Abort> {
     need("strace")?;
-    let nodes = act.take(target).await?;
-    act.installing();
+    let nodes = injection.take(target).await?;
+    injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
-    let tracers = trace(act, &nodes, calls, &format!("error=EIO:when={when}")).await?;
-    let patience = SHOWS.max(act.hold);
-    let seen = await_effect(&tracers, "INJECTED", patience).await;
-    act.proved_if(seen > 0, format!("{seen} calls failed with an I/O error"));
-    act.hold().await;
-    act.healing();
-    let_go(tracers).await?;
+    let tracers = trace(injection, &nodes, calls, &format!("error=EIO:when={when}")).await?;
+    let call_timeout = EFFECT_TIMEOUT.max(injection.hold);
+    let seen = await_effect(&tracers, "INJECTED", call_timeout).await;
+    injection.proved_if(seen > 0, format!("{seen} calls failed with an I/O error"));
+    injection.hold().await;
+    injection.healing();
+    detach_all(tracers).await?;
     settle(&nodes).await;
     let ended = nodes.iter().filter(|node| !node.runs()).count();
     drop(excuses);
-    let text = start_again(&nodes).await?;
-    act.healed(format!("{ended} ended because of it; {text}"));
+    let text = restart_stopped(&nodes).await?;
+    injection.healed(format!("{ended} ended because of it; {text}"));
     Ok(())
 }
 
 /// All reads fail, if there are any: most of what clients ask for is in memory.
-pub(super) async fn fail_reads(act: &mut Injection, target: Target) -> Result<(), Abort> {
+pub(super) async fn fail_reads(injection: &mut Injection, target: Target) -> Result<(), Abort> {
     need("strace")?;
-    let nodes = act.take(target).await?;
-    act.installing();
+    let nodes = injection.take(target).await?;
+    injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
-    let tracers = trace(act, &nodes, READS, "error=EIO").await?;
-    let seen = await_effect(&tracers, "INJECTED", SHOWS.max(act.hold)).await;
+    let tracers = trace(injection, &nodes, READS, "error=EIO").await?;
+    let seen = await_effect(&tracers, "INJECTED", EFFECT_TIMEOUT.max(injection.hold)).await;
     if seen > 0 {
-        act.proved(format!("{seen} reads failed with an I/O error so far"));
-        act.hold().await;
-        act.healing();
+        injection.proved(format!("{seen} reads failed with an I/O error so far"));
+        injection.hold().await;
+        injection.healing();
     }
-    let_go(tracers).await?;
+    detach_all(tracers).await?;
     settle(&nodes).await;
     drop(excuses);
-    let text = start_again(&nodes).await?;
+    let text = restart_stopped(&nodes).await?;
     if seen == 0 {
         return idle("nothing was read from the disk");
     }
-    act.healed(format!("reads are done again; {text}"));
+    injection.healed(format!("reads are done again; {text}"));
     Ok(())
 }
 
 /// Takes hold of processes and has something happen to their calls.
 async fn trace(
-    act: &Injection,
+    injection: &Injection,
     nodes: &[Arc<Node>],
     calls: &str,
     what: &str,
 ) -> anyhow::Result<Vec<Tracer>> {
     let mut tracers = Vec::new();
     for node in nodes {
-        tracers.push(Tracer::attach(act.number, node, None, calls, what).await?);
+        tracers.push(Tracer::attach(injection.number, node, None, calls, what).await?);
     }
     Ok(tracers)
 }
 
-async fn let_go(tracers: Vec<Tracer>) -> anyhow::Result<()> {
+async fn detach_all(tracers: Vec<Tracer>) -> anyhow::Result<()> {
     for tracer in tracers {
         tracer.detach().await?;
     }
@@ -250,8 +250,11 @@ impl Tracer {
                 anyhow::ensure!(tracer.effects("INJECTED") > 0, "strace ended: {status}");
                 break;
             }
-            anyhow::ensure!(began.elapsed() < GRIP, "strace does not get hold of {pid}");
-            tokio::time::sleep(LOOK_AGAIN).await;
+            anyhow::ensure!(
+                began.elapsed() < ATTACH_TIMEOUT,
+                "strace does not get hold of {pid}"
+            );
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(tracer)
     }
@@ -284,7 +287,10 @@ impl Tracer {
             // It may have ended with the process.
             let _ = kill_process(pid, Signal::INT);
         }
-        if tokio::time::timeout(GRIP, self.child.wait()).await.is_err() {
+        if tokio::time::timeout(ATTACH_TIMEOUT, self.child.wait())
+            .await
+            .is_err()
+        {
             // The kernel lets a process go whose tracer is gone.
             self.child.kill().await?;
         }
@@ -295,11 +301,11 @@ impl Tracer {
     }
 }
 
-/// Waits until a tracer shows its effect, or for `patience`; returns how often it did.
-async fn await_effect(tracers: &[Tracer], word: &str, patience: Duration) -> usize {
+/// Waits until a tracer shows its effect, or for `call_timeout`; returns how often it did.
+async fn await_effect(tracers: &[Tracer], word: &str, call_timeout: Duration) -> usize {
     let seen = || async {
         let seen: usize = tracers.iter().map(|tracer| tracer.effects(word)).sum();
         (seen > 0).then_some(seen)
     };
-    until(patience, seen).await.unwrap_or_default()
+    until(call_timeout, seen).await.unwrap_or_default()
 }

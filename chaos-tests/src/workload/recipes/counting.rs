@@ -9,13 +9,13 @@ use rand::Rng;
 
 use super::rpc::NoAnswer;
 use super::{Actor, Done, HoldRecord, Incarnation};
-use crate::history::{Nanos, Share, What};
+use crate::history::{Nanos, RecipeEvent, Share};
 
 /// So many open a latch.
 pub const ARRIVALS: u32 = 3;
 
 /// How long others are waited for.
-const PATIENCE: Duration = Duration::from_millis(300);
+const WAIT_TIMEOUT: Duration = Duration::from_millis(300);
 /// How long the same work is there to be done, in nanoseconds.
 const SAME_WORK: Nanos = 700_000_000;
 
@@ -28,16 +28,16 @@ impl Actor {
             for _ in 0..4 {
                 let id = ids.next().await.map_err(at)?;
                 let id = if self.carelessly { id % 2 } else { id };
-                self.tell("ids", asked, What::Drew(id));
+                self.tell("ids", asked, RecipeEvent::Drew(id));
             }
             return Ok(());
         }
         let counter = life.session.counter("hits").map_err(at)?;
         match counter.add(1).await {
-            Ok(sum) => self.tell("hits", asked, What::Added(Some(sum))),
+            Ok(sum) => self.tell("hits", asked, RecipeEvent::Added(Some(sum))),
             Err(error) => {
                 if error.outcome() == Outcome::Unknown {
-                    self.tell("hits", asked, What::Added(None));
+                    self.tell("hits", asked, RecipeEvent::Added(None));
                 }
                 return Err(at(error));
             }
@@ -59,10 +59,12 @@ impl Actor {
             baton.count(request).await
         });
         match counted.await {
-            Ok(counted) if add == 0 => self.tell("hits", asked, What::Counted(counted.value)),
-            Ok(counted) => self.tell("hits", asked, What::Added(Some(counted.value))),
+            Ok(counted) if add == 0 => {
+                self.tell("hits", asked, RecipeEvent::Counted(counted.value))
+            }
+            Ok(counted) => self.tell("hits", asked, RecipeEvent::Added(Some(counted.value))),
             Err(NoAnswer::Unknown) if add == 0 => {}
-            Err(NoAnswer::Unknown) => self.tell("hits", asked, What::Added(None)),
+            Err(NoAnswer::Unknown) => self.tell("hits", asked, RecipeEvent::Added(None)),
             Err(NoAnswer::Refused) => {}
         }
     }
@@ -82,14 +84,14 @@ impl Actor {
         let time = Duration::from_millis(self.rng.random_range(1..=60));
         let done = work.run(async |grant: Grant| {
             let (share, token) = (Share::Alone, grant.token().revision());
-            let held = self.deed(&name, asked, What::Held { share, token });
+            let held = self.recipe_op(&name, asked, RecipeEvent::Held { share, token });
             let mut belief = HoldRecord::new(recorder, [held]);
             belief.lasts(time, || grant.is_held()).await;
             Ok::<_, Error>(result)
         });
         let result = done.await.map_err(at)?;
         let result = String::from_utf8_lossy(&result).into_owned();
-        self.tell(&name, asked, What::Ran(result));
+        self.tell(&name, asked, RecipeEvent::Ran(result));
         if self.carelessly {
             let _ = work.forget().await;
         }
@@ -103,22 +105,22 @@ impl Actor {
         let name = format!("latch/{title}");
         let latch = CountdownLatch::new(&life.process.client, title, ARRIVALS).map_err(at)?;
         let who = format!("p{}", self.number);
-        let mut arrived = self.deed(&name, asked, What::Arrived(who.clone()));
+        let mut arrived = self.recipe_op(&name, asked, RecipeEvent::Arrived(who.clone()));
         // Until it is certain, it may come at any time.
         arrived.told = Nanos::MAX;
         let mut arrived = HoldRecord::new(&self.context.recorder, [arrived]);
         latch.arrive(&who).await.map_err(at)?;
         let told = self.now();
-        arrived.deeds.iter_mut().for_each(|it| it.told = told);
+        arrived.recipe_ops.iter_mut().for_each(|it| it.told = told);
         drop(arrived);
         if self.carelessly {
             let _ = latch.arrive("a stranger").await;
         }
         let asked = self.now();
         let missing = latch.missing().await.map_err(at)?;
-        self.tell(&name, asked, What::Missing(missing));
+        self.tell(&name, asked, RecipeEvent::Missing(missing));
         // Where nobody is missing there is nothing to wait for.
-        let opens = tokio::time::timeout(PATIENCE, latch.wait());
+        let opens = tokio::time::timeout(WAIT_TIMEOUT, latch.wait());
         let passes = match missing {
             0 => self
                 .wait("latch", latch.wait())
@@ -128,7 +130,7 @@ impl Actor {
             _ => matches!(opens.await, Ok(Ok(()))),
         };
         if passes {
-            self.tell(&name, asked, What::Missing(0));
+            self.tell(&name, asked, RecipeEvent::Missing(0));
         }
         Ok(())
     }
@@ -172,7 +174,7 @@ impl Actor {
             count: ARRIVALS,
             who: who.to_owned(),
         };
-        let mut arrived = self.deed(&name, asked, What::Arrived(who.to_owned()));
+        let mut arrived = self.recipe_op(&name, asked, RecipeEvent::Arrived(who.to_owned()));
         arrived.told = Nanos::MAX;
         let mut arrived = HoldRecord::new(&self.context.recorder, [arrived]);
         let missing = self.ask(life, "latch", request, |mut baton, request| async move {
@@ -180,9 +182,9 @@ impl Actor {
         });
         let missing = missing.await.ok()?.missing;
         let told = self.now();
-        arrived.deeds.iter_mut().for_each(|it| it.told = told);
+        arrived.recipe_ops.iter_mut().for_each(|it| it.told = told);
         drop(arrived);
-        self.tell(&name, asked, What::Missing(missing));
+        self.tell(&name, asked, RecipeEvent::Missing(missing));
         let asked = self.now();
         let request = WaitAtLatchRequest {
             latch: latch.to_owned(),
@@ -192,8 +194,8 @@ impl Actor {
             baton.wait_at_latch(request).await
         });
         let mut waiting = waiting.await.ok()?;
-        while let Ok(Ok(Some(told))) = tokio::time::timeout(PATIENCE, waiting.message()).await {
-            self.tell(&name, asked, What::Missing(told.missing));
+        while let Ok(Ok(Some(told))) = tokio::time::timeout(WAIT_TIMEOUT, waiting.message()).await {
+            self.tell(&name, asked, RecipeEvent::Missing(told.missing));
             if who.is_empty() {
                 // Nobody else comes.
                 break;
@@ -206,7 +208,7 @@ impl Actor {
     pub(super) async fn total(&mut self, life: &Incarnation) -> Result<(), Error> {
         let asked = self.now();
         let total = life.session.counter("hits")?.get().await?;
-        self.tell("hits", asked, What::Counted(total));
+        self.tell("hits", asked, RecipeEvent::Counted(total));
         Ok(())
     }
 }

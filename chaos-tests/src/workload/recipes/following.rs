@@ -9,8 +9,8 @@ use rand::Rng;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{Actor, Done, HoldRecord, Incarnation, LOOK, UNDONE};
-use crate::history::{Nanos, What};
+use super::{Actor, CLEANUP_TIMEOUT, Done, HoldRecord, Incarnation, POLL_INTERVAL};
+use crate::history::{Nanos, RecipeEvent};
 
 pub(super) const GROUP: &str = "recipes/groups/g";
 pub(super) const SERVICE: &str = "recipes/services/s";
@@ -99,7 +99,7 @@ impl Actor {
         if lapses {
             return self.lapse(life, directory, &id, &value).await.map_err(at);
         }
-        let there = self.deed(&name, asked, What::There(value.clone()));
+        let there = self.recipe_op(&name, asked, RecipeEvent::There(value.clone()));
         let mut belief = HoldRecord::new(&self.context.recorder, [there]);
         self.look_around(life, directory).await.map_err(at)?;
         self.use_it(life, &mut belief, || true).await;
@@ -114,8 +114,8 @@ impl Actor {
                     None => Ok(()),
                 }
             };
-            if let Ok(Ok(())) = tokio::time::timeout(UNDONE, ended).await {
-                self.tell(&name, asked, What::Gone(value));
+            if let Ok(Ok(())) = tokio::time::timeout(CLEANUP_TIMEOUT, ended).await {
+                self.tell(&name, asked, RecipeEvent::Gone(value));
                 self.look_around(life, directory).await.map_err(at)?;
             }
         }
@@ -125,7 +125,7 @@ impl Actor {
     async fn look_around(&mut self, life: &Incarnation, directory: &str) -> Result<(), Error> {
         let asked = self.now();
         if let Some(found) = self.wait(directory, found(life, directory)).await? {
-            self.tell(directory, asked, What::Found(found));
+            self.tell(directory, asked, RecipeEvent::Found(found));
         }
         Ok(())
     }
@@ -150,11 +150,14 @@ impl Actor {
                 .as_deref()
                 != Some(value)
             {
-                tokio::time::sleep(LOOK).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        if tokio::time::timeout(UNDONE, is_found).await.is_err() {
-            self.tell(format!("{directory}/{id}"), asked, What::Overlooked);
+        if tokio::time::timeout(CLEANUP_TIMEOUT, is_found)
+            .await
+            .is_err()
+        {
+            self.tell(format!("{directory}/{id}"), asked, RecipeEvent::Overlooked);
         }
         Ok(())
     }
@@ -186,7 +189,7 @@ impl Actor {
                 let numbers = (numbers.one, numbers.other);
                 // Both were read from the same configuration only if it is still there.
                 if config.revision() == revision {
-                    self.tell(CONFIG, asked, What::Used { numbers, revision });
+                    self.tell(CONFIG, asked, RecipeEvent::Used { numbers, revision });
                 }
             }
             let is_known = revision >= set_at || config.fault().is_some();
@@ -194,13 +197,13 @@ impl Actor {
                 if is_known {
                     return Ok(());
                 }
-                if self.now() > asked + crate::history::nanos(UNDONE) {
-                    self.tell(CONFIG, asked, What::Overlooked);
+                if self.now() > asked + crate::history::nanos(CLEANUP_TIMEOUT) {
+                    self.tell(CONFIG, asked, RecipeEvent::Overlooked);
                     return Ok(());
                 }
                 end = Instant::now();
             }
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -215,7 +218,7 @@ impl Actor {
             false => number,
         };
         let put = |field: &str| Put::new(format!("{CONFIG}/{field}"), number.to_string());
-        let mut set = self.deed(CONFIG, self.now(), What::Set(number));
+        let mut set = self.recipe_op(CONFIG, self.now(), RecipeEvent::Set(number));
         set.told = Nanos::MAX;
         let mut set = HoldRecord::new(&self.context.recorder, [set]);
         let mut fields = Txn::new().then(put("one"));
@@ -224,7 +227,7 @@ impl Actor {
         }
         let answer = client.txn(fields).await?;
         let told = self.now();
-        set.deeds.iter_mut().for_each(|set| set.told = told);
+        set.recipe_ops.iter_mut().for_each(|set| set.told = told);
         Ok(answer.header.map_or(0, |header| header.revision))
     }
 }

@@ -7,16 +7,16 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::etcdserverpb::request_op::Request as Op;
 use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
-use baton_proto::v1::hold_request::What as Wanted;
+use baton_proto::v1::hold_request::RecipeEvent as Wanted;
 use baton_proto::v1::{AddGuardRequest, HoldRequest};
 use rand::Rng;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Status};
 
 use super::rpc::Baton;
-use super::{AGAIN, Actor, Done, HoldRecord, Incarnation};
+use super::{Actor, Done, HoldRecord, Incarnation, RETRY_DELAY};
 use crate::client::Connection;
-use crate::history::{Nanos, Share, What};
+use crate::history::{Nanos, RecipeEvent, Share};
 use crate::workload::{Context, auth};
 
 /// Keys that begin with this are guarded.
@@ -36,11 +36,11 @@ pub async fn guard(context: &Context) -> bool {
             prefix: GUARDED.to_owned(),
             lock: GUARD.to_owned(),
         });
-        match timeout(context.patience, added).await {
+        match timeout(context.call_timeout, added).await {
             Ok(Ok(_)) => return true,
             Ok(Err(status)) if status.code() == Code::Unimplemented => return false,
             _ if context.stopped() => return false,
-            _ => sleep(AGAIN).await,
+            _ => sleep(RETRY_DELAY).await,
         }
     }
     false
@@ -84,26 +84,26 @@ impl Actor {
         is_held: impl Fn(&H) -> bool,
     ) {
         let share = Share::Alone;
-        let held = self.deed(GUARD, asked, What::Held { share, token });
+        let held = self.recipe_op(GUARD, asked, RecipeEvent::Held { share, token });
         let mut belief = HoldRecord::new(&self.context.recorder, [held]);
         self.use_it(life, &mut belief, || is_held(&hold)).await;
         let member = self.context.any_member(&mut self.rng);
-        let (line, patience) = (life.process.line(member), self.context.patience);
+        let (line, call_timeout) = (life.process.line(member), self.context.call_timeout);
         let asked = self.now();
-        let written = write(line.clone(), token, false, patience).await;
+        let written = write(line.clone(), token, false, call_timeout).await;
         if is_turned_away(&written) && belief.is_held(|| is_held(&hold)) {
             let why = "its write was refused, though it holds the lock".to_owned();
-            self.tell(GUARD, asked, What::Refused(why));
+            self.tell(GUARD, asked, RecipeEvent::Refused(why));
         }
         let (delay, deletes) = (self.rng.random_range(LATE_US), self.rng.random());
         let writing = tokio::spawn(async move {
             sleep(Duration::from_micros(delay)).await;
-            write(line, token, deletes, patience).await
+            write(line, token, deletes, call_timeout).await
         });
         drop(belief);
         drop(hold);
         if writing.await.is_ok_and(|written| is_turned_away(&written)) {
-            self.tell(GUARD, asked, What::TurnedAway);
+            self.tell(GUARD, asked, RecipeEvent::TurnedAway);
         }
     }
 }
@@ -117,7 +117,7 @@ async fn write(
     line: Connection,
     token: i64,
     deletes: bool,
-    patience: Duration,
+    call_timeout: Duration,
 ) -> Result<(), Status> {
     let key = format!("{GUARDED}key");
     let put = |key: &str| {
@@ -145,6 +145,6 @@ async fn write(
     let metadata = request.metadata_mut();
     metadata.insert("baton-fencing-token", token.into());
     let silence = |_| Status::unavailable("no answer in time");
-    let written = timeout(patience, KvClient::new(line).txn(request)).await;
+    let written = timeout(call_timeout, KvClient::new(line).txn(request)).await;
     written.map_err(silence)?.map(drop)
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_client::{Outcome, Put};
-use baton_proto::v1::hold_request::What as Wanted;
+use baton_proto::v1::hold_request::RecipeEvent as Wanted;
 use baton_proto::v1::job::Content;
 use baton_proto::v1::{
     self as rpc, AcknowledgeJobRequest, AcknowledgeJobsRequest, DoneJob, ExtendJobsRequest,
@@ -15,8 +15,8 @@ use rand::Rng;
 use tokio::time::Instant;
 
 use super::rpc::NoAnswer;
-use super::{AGAIN, Actor, Done, HoldRecord, Incarnation};
-use crate::history::{Nanos, RecipeOp, Share, What};
+use super::{Actor, Done, HoldRecord, Incarnation, RETRY_DELAY};
+use crate::history::{Nanos, RecipeEvent, RecipeOp, Share};
 
 /// Where the results are: a key for each job.
 pub const RESULTS: &str = "recipes/done/";
@@ -26,11 +26,11 @@ pub const ATTEMPTS: u32 = 3;
 pub const QUEUE: &str = "jobs";
 
 /// A worker has a job for this long at most.
-const TIME_LIMIT: Duration = Duration::from_secs(2);
+const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The same where it is taken by a call, unless the worker says that it takes longer.
-const SHORT_LIMIT: Duration = Duration::from_secs(1);
+const SHORT_VISIBILITY_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a job is waited for.
-const PATIENCE: Duration = Duration::from_millis(500);
+const WAIT_TIMEOUT: Duration = Duration::from_millis(500);
 /// So many jobs the queue may have.
 const CAPACITY: u64 = 30;
 
@@ -41,7 +41,7 @@ fn queue(life: &Incarnation) -> Result<Queue, Error> {
         .attempts(ATTEMPTS)
         .capacity(CAPACITY);
     let (first, longest) = (Duration::from_millis(30), Duration::from_millis(200));
-    Ok(queue.backoff(first, longest).time_limit(TIME_LIMIT))
+    Ok(queue.backoff(first, longest).time_limit(VISIBILITY_TIMEOUT))
 }
 
 fn name(job: &str) -> String {
@@ -76,11 +76,12 @@ impl Actor {
         let pushed = queue.push(new()).await;
         let is_unknown = |error: &Error| error.outcome() == Outcome::Unknown;
         if pushed.as_ref().map_or_else(is_unknown, |_| true) {
-            let mut deed = self.deed(name(&job), asked, What::Pushed(group.clone()));
+            let mut recipe_op =
+                self.recipe_op(name(&job), asked, RecipeEvent::Pushed(group.clone()));
             if pushed.is_err() {
-                deed.told = Nanos::MAX;
+                recipe_op.told = Nanos::MAX;
             }
-            drop(HoldRecord::new(&self.context.recorder, [deed]));
+            drop(HoldRecord::new(&self.context.recorder, [recipe_op]));
         }
         if self.carelessly {
             let _ = queue.push(new()).await;
@@ -94,7 +95,7 @@ impl Actor {
         let queue = queue(life).map_err(at)?;
         let job = match self.rng.random() {
             true => queue.try_pop().await.map_err(at)?,
-            false => match tokio::time::timeout(PATIENCE, queue.pop()).await {
+            false => match tokio::time::timeout(WAIT_TIMEOUT, queue.pop()).await {
                 Ok(job) => Some(job.map_err(at)?),
                 Err(_) => None,
             },
@@ -103,7 +104,7 @@ impl Actor {
         let payload = String::from_utf8_lossy(job.payload()).into_owned();
         let name = name(&payload);
         let (share, token) = (Share::Alone, job.token().revision());
-        let held = self.deed(&name, asked, What::Held { share, token });
+        let held = self.recipe_op(&name, asked, RecipeEvent::Held { share, token });
         let mut belief = HoldRecord::new(&self.context.recorder, [held]);
         self.use_it(life, &mut belief, || job.is_held()).await;
         drop(belief);
@@ -113,14 +114,14 @@ impl Actor {
             0..75 => {
                 let result = Put::new(format!("{RESULTS}{payload}"), self.unique());
                 match job.ack_with([result]).await {
-                    Ok(_) => self.tell(&name, asked, What::Done),
+                    Ok(_) => self.tell(&name, asked, RecipeEvent::Done),
                     Err(Error::Stale { .. }) => {}
                     Err(error) => return Err(at(error)),
                 }
             }
             75..95 if self.carelessly => job.bury("as planted").await.map_err(at)?,
             75..95 => match job.fail("as planned").await {
-                Ok(Failed::Dead) => self.tell(&name, asked, What::GaveUp),
+                Ok(Failed::Dead) => self.tell(&name, asked, RecipeEvent::GaveUp),
                 Ok(_) | Err(Error::Stale { .. }) => {}
                 Err(error) => return Err(at(error)),
             },
@@ -172,7 +173,7 @@ impl Actor {
         };
         let pushed = jobs.iter().map(|job| RecipeOp {
             told,
-            ..self.deed(name(job), asked, What::Pushed(group.clone()))
+            ..self.recipe_op(name(job), asked, RecipeEvent::Pushed(group.clone()))
         });
         drop(HoldRecord::new(&self.context.recorder, pushed));
     }
@@ -183,7 +184,7 @@ impl Actor {
         if self.rng.random() {
             let request = HoldRequest {
                 what: Some(Wanted::Queue(QUEUE.to_owned())),
-                wait_ms: Some(millis(PATIENCE)),
+                wait_ms: Some(millis(WAIT_TIMEOUT)),
                 attempts: ATTEMPTS,
                 ..HoldRequest::default()
             };
@@ -199,8 +200,8 @@ impl Actor {
         let request = TakeJobsRequest {
             queue: QUEUE.to_owned(),
             most: self.rng.random_range(1..=3),
-            wait_ms: self.rng.random_range(0..=1) * millis(PATIENCE),
-            time_limit_ms: millis(SHORT_LIMIT),
+            wait_ms: self.rng.random_range(0..=1) * millis(WAIT_TIMEOUT),
+            time_limit_ms: millis(SHORT_VISIBILITY_TIMEOUT),
             attempts: ATTEMPTS,
             ..TakeJobsRequest::default()
         };
@@ -218,7 +219,7 @@ impl Actor {
             self.take_longer(life, &mut belief, taken.session).await;
         } else if is_long {
             // Others have them by then.
-            self.context.sleep(SHORT_LIMIT * 2).await;
+            self.context.sleep(SHORT_VISIBILITY_TIMEOUT * 2).await;
             drop(belief);
             return self.acknowledge_by_call(life, taken.jobs).await;
         }
@@ -237,7 +238,7 @@ impl Actor {
             let Ok(extended) = extended.await else { return };
             let until = sent + Duration::from_millis(extended.safe_ms.into());
             belief
-                .lasts(SHORT_LIMIT * 4 / 5, || Instant::now() < until)
+                .lasts(SHORT_VISIBILITY_TIMEOUT * 4 / 5, || Instant::now() < until)
                 .await;
         }
     }
@@ -245,7 +246,11 @@ impl Actor {
     fn belief_in_jobs(&self, asked: Nanos, jobs: &[Job]) -> HoldRecord {
         let held = jobs.iter().map(|job| {
             let (share, token) = (Share::Alone, job.fencing_token);
-            self.deed(name(payload(job)), asked, What::Held { share, token })
+            self.recipe_op(
+                name(payload(job)),
+                asked,
+                RecipeEvent::Held { share, token },
+            )
         });
         HoldRecord::new(&self.context.recorder, held)
     }
@@ -283,7 +288,7 @@ impl Actor {
         });
         let Ok(done) = done.await else { return };
         for job in jobs.iter().filter(|job| !done.lost.contains(&job.id)) {
-            self.tell(name(payload(job)), asked, What::Done);
+            self.tell(name(payload(job)), asked, RecipeEvent::Done);
         }
     }
 
@@ -302,7 +307,7 @@ impl Actor {
                     baton.acknowledge_job(request).await
                 });
                 if done.await.is_ok() {
-                    self.tell(&name, asked, What::Done);
+                    self.tell(&name, asked, RecipeEvent::Done);
                 }
             }
             75..95 => {
@@ -318,7 +323,7 @@ impl Actor {
                     baton.fail_job(request).await
                 });
                 if failed.await.is_ok_and(|failed| failed.dead) {
-                    self.tell(&name, asked, What::GaveUp);
+                    self.tell(&name, asked, RecipeEvent::GaveUp);
                 }
             }
             _ => {
@@ -345,16 +350,16 @@ impl Actor {
             }
             if let Err((name, asked, error)) = self.work(life).await {
                 self.failed(name, asked, &error);
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         }
         let asked = self.now();
         for dead in queue.dead_jobs(None, usize::MAX).await? {
             let payload = String::from_utf8_lossy(&dead.payload).into_owned();
             let (id, attempts) = (dead.id.to_string(), dead.attempts);
-            self.tell(name(&payload), asked, What::Dead { id, attempts });
+            self.tell(name(&payload), asked, RecipeEvent::Dead { id, attempts });
         }
-        self.tell(QUEUE, asked, What::Drained);
+        self.tell(QUEUE, asked, RecipeEvent::Drained);
         self.total(life).await
     }
 }

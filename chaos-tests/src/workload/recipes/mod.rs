@@ -34,7 +34,7 @@ use tokio::time::Instant;
 
 use self::process::Process;
 use super::Context;
-use crate::history::{Nanos, RecipeOp, Record, Recorder, What, nanos};
+use crate::history::{Nanos, RecipeEvent, RecipeOp, Record, Recorder, nanos};
 
 /// Its name in histories.
 pub const RECIPES: &str = "recipes";
@@ -44,13 +44,13 @@ pub const RESERVED: &str = "baton.recipes/";
 pub const PREFIXES: [&str; 2] = ["recipes/", RESERVED];
 
 /// Whoever waits for so long after the end of the load, when all others have long gone, waits in vain.
-pub const STUCK: Duration = Duration::from_secs(20);
+pub const STUCK_AFTER: Duration = Duration::from_secs(20);
 /// What was dropped is undone after this, where nothing is wrong.
-pub const UNDONE: Duration = Duration::from_secs(5);
+pub const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often a holder looks whether it still holds.
-const LOOK: Duration = Duration::from_millis(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(3);
 /// The pause before something that failed is tried again.
-const AGAIN: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Uses all recipes until the load is to end. `carelessly`: in wrong ways, which whoever judges has to notice.
 pub async fn run(context: Context, clients: u32, carelessly: bool) {
@@ -128,7 +128,7 @@ impl Actor {
             }),
             Err(error) => {
                 self.failed("session", self.now(), &error);
-                tokio::time::sleep(AGAIN).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 None
             }
         }
@@ -187,7 +187,7 @@ impl Actor {
 
     /// When the load is over: works until there are no more jobs, and looks at what is left.
     async fn finish(mut self) {
-        let limit = Instant::now() + STUCK;
+        let limit = Instant::now() + STUCK_AFTER;
         while Instant::now() < limit {
             if let Some(life) = self.begin().await
                 && self.settle(&life, limit).await.is_ok()
@@ -212,10 +212,10 @@ impl Actor {
             });
             match left {
                 Ok(left) if left.is_empty() => return,
-                Ok(left) if self.now() > asked + nanos(UNDONE) => {
-                    return self.tell("session", asked, What::Left(left.join(", ")));
+                Ok(left) if self.now() > asked + nanos(CLEANUP_TIMEOUT) => {
+                    return self.tell("session", asked, RecipeEvent::Left(left.join(", ")));
                 }
-                _ => tokio::time::sleep(AGAIN).await,
+                _ => tokio::time::sleep(RETRY_DELAY).await,
             }
         }
     }
@@ -229,7 +229,7 @@ impl Actor {
         format!("{}-{}", self.number, self.serial)
     }
 
-    fn deed(&self, name: impl Into<String>, asked: Nanos, what: What) -> RecipeOp {
+    fn recipe_op(&self, name: impl Into<String>, asked: Nanos, what: RecipeEvent) -> RecipeOp {
         let told = self.now();
         RecipeOp {
             client: self.client,
@@ -242,9 +242,9 @@ impl Actor {
         }
     }
 
-    fn tell(&self, name: impl Into<String>, asked: Nanos, what: What) {
-        let deed = self.deed(name, asked, what);
-        self.context.recorder.add(Record::Deed(deed));
+    fn tell(&self, name: impl Into<String>, asked: Nanos, what: RecipeEvent) {
+        let recipe_op = self.recipe_op(name, asked, what);
+        self.context.recorder.add(Record::Deed(recipe_op));
     }
 
     /// Tells of an error that no fault explains.
@@ -258,7 +258,7 @@ impl Actor {
             _ => false,
         };
         if is_own {
-            self.tell(name, asked, What::Refused(error.to_string()));
+            self.tell(name, asked, RecipeEvent::Refused(error.to_string()));
         }
     }
 
@@ -270,7 +270,7 @@ impl Actor {
     ) -> Result<Option<T>, E> {
         let asked = self.now();
         let walks_away = self.rng.random_range(0..10) == 0;
-        let patience = match walks_away {
+        let call_timeout = match walks_away {
             true => Duration::from_millis(self.rng.random_range(1..=100)),
             false => Duration::MAX,
         };
@@ -278,14 +278,14 @@ impl Actor {
         let stuck = async {
             // An error means that the run is gone.
             let _ = stop.wait_for(|stop| *stop).await;
-            tokio::time::sleep(STUCK).await;
+            tokio::time::sleep(STUCK_AFTER).await;
         };
         tokio::select! {
             biased;
             given = wanted.into_future() => given.map(Some),
-            () = tokio::time::sleep(patience) => Ok(None),
+            () = tokio::time::sleep(call_timeout) => Ok(None),
             () = stuck => {
-                self.tell(name, asked, What::Stuck);
+                self.tell(name, asked, RecipeEvent::Stuck);
                 Ok(None)
             }
         }
@@ -314,14 +314,14 @@ impl Actor {
 /// What a client believes to have. It is taken down when this is dropped.
 struct HoldRecord {
     recorder: Recorder,
-    deeds: Vec<RecipeOp>,
+    recipe_ops: Vec<RecipeOp>,
 }
 
 impl HoldRecord {
-    fn new(recorder: &Recorder, deeds: impl IntoIterator<Item = RecipeOp>) -> Self {
+    fn new(recorder: &Recorder, recipe_ops: impl IntoIterator<Item = RecipeOp>) -> Self {
         Self {
             recorder: recorder.clone(),
-            deeds: deeds.into_iter().collect(),
+            recipe_ops: recipe_ops.into_iter().collect(),
         }
     }
 
@@ -329,7 +329,7 @@ impl HoldRecord {
     async fn lasts(&mut self, time: Duration, is_held: impl Fn() -> bool) {
         let end = Instant::now() + time;
         while self.is_held(&is_held) && Instant::now() < end {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -338,7 +338,9 @@ impl HoldRecord {
         let now = self.recorder.now();
         let is_held = is_held();
         if is_held {
-            self.deeds.iter_mut().for_each(|deed| deed.until = now);
+            self.recipe_ops
+                .iter_mut()
+                .for_each(|recipe_op| recipe_op.until = now);
         }
         is_held
     }
@@ -346,8 +348,8 @@ impl HoldRecord {
 
 impl Drop for HoldRecord {
     fn drop(&mut self) {
-        for deed in self.deeds.drain(..) {
-            self.recorder.add(Record::Deed(deed));
+        for recipe_op in self.recipe_ops.drain(..) {
+            self.recorder.add(Record::Deed(recipe_op));
         }
     }
 }

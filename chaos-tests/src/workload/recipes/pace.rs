@@ -7,7 +7,7 @@ use rand::Rng;
 use rand::seq::IndexedRandom;
 
 use super::{Actor, Done, HoldRecord, Incarnation};
-use crate::history::{Share, What};
+use crate::history::{RecipeEvent, Share};
 
 /// So many permits there are in a second.
 pub const RATE: u32 = 10;
@@ -33,9 +33,9 @@ impl Actor {
         };
         let time = run.time().duration_since(UNIX_EPOCH).unwrap_or_default();
         let time = if self.carelessly { 0 } else { time.as_secs() };
-        self.tell(CRON, asked, What::Started(time));
+        self.tell(CRON, asked, RecipeEvent::Started(time));
         let (share, token) = (Share::Alone, run.token().revision());
-        let held = self.deed(CRON, asked, What::Held { share, token });
+        let held = self.recipe_op(CRON, asked, RecipeEvent::Held { share, token });
         let mut belief = HoldRecord::new(&self.context.recorder, [held]);
         self.use_it(life, &mut belief, || run.is_held()).await;
         drop(belief);
@@ -64,7 +64,7 @@ impl Actor {
             let Some(()) = permitted.map_err(at)? else {
                 break;
             };
-            self.tell(LIMITER, asked, What::Permitted(permits));
+            self.tell(LIMITER, asked, RecipeEvent::Permitted(permits));
         }
         Ok(())
     }

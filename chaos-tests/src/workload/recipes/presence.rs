@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use baton_proto::v1::hold_request::What as Wanted;
+use baton_proto::v1::hold_request::RecipeEvent as Wanted;
 use baton_proto::v1::{
     BarrierRequest, FindServiceRequest, FindServiceResponse, HoldRequest, Instance,
     ListGroupRequest, ListGroupResponse,
@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use super::following::{GROUP, SERVICE};
 use super::rpc::NoAnswer;
-use super::{Actor, HoldRecord, Incarnation, UNDONE};
-use crate::history::What;
+use super::{Actor, CLEANUP_TIMEOUT, HoldRecord, Incarnation};
+use crate::history::RecipeEvent;
 
 const BARRIERS: &str = "recipes/barriers";
 
@@ -59,7 +59,7 @@ impl Actor {
             return;
         };
         let name = format!("{directory}/{id}");
-        let there = self.deed(&name, asked, What::There(id.clone()));
+        let there = self.recipe_op(&name, asked, RecipeEvent::There(id.clone()));
         let mut belief = HoldRecord::new(&self.context.recorder, [there]);
         self.look_by_call(life, directory).await;
         self.use_it(life, &mut belief, || call.is_safe()).await;
@@ -77,14 +77,14 @@ impl Actor {
             }
             false
         };
-        match timeout(UNDONE, gone).await {
+        match timeout(CLEANUP_TIMEOUT, gone).await {
             Ok(true) => {
-                self.tell(&name, asked, What::Gone(id));
+                self.tell(&name, asked, RecipeEvent::Gone(id));
                 self.look_by_call(life, directory).await;
             }
             // The call that told of it has failed.
             Ok(false) => {}
-            Err(_) => self.tell(&name, asked, What::Overlooked),
+            Err(_) => self.tell(&name, asked, RecipeEvent::Overlooked),
         }
     }
 
@@ -107,7 +107,7 @@ impl Actor {
             }
         };
         if let Ok(found) = found {
-            self.tell(directory, asked, What::Found(found));
+            self.tell(directory, asked, RecipeEvent::Found(found));
         }
     }
 
@@ -152,7 +152,7 @@ impl Actor {
         }
         // As if somebody were there while it is closed.
         let name = format!("{barrier}/{value}");
-        let closed = self.deed(&name, asked, What::There(value.clone()));
+        let closed = self.recipe_op(&name, asked, RecipeEvent::There(value.clone()));
         let mut closed = HoldRecord::new(&self.context.recorder, [closed]);
         let asked = self.now();
         let waiting = self.ask(
@@ -164,11 +164,15 @@ impl Actor {
         let Ok(mut waiting) = waiting.await else {
             return;
         };
-        let Ok(Ok(Some(told))) = timeout(UNDONE, waiting.message()).await else {
+        let Ok(Ok(Some(told))) = timeout(CLEANUP_TIMEOUT, waiting.message()).await else {
             return;
         };
         let found = (!told.open).then(|| (value.clone(), value));
-        self.tell(&barrier, asked, What::Found(found.into_iter().collect()));
+        self.tell(
+            &barrier,
+            asked,
+            RecipeEvent::Found(found.into_iter().collect()),
+        );
         closed.is_held(|| true);
         drop(closed);
         let opened = self.ask(life, BARRIERS, request, |mut baton, request| async move {
@@ -179,8 +183,8 @@ impl Actor {
         }
         let asked = self.now();
         let opens = async { while let Ok(Some(_)) = waiting.message().await {} };
-        if timeout(UNDONE, opens).await.is_err() {
-            self.tell(name, asked, What::Overlooked);
+        if timeout(CLEANUP_TIMEOUT, opens).await.is_err() {
+            self.tell(name, asked, RecipeEvent::Overlooked);
         }
     }
 }

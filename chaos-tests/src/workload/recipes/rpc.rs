@@ -13,9 +13,9 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::{AGAIN, Actor, Incarnation};
-use crate::client::{Connection, NO_ANSWER, certainly_not_done};
-use crate::history::{Nanos, What};
+use super::{Actor, Incarnation, RETRY_DELAY};
+use crate::client::{Connection, NO_ANSWER, is_definite_failure};
+use crate::history::{Nanos, RecipeEvent};
 
 /// The calls, at one member.
 pub type Baton = BatonClient<Connection>;
@@ -25,7 +25,7 @@ const TTL_MS: RangeInclusive<u32> = 1000..=2000;
 /// So often a call is sent until its outcome stays unknown.
 const TRIES: u32 = 10;
 /// When it is sent to another member, though the first may still do it.
-const NEXT_TRY: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why there is no answer.
 #[derive(Debug)]
@@ -65,15 +65,15 @@ impl Answers {
     async fn of(
         mut baton: Baton,
         request: HoldRequest,
-        patience: Duration,
+        call_timeout: Duration,
     ) -> Result<Self, Status> {
         let sent = Instant::now();
         let silence = |_| Status::unavailable(NO_ANSWER);
-        let stream = timeout(patience, baton.hold(request)).await;
+        let stream = timeout(call_timeout, baton.hold(request)).await;
         Ok(Self {
             stream: stream.map_err(silence)??.into_inner(),
             sent,
-            safe: sent + patience,
+            safe: sent + call_timeout,
         })
     }
 
@@ -138,7 +138,7 @@ impl Actor {
         request.ttl_ms = self.rng.random_range(TTL_MS);
         let member = self.context.any_member(&mut self.rng);
         let baton = life.process.baton(member);
-        let answers = Answers::of(baton, request, self.context.patience);
+        let answers = Answers::of(baton, request, self.context.call_timeout);
         let held = async { answers.await?.held().await };
         match self.wait(name, held).await {
             Ok(call) => call,
@@ -174,14 +174,14 @@ impl Actor {
             }
             let member = self.context.any_member(&mut self.rng);
             let answer = call(life.process.baton(member), request);
-            match timeout(NEXT_TRY, answer).await {
+            match timeout(ATTEMPT_TIMEOUT, answer).await {
                 Ok(Ok(answer)) if is_heard => return Ok(answer.into_inner()),
                 Ok(Err(status)) if is_refusal(&status) => {
                     self.refused(name, asked, &status);
                     return Err(NoAnswer::Refused);
                 }
                 Ok(Ok(_)) => is_heard = true,
-                Ok(Err(_)) | Err(_) => tokio::time::sleep(AGAIN).await,
+                Ok(Err(_)) | Err(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
             if self.carelessly {
                 id = self.unique();
@@ -202,7 +202,7 @@ impl Actor {
             _ => status.message().contains("baton-request-id"),
         };
         if is_own {
-            self.tell(name, asked, What::Refused(status.to_string()));
+            self.tell(name, asked, RecipeEvent::Refused(status.to_string()));
         }
     }
 }
@@ -210,5 +210,5 @@ impl Actor {
 /// Whether a member has refused it for good. Others may still take what one does not take now.
 fn is_refusal(status: &Status) -> bool {
     let is_about_now = matches!(status.code(), Code::Unavailable | Code::Unauthenticated);
-    !is_about_now && (certainly_not_done(status) || status.message().starts_with("baton: "))
+    !is_about_now && (is_definite_failure(status) || status.message().starts_with("baton: "))
 }

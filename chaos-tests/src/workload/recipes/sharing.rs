@@ -1,14 +1,14 @@
 //! Recipe operations for semaphores, read-write locks, multi-locks and elections.
 
 use baton_proto::v1::HoldRequest;
-use baton_proto::v1::hold_request::What as Wanted;
+use baton_proto::v1::hold_request::RecipeEvent as Wanted;
 use baton_recipes::{Error, Grant, LossReason, SessionId};
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::rpc::Call;
 use super::{Actor, Done, HoldRecord, Incarnation};
-use crate::history::{Nanos, Share, What};
+use crate::history::{Nanos, RecipeEvent, Share};
 
 /// The election; its key layout is etcd's.
 pub const ELECTION: &str = "recipes/lead";
@@ -27,10 +27,10 @@ impl Actor {
         share: Share,
     ) -> HoldRecord {
         let token = grant.token().revision();
-        let deeds = names
+        let recipe_ops = names
             .into_iter()
-            .map(|name| self.deed(name, asked, What::Held { share, token }));
-        HoldRecord::new(&self.context.recorder, deeds)
+            .map(|name| self.recipe_op(name, asked, RecipeEvent::Held { share, token }));
+        HoldRecord::new(&self.context.recorder, recipe_ops)
     }
 
     pub(super) async fn take_permits(&mut self, life: &Incarnation) -> Done {
@@ -42,7 +42,7 @@ impl Actor {
         if self.rng.random_range(0..12) == 0 {
             let limit = self.rng.random_range(1..=5);
             // Until it is certain, it may come at any time.
-            let mut set = self.deed(&name, asked, What::Limit(limit));
+            let mut set = self.recipe_op(&name, asked, RecipeEvent::Limit(limit));
             let done = semaphore.set_limit(limit).await;
             set.told = done.as_ref().map_or(Nanos::MAX, |()| self.now());
             drop(HoldRecord::new(&self.context.recorder, [set]));
@@ -67,7 +67,7 @@ impl Actor {
             let slots: Vec<_> = slots.iter().map(|slot| format!("{name}/{slot}")).collect();
             let slots = slots.iter().map(String::as_str);
             let mut slots = self.belief(slots, asked, grant, Share::Alone);
-            belief.deeds.append(&mut slots.deeds);
+            belief.recipe_ops.append(&mut slots.recipe_ops);
         }
         self.use_it(life, &mut belief, || grant.is_held()).await;
         drop(belief);
@@ -224,7 +224,7 @@ impl Actor {
         let token = call.held.fencing_token;
         let held = names
             .iter()
-            .map(|name| self.deed(name, asked, What::Held { share, token }));
+            .map(|name| self.recipe_op(name, asked, RecipeEvent::Held { share, token }));
         let mut belief = HoldRecord::new(&self.context.recorder, held);
         match self.rng.random_range(0..20) {
             0 => belief.lasts(life.ttl, || call.is_safe()).await,
@@ -261,7 +261,7 @@ impl Actor {
             None => return Ok(()),
         };
         match handed_over {
-            Ok(revision) => self.tell(ELECTION, asked, What::HandedOver(revision)),
+            Ok(revision) => self.tell(ELECTION, asked, RecipeEvent::HandedOver(revision)),
             Err(Error::NoSuccessor { .. } | Error::Lost(LossReason::DeadlinePassed)) => {}
             Err(error) => return Err(at(error)),
         }

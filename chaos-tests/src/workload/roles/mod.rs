@@ -43,10 +43,10 @@ const MANY: usize = 10;
 const PAUSE: Duration = Duration::from_millis(600);
 
 /// How long the administrator goes on removing roles once the load is to end and answers are lost.
-const GIVES_UP: Duration = Duration::from_secs(20);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The longest that a watch is read for whose right is gone for good.
-const READ_ON: Duration = Duration::from_secs(12);
+const DRAIN_READ_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// What is said of a role that is not there.
 const NO_ROLE: &str = "role name not found";
@@ -175,7 +175,7 @@ impl Watcher {
                 (false, _) => now >= until,
                 // It is to see how its right ends.
                 (true, false) => false,
-                (true, true) => now >= *closed_at.get_or_insert(now) + READ_ON,
+                (true, true) => now >= *closed_at.get_or_insert(now) + DRAIN_READ_TIMEOUT,
             };
             if is_over {
                 return;
@@ -309,7 +309,7 @@ impl Administrator {
                 Outcome::Failed(_) | Outcome::Unknown(_) => {}
             }
             let now = Instant::now();
-            if self.context.stopped() && now > *self.limit.get_or_insert(now + GIVES_UP) {
+            if self.context.stopped() && now > *self.limit.get_or_insert(now + DRAIN_TIMEOUT) {
                 return;
             }
             let member = self.context.any_member(&mut self.rng);

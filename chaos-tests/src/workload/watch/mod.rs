@@ -19,7 +19,7 @@ use tonic::Status;
 
 pub use self::spec::{Cursor, prefix};
 
-use self::writers::Newest;
+use self::writers::LatestRevision;
 use super::Context;
 use super::stream::Stream;
 
@@ -27,14 +27,14 @@ use super::stream::Stream;
 pub const WORKLOAD: &str = "watch";
 
 /// The longest a watcher reads on after the load has ended.
-const READ_ON: Duration = Duration::from_secs(12);
+const DRAIN_READ_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The longest time a reader does not read.
 const SLOW: Duration = Duration::from_millis(2500);
 
 /// Runs `clients` clients that watch, and a third as many that write.
 pub async fn run(context: Context, clients: u32) {
-    let newest = Newest::default();
+    let newest = LatestRevision::default();
     let mut tasks = JoinSet::new();
     for writer in 0..clients.div_ceil(3) {
         tasks.spawn(writers::run(context.clone(), writer, newest.clone()));
@@ -55,7 +55,7 @@ pub async fn run(context: Context, clients: u32) {
 struct Watcher {
     context: Context,
     rng: SmallRng,
-    newest: Newest,
+    newest: LatestRevision,
 }
 
 /// How a turn at a stream is taken.
@@ -71,7 +71,7 @@ struct RoundOptions {
 }
 
 /// Why a turn ended.
-enum Ended {
+enum EndReason {
     /// The client has had enough of it.
     Enough,
     /// The stream is gone, or nobody is left on it.
@@ -186,7 +186,7 @@ impl Watcher {
             stream.watch(watcher, create);
         }
         // Until the first is there to be ended.
-        match stream.receive_within(self.context.patience).await {
+        match stream.receive_within(self.context.call_timeout).await {
             Ok(Some((watchers, response))) => {
                 let mut open = BTreeSet::from([first]);
                 advance(&mut cursors, &mut open, &watchers, &response);
@@ -228,8 +228,8 @@ impl Watcher {
     ) {
         let mut open: BTreeSet<u32> = cursors.keys().copied().collect();
         match self.read(&mut stream, cursors, &mut open, manner).await {
-            Ended::Gone => return,
-            Ended::Enough => {}
+            EndReason::Gone => return,
+            EndReason::Enough => {}
         }
         if self.context.stopped() {
             self.read_on(stream, cursors, &mut open).await;
@@ -242,7 +242,7 @@ impl Watcher {
                     stream.cancel(*watcher);
                 }
                 // Confirmations come behind what is under way; a client that went at once would not see either.
-                let limit = Instant::now() + self.context.patience;
+                let limit = Instant::now() + self.context.call_timeout;
                 while !open.is_empty() && Instant::now() < limit {
                     let left = limit - Instant::now();
                     match stream.receive_within(left).await {
@@ -265,7 +265,7 @@ impl Watcher {
         cursors: &mut BTreeMap<u32, Cursor>,
         open: &mut BTreeSet<u32>,
         manner: &RoundOptions,
-    ) -> Ended {
+    ) -> EndReason {
         let mut messages = 0;
         while messages < manner.messages && Instant::now() < manner.until {
             if self.context.stopped() {
@@ -281,18 +281,18 @@ impl Watcher {
                     messages += 1;
                     advance(cursors, open, &watchers, &response);
                     if open.is_empty() {
-                        return Ended::Gone;
+                        return EndReason::Gone;
                     }
                 }
                 Ok(None) => {}
-                Err(_) => return Ended::Gone,
+                Err(_) => return EndReason::Gone,
             }
             if manner.pause > Duration::ZERO {
                 let pause = manner.pause.mul_f64(self.rng.random_range(0.0..=1.0));
                 self.context.sleep(pause).await;
             }
         }
-        Ended::Enough
+        EndReason::Enough
     }
 
     /// The load has ended: reads until every watcher has come to the newest write, or time is up.
@@ -303,7 +303,7 @@ impl Watcher {
         open: &mut BTreeSet<u32>,
     ) {
         let newest = self.newest.get();
-        let limit = Instant::now() + READ_ON;
+        let limit = Instant::now() + DRAIN_READ_TIMEOUT;
         loop {
             let behind = open.iter().any(|watcher| {
                 let cursor = cursors.get(watcher);

@@ -24,9 +24,9 @@ const LARGE_AT: [u64; 2] = [40, 41];
 
 /// The highest revision that a writer of the run was answered.
 #[derive(Debug, Clone, Default)]
-pub struct Newest(Arc<AtomicI64>);
+pub struct LatestRevision(Arc<AtomicI64>);
 
-impl Newest {
+impl LatestRevision {
     /// Reads it.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
@@ -58,7 +58,7 @@ impl Values {
 }
 
 /// Writes until the load ends.
-pub async fn run(mut context: Context, writer: u32, newest: Newest) {
+pub async fn run(mut context: Context, writer: u32, newest: LatestRevision) {
     let mut rng = context.rng(&format!("{WORKLOAD}/writer/{writer}"));
     let member = context.any_member(&mut rng);
     let mut client = context.client(WORKLOAD, member);
