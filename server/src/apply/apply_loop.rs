@@ -110,11 +110,11 @@ pub struct ApplyLoop {
 /// A batch that takes longer to apply than this counts as slow.
 const SLOW: Duration = Duration::from_millis(100);
 /// A batch that visits at least this many keys (a few milliseconds of work) is never applied on the core thread.
-const KEYS_MANY: usize = 4096;
+const HEAVY_BATCH_KEYS: usize = 4096;
 /// Minimum batch size that justifies waking the apply thread.
-const ENTRIES_MANY: usize = 64;
+const LARGE_BATCH_ENTRIES: usize = 64;
 /// Retry interval of readers while a Raft snapshot replaces the state.
-pub(crate) const REPLACING_PAUSE: Duration = Duration::from_millis(20);
+pub(crate) const INSTALL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Apply latency histograms, by operation and outcome. Internal operations that etcd does not report (lease expiry, publishing a
 /// member's name) are not measured, nor are the rare changes to users and roles.
@@ -196,18 +196,22 @@ impl ApplyLoop {
     /// would diverge and spread the damage.
     pub async fn apply(self: &Arc<Self>, entries: Vec<Entry>) -> io::Result<()> {
         self.check_order(&entries)?;
-        let are_many = entries.len() >= ENTRIES_MANY;
-        let brief = match self.thread.as_ref().filter(|t| are_many && t.helps()) {
+        let are_many = entries.len() >= LARGE_BATCH_ENTRIES;
+        let brief = match self
+            .thread
+            .as_ref()
+            .filter(|t| are_many && t.takes_large_batches())
+        {
             Some(thread) => {
                 let this = Arc::clone(self);
                 let locked = core_thread::pause_this_thread();
-                let brief = thread.run(move || this.apply_if_brief(entries)).await;
+                let brief = thread.run(move || this.apply_if_light(entries)).await;
                 drop(locked);
                 // Let tasks that waited for the state's lock acquire it before the next batch does.
                 tokio::task::yield_now().await;
                 brief?
             }
-            None => self.apply_if_brief(entries),
+            None => self.apply_if_light(entries),
         };
         let entries = match brief {
             ControlFlow::Break(applied) => return applied,
@@ -226,8 +230,8 @@ impl ApplyLoop {
     }
 
     /// Applies a batch, or returns it if it is heavy or a long read holds the state's lock.
-    fn apply_if_brief(&self, entries: Vec<Entry>) -> ControlFlow<io::Result<()>, Vec<Entry>> {
-        if self.keys_visited(&entries) < KEYS_MANY
+    fn apply_if_light(&self, entries: Vec<Entry>) -> ControlFlow<io::Result<()>, Vec<Entry>> {
+        if self.keys_visited(&entries) < HEAVY_BATCH_KEYS
             && let Some(state) = self.state.try_write_for(core_thread::WRITE_WAIT_MAX)
         {
             return ControlFlow::Break(self.apply_to(state, entries));
@@ -252,7 +256,7 @@ impl ApplyLoop {
     fn keys_visited(&self, entries: &[Entry]) -> usize {
         let state = self.state.read();
         let visited = entries.iter().map(|entry| match &entry.payload {
-            Payload::Command(command) => state.keys_visited(command, KEYS_MANY),
+            Payload::Command(command) => state.keys_visited(command, HEAVY_BATCH_KEYS),
             Payload::Blank | Payload::Membership(_) => 0,
         });
         visited.sum()
@@ -270,14 +274,14 @@ impl ApplyLoop {
         let mut events: Vec<Arc<RevisionEvents>> = Vec::new();
         let mut effects = Vec::new();
         let mut rows: Vec<RowChange> = Vec::new();
-        let mut answers = Vec::new();
+        let mut outcomes = Vec::new();
         point(Point::ApplyBefore);
-        let begun = Instant::now();
+        let started = Instant::now();
         let mut revision = state.revision();
         for entry in entries {
             let (id, rows_before) = (entry.id, rows.len());
-            let is_compared = self.restart_hash_if_asked(&entry.payload);
-            let mut applied = self.apply_one(&mut state, entry, &mut answers, &mut rows);
+            let is_compared = self.restart_hash_if_requested(&entry.payload);
+            let mut applied = self.apply_one(&mut state, entry, &mut outcomes, &mut rows);
             for changes in &applied.events {
                 revision = next_revision(revision, id, changes)?;
                 self.history.ring().push(changes.clone());
@@ -298,7 +302,7 @@ impl ApplyLoop {
         self.queue_rows(rows, last, revision);
         self.lease_view.update(&state, &effects, &events);
         drop(state);
-        if begun.elapsed() > SLOW {
+        if started.elapsed() > SLOW {
             counter!("etcd_server_slow_apply_total").increment(1);
         }
         point(Point::ApplyAfterRows);
@@ -321,7 +325,7 @@ impl ApplyLoop {
         }
         point(Point::ApplyBeforeAnswer);
         // Respond first: observers of `applied` assume that all proposals up to that entry have their outcome.
-        for (id, outcome) in answers {
+        for (id, outcome) in outcomes {
             self.waiters.answer(id, outcome);
         }
         self.applied.send_replace(Some(last));
@@ -332,7 +336,7 @@ impl ApplyLoop {
     }
 
     /// Returns whether the entry starts a full comparison.
-    fn restart_hash_if_asked(&self, payload: &Payload) -> bool {
+    fn restart_hash_if_requested(&self, payload: &Payload) -> bool {
         let Payload::Command(Command {
             op: Some(Op::BeginStateHash(begin)),
             ..
@@ -358,7 +362,7 @@ impl ApplyLoop {
         &self,
         state: &mut State,
         entry: Entry,
-        answers: &mut Vec<(u64, Outcome)>,
+        outcomes: &mut Vec<(u64, Outcome)>,
         rows: &mut Vec<RowChange>,
     ) -> Applied {
         match entry.payload {
@@ -375,7 +379,7 @@ impl ApplyLoop {
                 }
                 let is_awaited =
                     command.origin == self.member_id && self.waiters.is_waiting(command.request_id);
-                let begun = Instant::now();
+                let started = Instant::now();
                 let mut applied =
                     state.apply_reading(entry.id.term, &command, &*self.history, is_awaited);
                 if is_put && planted_once(Mutant::ApplyTwice) {
@@ -383,9 +387,9 @@ impl ApplyLoop {
                     applied.events.extend(again.events);
                     applied.rows.extend(again.rows);
                 }
-                self.times.record(&command, &applied, begun.elapsed());
+                self.times.record(&command, &applied, started.elapsed());
                 if is_awaited {
-                    answers.push((command.request_id, Outcome::of(&mut applied)));
+                    outcomes.push((command.request_id, Outcome::of(&mut applied)));
                 }
                 applied
             }
@@ -523,7 +527,7 @@ pub(crate) async fn state_view(
             return Ok((view, size));
         }
         // A Raft snapshot replaces the state store shortly before it replaces the state.
-        tokio::time::sleep(REPLACING_PAUSE).await;
+        tokio::time::sleep(INSTALL_RETRY_INTERVAL).await;
     }
 }
 
@@ -636,7 +640,7 @@ mod tests {
     }
 
     /// Returns an apply loop over `state`, and the flusher's work queue.
-    fn applying(state: State) -> (Arc<ApplyLoop>, Work) {
+    fn apply_loop_over(state: State) -> (Arc<ApplyLoop>, Work) {
         let revision = state.revision();
         let store = Arc::new(MemStore::new());
         let (flusher, work) = Flusher::new(store.clone(), Hooks::none());
@@ -667,7 +671,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_entry_after_the_last_is_applied() {
-        let (apply_loop, _work) = applying(State::new());
+        let (apply_loop, _work) = apply_loop_over(State::new());
         apply_loop
             .applied
             .send_replace(Some(log::LogId { term: 2, index: 5 }));
@@ -693,7 +697,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_snapshot_older_than_what_was_applied_is_refused() {
-        let (apply_loop, work) = applying(State::new());
+        let (apply_loop, work) = apply_loop_over(State::new());
         let [old, applied] = [4, 5].map(|index| log::LogId { term: 1, index });
         apply_loop.applied.send_replace(Some(applied));
         let installed = async {
@@ -710,10 +714,10 @@ mod tests {
     #[tokio::test]
     async fn a_deletion_of_very_many_keys_is_applied_by_the_flusher() {
         let mut state = State::new();
-        for key in 0..KEYS_MANY {
+        for key in 0..HEAVY_BATCH_KEYS {
             state.apply(1, &put(key), None);
         }
-        let (apply_loop, work) = applying(state);
+        let (apply_loop, work) = apply_loop_over(state);
         let delete = DeleteRangeRequest {
             key: "k".into(),
             range_end: "l".into(),
@@ -724,22 +728,22 @@ mod tests {
             payload: Payload::Command(command(Op::DeleteRange(delete))),
         };
         let mut applied = pin!(apply_loop.apply(vec![entry]));
-        let at_once = applied.as_mut().now_or_never();
-        assert!(at_once.is_none(), "consensus would wait for this");
+        let first_poll = applied.as_mut().now_or_never();
+        assert!(first_poll.is_none(), "consensus would wait for this");
         assert!(work.run().now_or_never().is_none());
-        let when_done = applied.as_mut().now_or_never();
-        assert!(when_done.is_none(), "whoever waits for the state is next");
+        let second_poll = applied.as_mut().now_or_never();
+        assert!(second_poll.is_none(), "whoever waits for the state is next");
         applied.now_or_never().expect("it is done").unwrap();
         assert_eq!(apply_loop.state.read().key_count(), 0);
     }
 
     #[tokio::test]
     async fn many_entries_are_applied_on_a_thread_of_their_own() {
-        let (apply_loop, _work) = applying(State::new());
+        let (apply_loop, _work) = apply_loop_over(State::new());
         let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
         apply_loop.thread = Some(ApplyThread::beside(4).unwrap());
         let apply_loop = Arc::new(apply_loop);
-        let entries = (0..ENTRIES_MANY).map(|key| Entry {
+        let entries = (0..LARGE_BATCH_ENTRIES).map(|key| Entry {
             id: log::LogId {
                 term: 1,
                 index: key as u64 + 1,
@@ -747,20 +751,20 @@ mod tests {
             payload: Payload::Command(put(key)),
         });
         let mut applied = pin!(apply_loop.apply(entries.collect()));
-        let at_once = applied.as_mut().now_or_never();
-        assert!(at_once.is_none(), "consensus would wait for this");
+        let first_poll = applied.as_mut().now_or_never();
+        assert!(first_poll.is_none(), "consensus would wait for this");
         applied.await.unwrap();
-        assert_eq!(apply_loop.state.read().key_count(), ENTRIES_MANY);
+        assert_eq!(apply_loop.state.read().key_count(), LARGE_BATCH_ENTRIES);
     }
 
     #[tokio::test]
     async fn the_rows_of_a_snapshot_are_read_by_the_flusher() {
-        let (apply_loop, work) = applying(State::new());
-        let nonsense = (Table::Rev, Bytes::new(), Bytes::new());
-        let rows = Arc::new(vec![nonsense]);
+        let (apply_loop, work) = apply_loop_over(State::new());
+        let malformed = (Table::Rev, Bytes::new(), Bytes::new());
+        let rows = Arc::new(vec![malformed]);
         let mut prepared = pin!(apply_loop.prepare(log::LogId::default(), rows));
-        let at_once = prepared.as_mut().now_or_never();
-        assert!(at_once.is_none(), "the core would wait for this");
+        let first_poll = prepared.as_mut().now_or_never();
+        assert!(first_poll.is_none(), "the core would wait for this");
         assert!(work.run().now_or_never().is_none());
         let refused = prepared.now_or_never().expect("they were read");
         assert!(refused.is_err());
@@ -772,11 +776,11 @@ mod tests {
         let rows = State::new().apply(1, &put(0), None).rows.into_iter();
         let rows = rows.filter_map(|row| Some((row.table, row.key, row.value?)));
         let rows = Arc::new(rows.collect::<Vec<_>>());
-        let (apply_loop, work) = applying(State::new());
+        let (apply_loop, work) = apply_loop_over(State::new());
         let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
         let hub = Arc::clone(&apply_loop.hub);
         let published = Arc::clone(&hub);
-        let (tell, told) = std::sync::mpsc::channel();
+        let (tell, received) = std::sync::mpsc::channel();
         apply_loop.effects = Box::new(move |_| tell.send(published.published()).unwrap());
         let last = log::LogId::default();
         let installed = async {
@@ -787,7 +791,7 @@ mod tests {
             installed = installed => installed.unwrap(),
             () = work.run() => panic!("it runs as long as it is used"),
         }
-        assert_eq!(told.recv().unwrap() + 1, hub.published());
+        assert_eq!(received.recv().unwrap() + 1, hub.published());
     }
 
     #[tokio::test]
@@ -804,7 +808,7 @@ mod tests {
         // The state shares this key's buffer.
         let lease = state.lease(7).expect("granted above");
         let key = lease.keys.first().expect("attached above").clone();
-        let (apply_loop, work) = applying(state);
+        let (apply_loop, work) = apply_loop_over(state);
         let mut work = pin!(work.run());
         let last = log::LogId::default();
         let installed = async {

@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::mpsc::{self, Sender};
 
-use crate::storage::flusher::answered;
+use crate::storage::flusher::with_result;
 
 /// Minimum number of client threads for offloading large batches. Serving a request costs four times as much as applying it, so
 /// with fewer client threads the apply thread would only compete with them for CPU.
@@ -15,7 +15,7 @@ const CLIENT_THREADS_MIN: usize = 4;
 /// Handle to the apply thread. Dropping it stops the thread.
 pub struct ApplyThread {
     work: Sender<Box<dyn FnOnce() + Send>>,
-    helps: bool,
+    takes_large_batches: bool,
 }
 
 impl ApplyThread {
@@ -31,13 +31,13 @@ impl ApplyThread {
             .spawn(move || queue.into_iter().for_each(|work| work()))?;
         Ok(Self {
             work,
-            helps: client_threads >= CLIENT_THREADS_MIN,
+            takes_large_batches: client_threads >= CLIENT_THREADS_MIN,
         })
     }
 
     /// Returns whether large batches of cheap entries are worth offloading to this thread.
-    pub fn helps(&self) -> bool {
-        self.helps
+    pub fn takes_large_batches(&self) -> bool {
+        self.takes_large_batches
     }
 
     /// Runs `work` on the apply thread and returns its result.
@@ -48,7 +48,7 @@ impl ApplyThread {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
-        let (work, result) = answered(work);
+        let (work, result) = with_result(work);
         let _ = self.work.send(work);
         let result = result.await;
         result.map_err(|_| io::Error::other("the thread that applies entries ended"))

@@ -120,8 +120,8 @@ pub fn poll_offload(context: &Context<'_>) -> Poll<()> {
     suspend_if(visit.thread.is_some(), context)
 }
 
-fn suspend_if(has_to_move: bool, context: &Context<'_>) -> Poll<()> {
-    if !has_to_move {
+fn suspend_if(must_move: bool, context: &Context<'_>) -> Poll<()> {
+    if !must_move {
         return Poll::Ready(());
     }
     // An enclosing combinator may poll only the futures that have woken it.

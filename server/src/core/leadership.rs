@@ -41,7 +41,7 @@ pub enum TransferError {
 
 /// Why a request to the leader failed.
 #[derive(Debug, thiserror::Error)]
-pub enum AskError {
+pub enum ForwardError {
     /// No leader is known, or leadership changed during the request.
     #[error("no leader")]
     NoLeader,
@@ -87,8 +87,13 @@ impl Core {
     pub async fn transfer_leader(&self, to: u64) -> Result<u64, TransferError> {
         let mut leadership = self.shared.leadership.clone();
         let term = leadership.borrow_and_update().term;
-        let handing_over = match self.shared.raft.hand_over(&self.shared.peers, to).await {
-            Ok(handing_over) => handing_over,
+        let transfer = match self
+            .shared
+            .raft
+            .transfer_leadership(&self.shared.peers, to)
+            .await
+        {
+            Ok(transfer) => transfer,
             Err(why) => {
                 tracing::warn!(
                     to = format!("{to:x}"),
@@ -97,7 +102,7 @@ impl Core {
                 );
                 return Err(match why {
                     TransferFailure::Refused(_) => TransferError::Refused,
-                    TransferFailure::Unanswered(_) => TransferError::Timeout,
+                    TransferFailure::NoResponse(_) => TransferError::Timeout,
                 });
             }
         };
@@ -110,7 +115,7 @@ impl Core {
         let mut moved = std::pin::pin!(moved);
         let election_timeout = self.shared.identity.election_timeout;
         let mut next = tokio::time::timeout(election_timeout, &mut moved).await;
-        drop(handing_over);
+        drop(transfer);
         if next.is_err() {
             // The target's election may still be in progress.
             next = tokio::time::timeout(self.shared.identity.request_timeout, moved).await;
@@ -126,19 +131,22 @@ impl Core {
     ///
     /// # Errors
     /// There is no leader, this member is the leader, the request fails or times out, or leadership changes first.
-    pub async fn ask_leader(&self, question: call::Question) -> Result<reply::Answer, AskError> {
+    pub async fn ask_leader(
+        &self,
+        question: call::Question,
+    ) -> Result<reply::Answer, ForwardError> {
         let mut leadership = self.shared.leadership.clone();
         let leader = leadership.borrow_and_update().leader;
         if leader == 0 {
-            return Err(AskError::NoLeader);
+            return Err(ForwardError::NoLeader);
         }
         if leader == self.member_id() {
-            return Err(AskError::IsLeader);
+            return Err(ForwardError::IsLeader);
         }
         let peers = &self.shared.peers;
         let call = async {
             match question {
-                call::Question::LeaseRenew(_) => self.ask_for_renewal(leader, question).await,
+                call::Question::LeaseRenew(_) => self.forward_renewal(leader, question).await,
                 _ => peers.call(leader, Purpose::Calls, question).await,
             }
         };
@@ -146,10 +154,10 @@ impl Core {
             biased;
             answer = tokio::time::timeout(self.shared.identity.request_timeout, call) => match answer {
                 Ok(answer) => Ok(answer?),
-                Err(_) => Err(AskError::Timeout),
+                Err(_) => Err(ForwardError::Timeout),
             },
             // A leader that lost power never responds, and its connection reports no error.
-            _ = leadership.changed() => Err(AskError::NoLeader),
+            _ = leadership.changed() => Err(ForwardError::NoLeader),
         }
     }
 
@@ -168,7 +176,7 @@ impl Core {
 
     /// Forwards a renewal, and hedges it on a second connection if the response is slow. On a lossy link, head-of-line blocking
     /// on the first connection could let a lock expire.
-    async fn ask_for_renewal(
+    async fn forward_renewal(
         &self,
         leader: u64,
         question: call::Question,
@@ -229,7 +237,7 @@ impl Core {
         if self.applied_index() < committed.index {
             match Box::pin(self.backlog_of(lessor, id, committed.index)).await? {
                 Backlog::Grants(ttl) => {
-                    let early = lessor.renew_before_leading(committed.term, id, Some(ttl));
+                    let early = lessor.renew_while_loading(committed.term, id, Some(ttl));
                     return early.or_else(|| Some(lessor.acknowledge(ttl)));
                 }
                 Backlog::Until(index) => {
@@ -240,7 +248,7 @@ impl Core {
             }
         }
         let granted = self.lease_view().ttl(id);
-        match lessor.renew_before_leading(committed.term, id, granted) {
+        match lessor.renew_while_loading(committed.term, id, granted) {
             Some(ttl) => Some(ttl),
             None => lessor.renew(id).await.ok(),
         }
@@ -287,7 +295,7 @@ impl Core {
         &self,
         lessor: &Lessor,
         id: i64,
-        asker: Option<ReadRequester>,
+        requester: Option<ReadRequester>,
     ) -> Option<i64> {
         if planted(Mutant::RenewalBehindApply) {
             self.caught_up().await?;
@@ -295,8 +303,8 @@ impl Core {
         lessor.extend(id);
         let ttl = self.extend_committed(lessor, id).await?;
         reach(Point::LeaseRenew).await;
-        let is_confirmed = match asker {
-            Some(asker) => Box::pin(self.shared.raft.is_confirmed_by(asker)).await,
+        let is_confirmed = match requester {
+            Some(requester) => Box::pin(self.shared.raft.is_confirmed_by(requester)).await,
             None => false,
         };
         if !is_confirmed {

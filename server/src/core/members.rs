@@ -17,9 +17,9 @@ use crate::peer::CallError;
 use crate::raft::NotChanged;
 
 /// Minimum time that a member must have been connected to count as healthy.
-const STEADY: Duration = Duration::from_secs(5);
+const HEALTHY_AFTER: Duration = Duration::from_secs(5);
 /// Fraction of the leader's log that a learner must have before it is promoted.
-const IN_SYNC: f64 = 0.9;
+const READY_FRACTION: f64 = 0.9;
 /// Delay before retrying a change that was not made, for example because a concurrent change came first.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -36,8 +36,8 @@ pub enum MembersError {
 
 /// The outcome of one request to the leader for a membership change.
 enum ChangeOutcome {
-    Answered(ChangeMembersResponse),
-    NotMade,
+    Response(ChangeMembersResponse),
+    NotApplied,
     Unknown,
 }
 
@@ -67,8 +67,8 @@ impl Core {
     async fn change_until_known(&self, change: &Kind) -> Result<(), MembersError> {
         loop {
             let leadership = self.leader().await?;
-            match self.ask_to_change(leadership, change).await {
-                ChangeOutcome::Answered(answer) => {
+            match self.request_change(leadership, change).await {
+                ChangeOutcome::Response(answer) => {
                     let refusal = answer.refusal();
                     if refusal != MemberRefusal::None {
                         return Err(MembersError::Refused(refusal));
@@ -78,7 +78,7 @@ impl Core {
                     }
                     return Ok(());
                 }
-                ChangeOutcome::NotMade => tokio::time::sleep(RETRY_INTERVAL).await,
+                ChangeOutcome::NotApplied => tokio::time::sleep(RETRY_INTERVAL).await,
                 ChangeOutcome::Unknown => {
                     let mut applied = self.shared.applied.clone();
                     loop {
@@ -111,13 +111,13 @@ impl Core {
         }
     }
 
-    async fn ask_to_change(&self, asked: Leadership, change: &Kind) -> ChangeOutcome {
+    async fn request_change(&self, asked: Leadership, change: &Kind) -> ChangeOutcome {
         let Leadership { term, leader, .. } = asked;
         if leader == self.member_id() {
             return match self.change_members_here(term, change).await {
-                Ok(answer) => ChangeOutcome::Answered(answer),
+                Ok(answer) => ChangeOutcome::Response(answer),
                 Err(NotChanged::Unknown) => ChangeOutcome::Unknown,
-                Err(NotChanged::NotLeader | NotChanged::Overtaken) => ChangeOutcome::NotMade,
+                Err(NotChanged::NotLeader | NotChanged::Overtaken) => ChangeOutcome::NotApplied,
             };
         }
         let question = call::Question::ChangeMembers(ChangeMembersRequest {
@@ -135,9 +135,9 @@ impl Core {
             _ = leadership.wait_for(|now| now.term > term) => return ChangeOutcome::Unknown,
         };
         match answer {
-            Ok(reply::Answer::ChangeMembers(answer)) => ChangeOutcome::Answered(answer),
+            Ok(reply::Answer::ChangeMembers(answer)) => ChangeOutcome::Response(answer),
             Ok(_) | Err(CallError::Lost(_)) => ChangeOutcome::Unknown,
-            Err(CallError::Unreachable(..) | CallError::Refused(_)) => ChangeOutcome::NotMade,
+            Err(CallError::Unreachable(..) | CallError::Refused(_)) => ChangeOutcome::NotApplied,
         }
     }
 
@@ -170,7 +170,7 @@ impl Core {
             };
             let is_ready = |id: &u64| {
                 let progress = self.shared.raft.progress(*id);
-                let is_in_sync = progress.is_some_and(|has| has >= IN_SYNC);
+                let is_in_sync = progress.is_some_and(|has| has >= READY_FRACTION);
                 is_in_sync && self.shared.peers.connected_for(*id).is_some()
             };
             if let Some(id) = ids.into_iter().find(is_ready) {
@@ -198,7 +198,7 @@ impl Core {
             self.caught_up().await.ok_or(NotChanged::NotLeader)?;
             let base = {
                 let state = self.state().read();
-                let sight = LeaderView {
+                let view = LeaderView {
                     me: self.member_id(),
                     members: state.members(),
                     connected: &|id| self.shared.peers.connected_for(id),
@@ -207,7 +207,7 @@ impl Core {
                 let refusal = if feature_level::of_cluster(&state) < feature_level::WITH_MEMBERS {
                     Some(MemberRefusal::MembersTooOld)
                 } else {
-                    sight.refusal(self.shared.identity.member_rules, change)
+                    view.refusal(self.shared.identity.member_rules, change)
                 };
                 if let Some(refusal) = refusal {
                     return Ok(ChangeMembersResponse {
@@ -276,13 +276,13 @@ impl LeaderView<'_> {
                 // A single-member cluster may add a second voter, although it then has no quorum until that voter starts.
                 let is_first = voters == 1 && self.started(None) == 1;
                 let lacks_started =
-                    !member.is_learner && !is_first && self.started(None) < majority_of(voters + 1);
-                let is_unhealthy = voters > 1 && self.steady() < majority_of(voters + 1);
+                    !member.is_learner && !is_first && self.started(None) < quorum_size(voters + 1);
+                let is_unhealthy = voters > 1 && self.healthy() < quorum_size(voters + 1);
                 let learners = self.members.len() - voters;
                 refuse(rules.is_strict && lacks_started, NotEnoughStarted)
                     .or(refuse(rules.is_strict && is_unhealthy, Unhealthy))
                     .or(refuse(self.members.contains_key(&member.id), IdExists))
-                    .or(self.taken(member))
+                    .or(self.url_conflict(member))
                     .or(refuse(
                         member.is_learner && learners >= rules.learners_max,
                         TooManyLearners,
@@ -299,21 +299,20 @@ impl LeaderView<'_> {
                 if voters == 1 {
                     return Some(NotEnoughStarted);
                 }
-                let lacks_started = self.started(Some(*id)) < majority_of(voters - 1);
+                let lacks_started = self.started(Some(*id)) < quorum_size(voters - 1);
                 let is_up = *id == self.me || (self.connected)(*id).is_some();
-                let is_unhealthy = is_up && self.steady() <= voters.div_ceil(2);
+                let is_unhealthy = is_up && self.healthy() <= voters.div_ceil(2);
                 refuse(rules.is_strict && lacks_started, NotEnoughStarted)
                     .or(refuse(rules.is_strict && is_unhealthy, Unhealthy))
             }
-            Kind::Update(member) => {
-                refuse(!self.members.contains_key(&member.id), NotFound).or(self.taken(member))
-            }
+            Kind::Update(member) => refuse(!self.members.contains_key(&member.id), NotFound)
+                .or(self.url_conflict(member)),
             Kind::Promote(id) => {
                 let Some(member) = self.members.get(id) else {
                     return Some(NotFound);
                 };
-                let lacks_started = self.started(None) + 1 < majority_of(self.voters().count() + 1);
-                let is_in_sync = (self.progress)(*id).is_some_and(|has| has >= IN_SYNC);
+                let lacks_started = self.started(None) + 1 < quorum_size(self.voters().count() + 1);
+                let is_in_sync = (self.progress)(*id).is_some_and(|has| has >= READY_FRACTION);
                 refuse(!member.is_learner, NotALearner)
                     .or(refuse(!is_in_sync, NotInSync))
                     .or(refuse(rules.is_strict && lacks_started, NotEnoughStarted))
@@ -331,15 +330,16 @@ impl LeaderView<'_> {
         voters.filter(|member| !member.name.is_empty()).count()
     }
 
-    /// Counts the voters that have been connected for at least [`STEADY`], including this member.
-    fn steady(&self) -> usize {
-        let is_steady = |member: &&Member| {
-            member.id == self.me || (self.connected)(member.id).is_some_and(|time| time >= STEADY)
+    /// Counts the voters that have been connected for at least [`HEALTHY_AFTER`], including this member.
+    fn healthy(&self) -> usize {
+        let is_healthy = |member: &&Member| {
+            member.id == self.me
+                || (self.connected)(member.id).is_some_and(|time| time >= HEALTHY_AFTER)
         };
-        self.voters().filter(is_steady).count()
+        self.voters().filter(is_healthy).count()
     }
 
-    fn taken(&self, member: &Member) -> Option<MemberRefusal> {
+    fn url_conflict(&self, member: &Member) -> Option<MemberRefusal> {
         let others = self.members.values().filter(|other| other.id != member.id);
         let mut urls = others.flat_map(|other| &other.peer_ur_ls);
         urls.any(|url| member.peer_ur_ls.contains(url))
@@ -347,7 +347,7 @@ impl LeaderView<'_> {
     }
 }
 
-fn majority_of(members: usize) -> usize {
+fn quorum_size(members: usize) -> usize {
     members / 2 + 1
 }
 
@@ -386,17 +386,17 @@ mod tests {
             let name = if *kind == 'u' { "" } else { "m" };
             (*id, member(*id, name, "lb".contains(*kind)))
         });
-        let sight = LeaderView {
+        let view = LeaderView {
             me: 1,
             members: &members.collect(),
             connected: &|id| match kinds[&id] {
                 'd' | 'u' => None,
                 'n' => Some(Duration::from_secs(1)),
-                _ => Some(STEADY),
+                _ => Some(HEALTHY_AFTER),
             },
             progress: &|id| Some(if kinds[&id] == 'b' { 0.5 } else { 1.0 }),
         };
-        sight.refusal(rules, &change)
+        view.refusal(rules, &change)
     }
 
     #[test]

@@ -40,7 +40,7 @@ use crate::watch::{History, WatchHub};
 pub use crate::apply::pending_proposals::Committed;
 pub use crate::core::read_index::ReadError;
 pub use crate::raft::Leadership;
-pub use leadership::{AskError, TransferError};
+pub use leadership::{ForwardError, TransferError};
 pub use members::MembersError;
 pub use propose::ProposeError;
 pub use status::RaftStatus;

@@ -84,16 +84,16 @@ impl ProposeError {
 }
 
 /// Counts a proposal as failed if it is dropped before it settles, that is, if its caller gives up.
-struct Failed(bool);
+struct FailureGuard(bool);
 
-impl Failed {
+impl FailureGuard {
     /// Takes `self` by value, because a closure that only assigned the field would not capture the whole guard.
     fn settle(mut self, is_failure: bool) {
         self.0 = is_failure;
     }
 }
 
-impl Drop for Failed {
+impl Drop for FailureGuard {
     fn drop(&mut self) {
         if self.0 {
             counter!("etcd_server_proposals_failed_total").increment(1);
@@ -116,10 +116,10 @@ impl Core {
     ) -> impl Future<Output = Result<Committed<P::Response>, ProposeError>> {
         let started = Instant::now();
         let proposed = self.propose_until_known(caller, proposal, std::future::pending());
-        let failed = Failed(true);
+        let failed = FailureGuard(true);
         let limit = self.shared.identity.request_timeout;
         tokio::time::timeout(limit, proposed).map(move |result| {
-            let result = result.unwrap_or_else(|_| Err(self.why_timed_out(started)));
+            let result = result.unwrap_or_else(|_| Err(self.timeout_error(started)));
             failed.settle(result.as_ref().is_err_and(|error| error.is_failure()));
             let kind = P::NAME.trim_end_matches("Request");
             let times = &self.shared.request_times;
@@ -171,7 +171,7 @@ impl Core {
             let mut command = self.encode(id, caller, op)?;
             self.room_to_propose().await;
             let mut superseded = pin!(superseded);
-            let mut pause = Pause::default();
+            let mut pause = Backoff::default();
             loop {
                 let mut leadership = *shared.leadership.borrow();
                 if leadership.leader == 0 {
@@ -193,8 +193,8 @@ impl Core {
                 }
                 match self.outcome(id, &command, leadership, outcome).await {
                     Outcome::Applied(Err(ApplyError::AuthRevisionOld)) => {
-                        let by_now = self.asked_by_now(&command);
-                        command = by_now.ok_or(ApplyError::AuthRevisionOld)?;
+                        let refreshed = self.refresh_auth_revision(&command);
+                        command = refreshed.ok_or(ApplyError::AuthRevisionOld)?;
                     }
                     Outcome::Applied(result) => return Ok(result?),
                     Outcome::NotProposed => Box::pin(pause.wait(self)).await?,
@@ -215,10 +215,10 @@ impl Core {
             request_id: id,
             level: feature_level::needed_by(&op),
             caller: caller.cloned(),
-            time: self.time_for(&op),
+            time: self.history_timestamp(&op),
             op: Some(op),
         };
-        self.fit_to_members(&mut command)?;
+        self.set_feature_level(&mut command)?;
         let command = Bytes::from(command.encode_to_vec());
         match command.len() > identity.request_bytes_max {
             true => Err(ProposeError::TooLarge),
@@ -234,7 +234,7 @@ impl Core {
 
     /// Returns the Unix time in milliseconds for the hold history, or 0 if the history is disabled or `op` cannot change a lock's
     /// holder.
-    fn time_for(&self, op: &Op) -> u64 {
+    fn history_timestamp(&self, op: &Op) -> u64 {
         let may_change = match op {
             Op::Put(put) => put.lease != 0,
             Op::DeleteRange(_) | Op::Txn(_) | Op::LeaseRevoke(_) | Op::Expire(_) => true,
@@ -247,11 +247,11 @@ impl Core {
     }
 
     /// Sets the feature level that a command needs. Fails if the cluster has not reached that level.
-    fn fit_to_members(&self, command: &mut Command) -> Result<(), ProposeError> {
-        let is_somebody = |c: &&mut Caller| {
+    fn set_feature_level(&self, command: &mut Command) -> Result<(), ProposeError> {
+        let is_client = |c: &&mut Caller| {
             !c.user.is_empty() || !c.fencing_tokens.is_empty() || !c.retry_id.is_empty()
         };
-        let mut caller = command.caller.as_mut().filter(is_somebody);
+        let mut caller = command.caller.as_mut().filter(is_client);
         if command.level == 0 && caller.is_none() {
             return Ok(());
         }
@@ -293,7 +293,7 @@ impl Core {
 
     /// Updates the auth revision of a command that was rejected because users or roles changed after its caller authenticated.
     /// Returns `None` if the caller's credentials may no longer be valid.
-    fn asked_by_now(&self, command: &Bytes) -> Option<Bytes> {
+    fn refresh_auth_revision(&self, command: &Bytes) -> Option<Bytes> {
         let auth = &self.shared.auth;
         let mut command = Command::decode(command.clone()).ok()?;
         let caller = command.caller.as_mut()?;
@@ -338,11 +338,11 @@ impl Core {
             }
             return outcome.await.unwrap_or(Outcome::Unknown);
         }
-        Box::pin(self.outcome_elsewhere(command, leadership, outcome)).await
+        Box::pin(self.remote_outcome(command, leadership, outcome)).await
     }
 
     /// Forwards the command to a remote leader and waits for its outcome.
-    async fn outcome_elsewhere(
+    async fn remote_outcome(
         &self,
         command: &Bytes,
         leadership: Leadership,
@@ -421,7 +421,7 @@ impl Core {
         known.map(|l| *l).map_err(|_| ProposeError::Stopped)
     }
 
-    fn why_timed_out(&self, started: Instant) -> ProposeError {
+    fn timeout_error(&self, started: Instant) -> ProposeError {
         let leadership = *self.shared.leadership.borrow();
         let lost_before = leadership.since - 2 * self.shared.identity.election_timeout;
         if leadership.leader != 0 && started > lost_before && started < leadership.since {
@@ -447,11 +447,11 @@ impl Core {
 
 /// Exponential backoff between attempts, cut short by a leader change.
 #[derive(Default)]
-struct Pause {
+struct Backoff {
     millis: u64,
 }
 
-impl Pause {
+impl Backoff {
     /// Fails once Raft has shut down, because this member will never see another leader.
     async fn wait(&mut self, core: &Core) -> Result<(), ProposeError> {
         self.millis = (self.millis * 2).clamp(2, 64);

@@ -11,7 +11,7 @@ impl Core {
     /// # Errors
     /// No quorum confirmed a leader within the request timeout, or the server is stopping.
     pub async fn read_barrier(&self) -> Result<(), ReadError> {
-        if self.is_alone() {
+        if self.is_sole_member() {
             return Ok(());
         }
         let round = self.shared.rounds.applied();
@@ -30,7 +30,7 @@ impl Core {
     /// # Errors
     /// No quorum confirmed it within two election timeouts. The second one allows a round in flight to finish first.
     pub async fn confirm_leader(&self) -> Result<(), ReadError> {
-        if self.is_alone() {
+        if self.is_sole_member() {
             return Ok(());
         }
         let round = self.shared.rounds.confirmed();
@@ -42,11 +42,11 @@ impl Core {
 
     /// Whether this member is the leader and the only member. If so, it has applied every acknowledged write: writes through
     /// former members precede their removal in the log, and a new member receives no entries before this member knows of it.
-    fn is_alone(&self) -> bool {
+    fn is_sole_member(&self) -> bool {
         let Some(applied) = *self.shared.applied.borrow() else {
             return false;
         };
         let members = self.shared.membership.lock().log_id;
-        self.shared.raft.leads_alone(applied.term, members)
+        self.shared.raft.is_sole_leader(applied.term, members)
     }
 }

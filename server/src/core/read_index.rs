@@ -114,14 +114,14 @@ impl Rounds {
     /// Serves the queue in rounds, each for all requests that arrived since the previous round began. Rounds may overlap,
     /// staggered by a fraction of the last round's duration.
     async fn run(&self, mut queue: mpsc::UnboundedReceiver<ReadRequest>) {
-        let mut under_way = FuturesUnordered::new();
-        let (mut begun, mut took) = (Instant::now(), Duration::ZERO);
+        let mut in_flight = FuturesUnordered::new();
+        let (mut started, mut took) = (Instant::now(), Duration::ZERO);
         loop {
-            let is_idle = under_way.is_empty();
+            let is_idle = in_flight.is_empty();
             let next = async {
                 if !is_idle {
                     let alone = (took / ROUNDS_MAX).max(ROUND_MIN);
-                    tokio::time::sleep_until(begun + alone).await;
+                    tokio::time::sleep_until(started + alone).await;
                 }
                 let mut batch = Vec::new();
                 queue.recv_many(&mut batch, 4096).await;
@@ -129,16 +129,16 @@ impl Rounds {
             };
             tokio::select! {
                 biased;
-                Some(time) = under_way.next() => took = time,
-                batch = next, if under_way.len() < ROUNDS_MAX as usize => {
+                Some(time) = in_flight.next() => took = time,
+                batch = next, if in_flight.len() < ROUNDS_MAX as usize => {
                     if batch.is_empty() {
                         return;
                     }
-                    begun = Instant::now();
-                    under_way.push(async {
-                        let begun = Instant::now();
+                    started = Instant::now();
+                    in_flight.push(async {
+                        let started = Instant::now();
                         self.serve(batch).await;
-                        begun.elapsed()
+                        started.elapsed()
                     });
                 }
             }

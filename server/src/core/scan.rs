@@ -7,7 +7,7 @@ use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{ApplyError, HashKv, State};
 use bytes::Bytes;
 
-use crate::apply::apply_loop::REPLACING_PAUSE;
+use crate::apply::apply_loop::INSTALL_RETRY_INTERVAL;
 use crate::base::core_thread;
 use crate::core::Core;
 use crate::watch::HistoryView;
@@ -83,7 +83,7 @@ macro_rules! scan {
             }
             attempts += 1;
             // The state store is replaced a moment before the state is.
-            tokio::time::sleep(REPLACING_PAUSE).await;
+            tokio::time::sleep(INSTALL_RETRY_INTERVAL).await;
             if attempts == ATTEMPTS_MAX {
                 tracing::error!("the state store lacks values that the index lists");
                 break Err(ScanError::HistoryLost);

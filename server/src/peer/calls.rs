@@ -165,7 +165,7 @@ impl Peers {
     /// Relays a stream to its destination until either end closes.
     pub(crate) async fn pass_on(self, hello: Hello, near: PeerStream) {
         // Dropping the stream is enough to signal the failure to the caller.
-        let Ok(far) = self.shared.router.open_for_another(hello).await else {
+        let Ok(far) = self.shared.router.open_relay_leg(hello).await else {
             return;
         };
         let kind = Some(frame::Kind::Hello(hello));
@@ -174,8 +174,8 @@ impl Peers {
         }
         tokio::select! {
             biased;
-            () = carry(near.rx, &far.tx) => {}
-            () = carry(far.rx, &near.tx) => {}
+            () = forward_frames(near.rx, &far.tx) => {}
+            () = forward_frames(far.rx, &near.tx) => {}
         }
     }
 
@@ -201,14 +201,14 @@ impl Peers {
             let (tx, rx) = mpsc::channel(FRAMES_BUFFERED);
             self.shared
                 .runtime
-                .spawn(ask_all(self.clone(), to, purpose, rx));
+                .spawn(run_calls(self.clone(), to, purpose, rx));
             tx
         });
         caller.clone()
     }
 }
 
-async fn carry(mut from: BoxStream<'static, Frame>, to: &mpsc::Sender<Frame>) {
+async fn forward_frames(mut from: BoxStream<'static, Frame>, to: &mpsc::Sender<Frame>) {
     while let Some(frame) = from.next().await {
         if to.send(frame).await.is_err() {
             return;
@@ -217,18 +217,18 @@ async fn carry(mut from: BoxStream<'static, Frame>, to: &mpsc::Sender<Frame>) {
 }
 
 /// Sends queued requests and routes the replies to their callers, over one stream at a time.
-async fn ask_all(
+async fn run_calls(
     peers: Peers,
     to: u64,
     purpose: Purpose,
-    mut questions: mpsc::Receiver<PendingCall>,
+    mut requests: mpsc::Receiver<PendingCall>,
 ) {
     let mut next_id = 0_u64;
     let link = Link::between(peers.shared.member_id, to);
     // Only heartbeats measure the link: other calls wait for a disk or quorum, and open their streams on demand.
     let is_probe = purpose == Purpose::Heartbeats;
     let mut is_lost = false;
-    while let Some(first) = questions.recv().await {
+    while let Some(first) = requests.recv().await {
         let mut stream = match peers.open(to, purpose).await {
             Ok(stream) => stream,
             Err(error) => {
@@ -243,7 +243,7 @@ async fn ask_all(
                 // Also fail the requests that queued up during the attempt, instead of redialing for each.
                 let detail = error.to_string();
                 let _ = first.answer.send(Err(error));
-                while let Ok(q) = questions.try_recv() {
+                while let Ok(q) = requests.try_recv() {
                     let error = CallError::Unreachable(to, detail.clone());
                     let _ = q.answer.send(Err(error));
                 }
@@ -265,13 +265,13 @@ async fn ask_all(
                 biased;
                 frame = stream.rx.next() => match frame {
                     Some(Frame { kind: Some(frame::Kind::Reply(Reply { id, answer })) }) => {
-                        let Some((asker, asked)) = waiting.remove(&id) else { continue };
+                        let Some((caller, sent_at)) = waiting.remove(&id) else { continue };
                         if is_probe {
-                            link.answered(asked);
+                            link.record_round_trip(sent_at);
                             let answers = &mut peers.shared.answers.lock();
-                            answers.entry(to).or_default().add(asked.elapsed());
+                            answers.entry(to).or_default().add(sent_at.elapsed());
                         }
-                        let _ = asker.send(match answer {
+                        let _ = caller.send(match answer {
                             Some(reply::Answer::Refused(refused)) => Err(CallError::Refused(refused)),
                             Some(answer) => Ok(answer),
                             None => Err(CallError::Lost(to)),
@@ -280,8 +280,8 @@ async fn ask_all(
                     Some(_) => {}
                     None => break,
                 },
-                room = stream.tx.reserve(), if next.is_some() => {
-                    let Ok(room) = room else { break };
+                permit = stream.tx.reserve(), if next.is_some() => {
+                    let Ok(permit) = permit else { break };
                     let Some(PendingCall { question, answer }) = next.take() else { continue };
                     next_id += 1;
                     let call = Call {
@@ -289,10 +289,10 @@ async fn ask_all(
                         question: Some(question),
                     };
                     let kind = Some(frame::Kind::Call(call));
-                    room.send(Frame { kind });
+                    permit.send(Frame { kind });
                     waiting.insert(next_id, (answer, Instant::now()));
                 }
-                question = questions.recv(), if next.is_none() => match question {
+                question = requests.recv(), if next.is_none() => match question {
                     Some(q) => next = Some(q),
                     None => return,
                 },

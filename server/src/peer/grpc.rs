@@ -32,21 +32,23 @@ const FRAME_BYTES_MAX: usize = 512 << 20;
 pub struct GrpcNet {
     connector: Connector,
     round_trip_max: Duration,
-    channels: Arc<Mutex<BTreeMap<(String, Load), Channel>>>,
+    channels: Arc<Mutex<BTreeMap<(String, TrafficClass), Channel>>>,
 }
 
 /// A traffic class. Each has its own connection, so that heartbeats do not queue behind bulk data on a slow link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Load {
-    Talk,
+enum TrafficClass {
+    Control,
     Bulk,
 }
 
-impl Load {
+impl TrafficClass {
     fn of(purpose: Purpose) -> Self {
         match purpose {
             Purpose::Append | Purpose::Snapshot => Self::Bulk,
-            Purpose::Calls | Purpose::Renewals | Purpose::Heartbeats | Purpose::Offer => Self::Talk,
+            Purpose::Calls | Purpose::Renewals | Purpose::Heartbeats | Purpose::Offer => {
+                Self::Control
+            }
         }
     }
 
@@ -54,7 +56,7 @@ impl Load {
     /// data on the link.
     fn keep_alive(self, round_trip_max: Duration) -> (Duration, Duration) {
         match self {
-            Self::Talk => (Duration::from_secs(1), round_trip_max * 3 / 2),
+            Self::Control => (Duration::from_secs(1), round_trip_max * 3 / 2),
             Self::Bulk => (Duration::from_secs(2), round_trip_max * 10),
         }
     }
@@ -71,7 +73,7 @@ impl GrpcNet {
         }
     }
 
-    fn channel(&self, url: &str, load: Load) -> io::Result<Channel> {
+    fn channel(&self, url: &str, load: TrafficClass) -> io::Result<Channel> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&(url.to_owned(), load)) {
             return Ok(channel.clone());
@@ -91,7 +93,7 @@ impl GrpcNet {
     }
 
     async fn open_one(&self, url: &str, hello: Hello) -> io::Result<PeerStream> {
-        let mut client = PeerClient::new(self.channel(url, Load::of(hello.purpose()))?)
+        let mut client = PeerClient::new(self.channel(url, TrafficClass::of(hello.purpose()))?)
             .max_decoding_message_size(FRAME_BYTES_MAX)
             .max_encoding_message_size(FRAME_BYTES_MAX);
         let (tx, outgoing) = mpsc::channel(FRAMES_BUFFERED);
@@ -107,7 +109,7 @@ impl GrpcNet {
             .map_err(|status| {
                 let kind = match status.code() {
                     Code::PermissionDenied => REMOVED,
-                    _ if nobody_listens(&status) => io::ErrorKind::ConnectionRefused,
+                    _ if is_connection_refused(&status) => io::ErrorKind::ConnectionRefused,
                     _ => io::ErrorKind::Other,
                 };
                 io::Error::new(kind, reason(&status))
@@ -127,9 +129,10 @@ fn causes(status: &Status) -> impl Iterator<Item = &(dyn Error + 'static)> {
 
 /// Whether the OS refused the connection. No other error kind is propagated: a rejected certificate also has the kind
 /// [`REMOVED`], which this member must not mistake for its removal.
-fn nobody_listens(status: &Status) -> bool {
-    let said = causes(status).filter_map(|cause| cause.downcast_ref::<io::Error>());
-    said.last()
+fn is_connection_refused(status: &Status) -> bool {
+    let io_errors = causes(status).filter_map(|cause| cause.downcast_ref::<io::Error>());
+    io_errors
+        .last()
         .is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
 }
 

@@ -42,7 +42,7 @@ const OFFER_WAIT: Duration = Duration::from_millis(100);
 const RELAY_TIME_MIN: Duration = Duration::from_secs(2);
 
 /// Capacity of the channel that reports peer exits to Raft; never reached in practice.
-const ENDED_BUFFERED: usize = 64;
+const EXITS_BUFFERED: usize = 64;
 
 /// Returns the time within which every peer in a running cluster dials a member that starts at `urls`.
 pub fn called_within(urls: &[String], election_timeout: Duration) -> Duration {
@@ -76,7 +76,7 @@ pub(super) struct Router {
     /// Distinguishes this run of the process from earlier ones.
     start: u64,
     /// Timeout for opening a stream, including the connection.
-    opening_time: Duration,
+    open_timeout: Duration,
     /// Number of streams opened, used as their serial number.
     opened: AtomicU64,
     peers: Mutex<BTreeMap<u64, PeerState>>,
@@ -90,7 +90,7 @@ pub(super) struct Router {
 
 struct PeerState {
     /// Whether dialing the peer works. True until the first attempt.
-    is_reached: watch::Sender<bool>,
+    is_reachable: watch::Sender<bool>,
     /// Since when a connection has existed in either direction.
     connected: Option<Instant>,
     /// The peer's current offer.
@@ -110,7 +110,7 @@ struct PeerState {
 impl PeerState {
     fn new() -> Self {
         Self {
-            is_reached: watch::Sender::new(true),
+            is_reachable: watch::Sender::new(true),
             connected: None,
             offer: None,
             was_offer_used: false,
@@ -123,14 +123,14 @@ impl PeerState {
     }
 
     /// Records whether this member has an outbound connection to the peer.
-    fn note_reached(&mut self, is_reached: bool) {
+    fn set_reachable(&mut self, is_reachable: bool) {
         // If the last offer was used, the next one may be in flight.
         let was_used = std::mem::take(&mut self.was_offer_used);
         let offer = self.offer.as_ref();
-        let stands = is_reached || offer.map_or(was_used, |offer| !offer.tx.is_closed());
-        self.connected = stands.then(|| self.connected.unwrap_or_else(Instant::now));
-        self.is_reached
-            .send_if_modified(|was| std::mem::replace(was, is_reached) != is_reached);
+        let is_connected = is_reachable || offer.map_or(was_used, |offer| !offer.tx.is_closed());
+        self.connected = is_connected.then(|| self.connected.unwrap_or_else(Instant::now));
+        self.is_reachable
+            .send_if_modified(|was| std::mem::replace(was, is_reachable) != is_reachable);
     }
 }
 
@@ -147,12 +147,12 @@ impl Router {
             cluster_id,
             member_id,
             start,
-            opening_time: 2 * round_trip_max(election_timeout),
+            open_timeout: 2 * round_trip_max(election_timeout),
             opened: AtomicU64::new(0),
             peers: Mutex::default(),
             members: watch::Sender::default(),
             removed: watch::Sender::default(),
-            ended: broadcast::Sender::new(ENDED_BUFFERED),
+            ended: broadcast::Sender::new(EXITS_BUFFERED),
         }
     }
 
@@ -268,12 +268,12 @@ impl Router {
     /// The direct route's error, if all routes fail.
     pub(super) async fn open(&self, to: u64, purpose: Purpose) -> io::Result<PeerStream> {
         let hello = self.hello(to, purpose);
-        let is_reached = self.with(to, |peer| peer.is_reached.subscribe());
-        let was_reached = *is_reached.borrow();
+        let is_reachable = self.with(to, |peer| peer.is_reachable.subscribe());
+        let was_reachable = *is_reachable.borrow();
         let mut routes = match purpose {
             // A snapshot justifies retrying the direct route, and its routes are not raced.
             Purpose::Snapshot => [Route::Direct, Route::Offer, Route::Relay],
-            _ if !was_reached => [Route::Offer, Route::Relay, Route::Direct],
+            _ if !was_reachable => [Route::Offer, Route::Relay, Route::Direct],
             // The leader's offer arrived over a connection that is known to work.
             _ if is_for_leader(purpose) => [Route::Offer, Route::Direct, Route::Relay],
             _ => [Route::Direct, Route::Offer, Route::Relay],
@@ -287,7 +287,7 @@ impl Router {
         let mut opening = FuturesUnordered::new();
         loop {
             match routes.next() {
-                Some(route) => opening.push(self.open_by(route, hello, &is_reached)),
+                Some(route) => opening.push(self.open_by(route, hello, &is_reachable)),
                 None if opening.is_empty() => return Err(failed),
                 None => {}
             }
@@ -295,8 +295,8 @@ impl Router {
                 biased;
                 Some((route, opened)) = opening.next() => match opened {
                     // A leader leaves inbound connections as soon as it can dial again, because they are the first to close.
-                    Ok(stream) if route == Route::Offer && !was_reached && !is_for_leader(purpose) => {
-                        return Ok(until(stream, found(is_reached.clone())));
+                    Ok(stream) if route == Route::Offer && !was_reachable && !is_for_leader(purpose) => {
+                        return Ok(until(stream, until_reachable(is_reachable.clone())));
                     }
                     Ok(stream) => return Ok(stream),
                     Err(error) if route == Route::Direct => failed = error,
@@ -311,7 +311,7 @@ impl Router {
         &self,
         route: Route,
         hello: Hello,
-        is_reached: &watch::Receiver<bool>,
+        is_reachable: &watch::Receiver<bool>,
     ) -> (Route, io::Result<PeerStream>) {
         let opened = match route {
             Route::Direct => match self.spare(&hello) {
@@ -326,8 +326,8 @@ impl Router {
             _ if hello.purpose() == Purpose::Snapshot => stream,
             Route::Offer => stream,
             // A stream to an unresponsive peer would take long to fail by itself.
-            Route::Direct => until(stream, lost(is_reached.clone())),
-            Route::Relay => until(stream, regained(is_reached.clone())),
+            Route::Direct => until(stream, until_unreachable(is_reachable.clone())),
+            Route::Relay => until(stream, until_relay_unneeded(is_reachable.clone())),
         });
         (route, opened)
     }
@@ -347,7 +347,7 @@ impl Router {
     }
 
     /// Opens the second leg of a stream that this member relays.
-    pub(super) async fn open_for_another(&self, hello: Hello) -> io::Result<PeerStream> {
+    pub(super) async fn open_relay_leg(&self, hello: Hello) -> io::Result<PeerStream> {
         let hello = Hello {
             passed_on: true,
             ..hello
@@ -362,7 +362,7 @@ impl Router {
     async fn connect(&self, via: u64, hello: Hello) -> io::Result<PeerStream> {
         let urls = self.members.borrow().get(&via).cloned();
         let urls = urls.ok_or_else(|| io::Error::other("no address known"))?;
-        let opened = tokio::time::timeout(self.opening_time, self.net.open(urls, hello)).await;
+        let opened = tokio::time::timeout(self.open_timeout, self.net.open(urls, hello)).await;
         let opened = opened.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut)));
         if let Err(error) = &opened
             && error.kind() == REMOVED
@@ -380,7 +380,7 @@ impl Router {
         let (stream, mut connections) = offer.ok_or_else(none)?;
         let kind = Some(frame::Kind::Hello(hello));
         stream.tx.send(Frame { kind }).await.map_err(|_| none())?;
-        let stream = await_hello(stream, self.opening_time).await?;
+        let stream = await_hello(stream, self.open_timeout).await?;
         let gone = async move {
             if connections.changed().await.is_err() {
                 std::future::pending().await
@@ -393,7 +393,7 @@ impl Router {
         let relays: Vec<u64> = {
             let peers = self.peers.lock();
             let can = |(id, peer): (&u64, &PeerState)| {
-                (*id != hello.to && peer.can_relay && *peer.is_reached.borrow()).then_some(*id)
+                (*id != hello.to && peer.can_relay && *peer.is_reachable.borrow()).then_some(*id)
             };
             peers.iter().filter_map(can).collect()
         };
@@ -401,7 +401,7 @@ impl Router {
         for through in relays {
             let opened = async {
                 let stream = self.connect(through, Hello { through, ..hello }).await?;
-                await_hello(stream, 2 * self.opening_time).await
+                await_hello(stream, 2 * self.open_timeout).await
             };
             match opened.await {
                 Ok(stream) => return Ok(stream),
@@ -431,7 +431,7 @@ impl Router {
     }
 
     /// Resolves on a peer's first offer since this member started, which shows that the peer is up.
-    fn first_heard(&self, from: u64) -> impl Future<Output = ()> + use<> {
+    fn first_offer(&self, from: u64) -> impl Future<Output = ()> + use<> {
         let (offered, is_known) = self.with(from, |peer| {
             (Arc::clone(&peer.offered).notified_owned(), peer.can_relay)
         });
@@ -449,9 +449,9 @@ impl Router {
             let Some(are_local) = self.members.borrow().get(&to).map(|urls| are_local(urls)) else {
                 return;
             };
-            let started = self.first_heard(to);
+            let started = self.first_offer(to);
             let opened = self.connect(to, self.hello(to, Purpose::Offer)).await;
-            let is_reached = opened.is_ok();
+            let is_reachable = opened.is_ok();
             let is_refused =
                 matches!(&opened, Err(e) if e.kind() == io::ErrorKind::ConnectionRefused);
             let is_reported = reported_at.is_some_and(|at: Instant| at.elapsed() < RETRY_INTERVAL);
@@ -459,7 +459,7 @@ impl Router {
                 reported_at = Some(Instant::now());
                 let _ = self.ended.send(to);
             }
-            self.with(to, |peer| peer.note_reached(is_reached));
+            self.with(to, |peer| peer.set_reachable(is_reachable));
             let Ok(mut stream) = opened else {
                 let interval = match is_refused && are_local {
                     true => LOCAL_RETRY_INTERVAL,
@@ -485,7 +485,7 @@ impl Router {
                 // The connection closed silently, so fail its other streams now.
                 self.with(to, |peer| {
                     peer.spare = None;
-                    peer.note_reached(false);
+                    peer.set_reachable(false);
                 });
                 tokio::time::sleep_until(since + REOPEN_INTERVAL).await;
             }
@@ -516,20 +516,20 @@ fn until(stream: PeerStream, end: impl Future<Output = ()> + Send + 'static) -> 
     PeerStream { tx, rx }
 }
 
-async fn lost(mut is_reached: watch::Receiver<bool>) {
-    if is_reached.wait_for(|is| !is).await.is_err() {
+async fn until_unreachable(mut is_reachable: watch::Receiver<bool>) {
+    if is_reachable.wait_for(|is| !is).await.is_err() {
         std::future::pending().await
     }
 }
 
 /// Resolves once the direct route works, but not before [`RELAY_TIME_MIN`]: that route may merely be slow.
-async fn regained(is_reached: watch::Receiver<bool>) {
+async fn until_relay_unneeded(is_reachable: watch::Receiver<bool>) {
     tokio::time::sleep(RELAY_TIME_MIN).await;
-    found(is_reached).await;
+    until_reachable(is_reachable).await;
 }
 
-async fn found(mut is_reached: watch::Receiver<bool>) {
-    if is_reached.wait_for(|is| *is).await.is_err() {
+async fn until_reachable(mut is_reachable: watch::Receiver<bool>) {
+    if is_reachable.wait_for(|is| *is).await.is_err() {
         std::future::pending().await
     }
 }
@@ -565,29 +565,29 @@ mod tests {
         let router = Router::new(Arc::new(Unreachable), 1, 2, 0, Duration::from_secs(1));
         router.set_urls(3, Vec::new());
         let accept: Accept = Arc::new(|_, _| Ok(()));
-        let (tx, its_end) = tokio::sync::mpsc::channel(1);
+        let (tx, peer_end) = tokio::sync::mpsc::channel(1);
         let rx = futures_util::stream::pending().boxed();
         router.offered(3, 0, PeerStream { tx, rx });
-        let while_trying = async |time| {
+        let connected_after = async |time| {
             let offering = router.offer_to_all(&accept);
             let _ = tokio::time::timeout(time, offering).await;
             router.connected_for(3)
         };
         let time = Duration::from_secs(5);
-        assert_eq!(while_trying(time).await, Some(time));
-        drop(its_end);
-        assert_eq!(while_trying(time).await, None);
+        assert_eq!(connected_after(time).await, Some(time));
+        drop(peer_end);
+        assert_eq!(connected_after(time).await, None);
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_a_refusal_of_its_own_streams_tells_a_member_that_it_was_removed() {
         let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
         router.set_urls(3, Vec::new());
-        let of_another = Hello {
+        let relayed = Hello {
             from: 4,
             ..router.hello(3, Purpose::Calls)
         };
-        assert!(router.open_for_another(of_another).await.is_err());
+        assert!(router.open_relay_leg(relayed).await.is_err());
         assert!(!*router.removed().borrow());
         assert!(router.open(3, Purpose::Calls).await.is_err());
         assert!(*router.removed().borrow());
@@ -618,13 +618,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn heartbeats_return_to_the_direct_route_once_it_works() {
         let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
-        let reached = |is| router.with(3, |peer| peer.is_reached.send_replace(is));
-        reached(false);
+        let set_reachable = |is| router.with(3, |peer| peer.is_reachable.send_replace(is));
+        set_reachable(false);
         let _used = offer(&router);
         let mut stream = router.open(3, Purpose::Heartbeats).await.unwrap();
         let next = tokio::time::timeout(10 * RELAY_TIME_MIN, stream.rx.next());
         assert!(next.await.is_err(), "there is no other way");
-        reached(true);
+        set_reachable(true);
         assert!(stream.rx.next().await.is_none());
     }
 }

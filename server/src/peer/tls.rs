@@ -23,7 +23,7 @@ use crate::config::Url;
 use crate::tls::Tls;
 
 /// The host name that a certificate must have on a Unix socket.
-const HOST_OF_SOCKETS: &str = "localhost";
+const UNIX_SOCKET_HOST: &str = "localhost";
 
 type Stream = Either<TcpStream, UnixStream>;
 
@@ -38,7 +38,7 @@ pub(super) struct Connector {
     /// The Unix socket to use instead of TCP, if any.
     socket: Option<PathBuf>,
     /// Timeout for all attempts together. A single attempt gets half of it.
-    time_max: Duration,
+    timeout: Duration,
     tls: Option<Arc<Tls>>,
 }
 
@@ -50,7 +50,7 @@ impl Connector {
         tcp.set_connect_timeout(Some(round_trip_max));
         Self {
             tcp,
-            time_max: 2 * round_trip_max,
+            timeout: 2 * round_trip_max,
             socket: None,
             tls,
         }
@@ -66,8 +66,8 @@ impl Connector {
         let socket = url.host_port().is_none().then(|| url.address().into());
         let uri = match (&socket, url.is_encrypted()) {
             (None, _) => url.to_string(),
-            (Some(_), false) => format!("http://{HOST_OF_SOCKETS}"),
-            (Some(_), true) => format!("https://{HOST_OF_SOCKETS}"),
+            (Some(_), false) => format!("http://{UNIX_SOCKET_HOST}"),
+            (Some(_), true) => format!("https://{UNIX_SOCKET_HOST}"),
         };
         let uri = uri.parse().map_err(|error| invalid(format!("{error}")))?;
         let connector = Self {
@@ -78,13 +78,13 @@ impl Connector {
     }
 
     /// Races staggered connection attempts and returns the first that succeeds.
-    async fn reach(
+    async fn connect_staggered(
         mut self,
         url: Uri,
     ) -> Result<TcpStream, <HttpConnector as Service<Uri>>::Error> {
         let mut attempts = FuturesUnordered::new();
         attempts.push(self.tcp.call(url.clone()));
-        let begun = Instant::now();
+        let started = Instant::now();
         loop {
             tokio::select! {
                 biased;
@@ -93,7 +93,7 @@ impl Connector {
                     Err(error) if attempts.is_empty() => return Err(error),
                     Err(_) => {}
                 },
-                () = tokio::time::sleep(ATTEMPT_INTERVAL), if begun.elapsed() < self.time_max / 2 => {
+                () = tokio::time::sleep(ATTEMPT_INTERVAL), if started.elapsed() < self.timeout / 2 => {
                     attempts.push(self.tcp.call(url.clone()));
                 }
             }
@@ -115,7 +115,7 @@ impl Service<Uri> for Connector {
         async move {
             let tls = connector.tls.clone();
             let stream = match &connector.socket {
-                None => Either::Left(connector.reach(url.clone()).await?),
+                None => Either::Left(connector.connect_staggered(url.clone()).await?),
                 Some(path) => Either::Right(UnixStream::connect(path).await?),
             };
             if url.scheme() != Some(&Scheme::HTTPS) {

@@ -73,7 +73,7 @@ impl Link {
         self.disconnected.increment(1);
     }
 
-    pub(super) fn answered(&self, asked: Instant) {
+    pub(super) fn record_round_trip(&self, asked: Instant) {
         self.round_trip.record(asked.elapsed());
     }
 }
@@ -132,7 +132,7 @@ pub enum Direction {
 pub struct Transfer {
     direction: Direction,
     remote: String,
-    begun: Instant,
+    started: Instant,
     succeeded: bool,
 }
 
@@ -142,7 +142,7 @@ impl Transfer {
         let transfer = Self {
             direction,
             remote: format!("{remote:x}"),
-            begun: Instant::now(),
+            started: Instant::now(),
             succeeded: false,
         };
         transfer.inflights().increment(1.0);
@@ -198,6 +198,6 @@ impl Drop for Transfer {
                 histogram!("etcd_network_snapshot_receive_total_duration_seconds", "From" => remote)
             }
         };
-        seconds.record(self.begun.elapsed());
+        seconds.record(self.started.elapsed());
     }
 }

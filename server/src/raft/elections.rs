@@ -28,13 +28,13 @@ enum PreVoteResult {
     /// A quorum responded, but too many of them follow a leader, have voted or have a longer log.
     Wait,
     /// No quorum responded.
-    Alone,
+    NoQuorum,
 }
 
 impl Raft {
     /// Runs the heartbeat and election timers until Raft shuts down.
     pub async fn run_timers(self, peers: Peers) {
-        let mut chance = SmallRng::seed_from_u64(self.seed ^ 0xc10c);
+        let mut rng = SmallRng::seed_from_u64(self.seed ^ 0xc10c);
         let mut changed = self.inner.server_metrics();
         let mut ended = peers.ended();
         loop {
@@ -42,17 +42,17 @@ impl Raft {
             if view.failed {
                 return;
             }
-            let (wake_at, quiet_since) = match view.leads {
+            let (wake_at, last_reset) = match view.leads {
                 true => (self.send_heartbeat(&view, &peers).await, None),
                 false => {
-                    let (at, quiet_since) = self.timers.next_campaign(&view, &mut chance);
+                    let (at, last_reset) = self.timers.next_campaign(&view, &mut rng);
                     let now = Instant::now();
-                    let at = if self.is_alone() && !view.campaigns {
+                    let at = if self.is_only_voter() && !view.campaigns {
                         now
                     } else {
                         at
                     };
-                    (at, Some(quiet_since))
+                    (at, Some(last_reset))
                 }
             };
             tokio::select! {
@@ -63,13 +63,13 @@ impl Raft {
                 },
                 Ok(member) = ended.recv() => {
                     if member == view.leader {
-                        self.timers.leader_ended(view.term);
+                        self.timers.record_leader_exit(view.term);
                     }
                     continue;
                 }
                 () = tokio::time::sleep_until(wake_at) => {}
             }
-            if quiet_since == Some(self.timers.quiet_since()) {
+            if last_reset == Some(self.timers.last_reset()) {
                 self.campaign(&peers).await;
             }
         }
@@ -77,7 +77,7 @@ impl Raft {
 
     /// Sends heartbeats if the timers allow it, and returns when the next ones are due.
     async fn send_heartbeat(&self, view: &View, peers: &Peers) -> Instant {
-        if self.timers.may_send_heartbeat(view) || self.is_answered(view, peers).await {
+        if self.timers.may_send_heartbeat(view) || self.probe_quorum(view, peers).await {
             let _ = self.inner.trigger().heartbeat().await;
         }
         Instant::now() + self.heartbeat_interval
@@ -85,14 +85,14 @@ impl Raft {
 
     /// Whether this leader can reach a quorum. Probes with a pre-vote for the current term, which does not count as a heartbeat
     /// and so resets no election timer.
-    async fn is_answered(&self, view: &View, peers: &Peers) -> bool {
+    async fn probe_quorum(&self, view: &View, peers: &Peers) -> bool {
         let membership = self.membership();
-        let mut answers = self.ask_for_votes(peers, &membership, view.term);
-        let mut answered = BTreeSet::from([self.member_id]);
-        let is_majority = async {
-            while !is_majority(&membership, &answered) {
-                match answers.next().await {
-                    Some((id, Some(_))) => answered.insert(id),
+        let mut responses = self.request_pre_votes(peers, &membership, view.term);
+        let mut responded = BTreeSet::from([self.member_id]);
+        let is_quorum = async {
+            while !is_quorum(&membership, &responded) {
+                match responses.next().await {
+                    Some((id, Some(_))) => responded.insert(id),
                     Some((_, None)) => continue,
                     None => return false,
                 };
@@ -100,46 +100,48 @@ impl Raft {
             true
         };
         let limit = self.timers.election_timeout() / 2;
-        let is_majority = tokio::time::timeout(limit, is_majority).await == Ok(true);
-        if is_majority {
-            self.timers.answered();
+        let is_quorum = tokio::time::timeout(limit, is_quorum).await == Ok(true);
+        if is_quorum {
+            self.timers.record_probe_ack();
         }
-        is_majority
+        is_quorum
     }
 
-    fn is_alone(&self) -> bool {
+    fn is_only_voter(&self) -> bool {
         self.voters() == [self.member_id]
     }
 
     async fn campaign(&self, peers: &Peers) {
         if !self.voters().contains(&self.member_id) {
-            return self.timers.passes(&self.view());
+            return self.timers.skip_campaign(&self.view());
         }
         let mut term = Term(self.view().term).next().0;
-        self.timers.asks();
+        self.timers.begin_pre_vote();
         loop {
-            match self.advice(peers, term).await {
+            match self.pre_vote(peers, term).await {
                 PreVoteResult::Campaign => break,
                 PreVoteResult::CatchUp(vote) => {
                     let later = vote.leader_id.term.next().0;
-                    if later <= term || !self.take_note(vote).await {
-                        return self.timers.passes(&self.view());
+                    if later <= term || !self.adopt_vote(vote).await {
+                        return self.timers.skip_campaign(&self.view());
                     }
                     term = later;
                 }
-                PreVoteResult::Wait => return self.timers.passes(&self.view()),
+                PreVoteResult::Wait => return self.timers.skip_campaign(&self.view()),
                 // Retry without another election timeout: when the peers return, there is no leader to wait for.
-                PreVoteResult::Alone => return tokio::time::sleep(self.heartbeat_interval).await,
+                PreVoteResult::NoQuorum => {
+                    return tokio::time::sleep(self.heartbeat_interval).await;
+                }
             }
         }
-        if !self.timers.campaigns(term) {
+        if !self.timers.begin_campaign(term) {
             return;
         }
         tracing::info!(
             term,
             "no leader has been heard from, and a majority would vote for this member: starting an election"
         );
-        let begun = Instant::now();
+        let started = Instant::now();
         let _ = self.inner.trigger().elect(false).await;
         // openraft processes nothing else and publishes no metrics until its own vote is durable.
         let metrics = self.inner.wait(None);
@@ -147,37 +149,37 @@ impl Raft {
             .metrics(|m| m.current_term.0 >= term, "its own vote")
             .await;
         if voted.is_ok() {
-            self.timers.voted(begun.elapsed());
+            self.timers.record_vote(started.elapsed());
         }
     }
 
     /// Runs a pre-vote for `term`. It changes no term or vote, so a member that cannot win does not disrupt the cluster.
-    async fn advice(&self, peers: &Peers, term: u64) -> PreVoteResult {
+    async fn pre_vote(&self, peers: &Peers, term: u64) -> PreVoteResult {
         let membership = self.membership();
-        let mut answers = self.ask_for_votes(peers, &membership, term);
+        let mut responses = self.request_pre_votes(peers, &membership, term);
         let mut granted = BTreeSet::from([self.member_id]);
-        let mut answered = BTreeSet::from([self.member_id]);
+        let mut responded = BTreeSet::from([self.member_id]);
         let limit = tokio::time::sleep(self.timers.election_timeout());
         tokio::pin!(limit);
         loop {
-            if is_majority(&membership, &granted) {
+            if is_quorum(&membership, &granted) {
                 return PreVoteResult::Campaign;
             }
             let answer = tokio::select! {
                 biased;
-                answer = answers.next() => answer,
+                answer = responses.next() => answer,
                 () = &mut limit => None,
             };
             let Some((id, answer)) = answer else {
-                return match is_majority(&membership, &answered) {
+                return match is_quorum(&membership, &responded) {
                     true => PreVoteResult::Wait,
-                    false => PreVoteResult::Alone,
+                    false => PreVoteResult::NoQuorum,
                 };
             };
             let Some(response) = answer else {
                 continue;
             };
-            answered.insert(id);
+            responded.insert(id);
             match response {
                 response if response.vote_granted => {
                     granted.insert(id);
@@ -191,7 +193,7 @@ impl Raft {
     }
 
     /// Sends a pre-vote request to all other voters. A voter whose request fails yields `None`.
-    fn ask_for_votes(
+    fn request_pre_votes(
         &self,
         peers: &Peers,
         membership: &StoredMembership,
@@ -217,7 +219,7 @@ impl Raft {
     }
 
     /// Adopts a peer's vote, as if its candidate had requested it from this member.
-    async fn take_note(&self, vote: Vote) -> bool {
+    async fn adopt_vote(&self, vote: Vote) -> bool {
         let mut request = VoteRequest::new(
             Vote::new(vote.leader_id.term, vote.leader_id.voted_for),
             self.last_log_id(),
@@ -234,7 +236,7 @@ impl Raft {
 }
 
 /// Whether `members` form a quorum. In a joint configuration they must be a majority of each voter set.
-pub(super) fn is_majority(membership: &StoredMembership, members: &BTreeSet<u64>) -> bool {
+pub(super) fn is_quorum(membership: &StoredMembership, members: &BTreeSet<u64>) -> bool {
     let mut groups = membership.get_joint_config().iter();
     groups.all(|voters| 2 * voters.intersection(members).count() > voters.len())
 }

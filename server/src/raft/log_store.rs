@@ -16,7 +16,7 @@ use crate::base::chaos::{Mutant, Point, ack_before_sync, planted, reach};
 use crate::storage::wal::{self as wal, Log};
 
 /// Maximum size of one read and of one replication message: large enough to fill a link, small enough to interleave.
-const PIECE_BYTES: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// openraft's log reader and writer. One handle serves as both, because [`Log`] orders its operations.
 #[derive(Clone)]
@@ -84,7 +84,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         let log = self.clone();
         let pieces = stream::try_unfold(indexes(&range), move |Range { start, end }| {
             let piece = match start < end {
-                true => log.read(start, end, PIECE_BYTES),
+                true => log.read(start, end, CHUNK_BYTES),
                 false => Ok(Vec::new()),
             };
             let next = |piece: Vec<Entry>| {
@@ -101,7 +101,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read(start, end, PIECE_BYTES)
+        self.read(start, end, CHUNK_BYTES)
     }
 }
 
@@ -201,7 +201,7 @@ mod tests {
         let mut store = LogStore::new(log);
         let entries = (0..5).map(|index| Entry {
             log_id: log_id(log::LogId { term: 1, index }),
-            payload: openraft::EntryPayload::Normal(EncodedCommand(vec![0; PIECE_BYTES].into())),
+            payload: openraft::EntryPayload::Normal(EncodedCommand(vec![0; CHUNK_BYTES].into())),
         });
         let entries = entries.map(entry_to_wal).collect();
         LogStore::durable(|done| store.log.append(entries, done))

@@ -48,7 +48,7 @@ use log_store::LogStore;
 use network::Network;
 use snapshot::{Received, Row, Snapshot, SnapshotData};
 use state_machine::StateMachine;
-use timers::{ANSWER_TIMEOUTS, Timers, TransferGuard};
+use timers::{RESPONSE_TIMEOUTS, Timers, TransferGuard};
 use types::{
     AppendResult, EncodedCommand, FnResponder, PeerNode, Term, TypeConfig, VoteRequest,
     VoteResponse, append, append_result_to_proto, log_id, vote, vote_request,
@@ -99,7 +99,7 @@ pub enum TransferFailure {
     Refused(String),
     /// The target was asked to campaign but did not respond. It may still campaign.
     #[error("{0}")]
-    Unanswered(String),
+    NoResponse(String),
 }
 
 /// The current leader, as this member sees it.
@@ -140,7 +140,7 @@ pub struct Raft {
 fn config(options: &RaftOptions) -> io::Result<Config> {
     let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     let heartbeat = millis(options.heartbeat_interval);
-    let answer = millis(options.election_timeout) * u64::from(ANSWER_TIMEOUTS);
+    let answer = millis(options.election_timeout) * u64::from(RESPONSE_TIMEOUTS);
     Config {
         cluster_name: "baton".into(),
         // `Timers` schedules heartbeats and elections, so these settings only bound the responses to heartbeats and votes.
@@ -197,7 +197,7 @@ impl Raft {
         let network = Network {
             member_id,
             peers,
-            lost_ground_max: 10 * options.snapshot_count,
+            lag_growth_max: 10 * options.snapshot_count,
             sending,
             log: log.downgrade(),
         };
@@ -336,7 +336,7 @@ impl Raft {
     ///
     /// # Errors
     /// `to` does not catch up within an election timeout, does not respond, or refuses.
-    pub async fn hand_over(
+    pub async fn transfer_leadership(
         &self,
         peers: &Peers,
         to: u64,
@@ -352,7 +352,7 @@ impl Raft {
         let last = self.last_proposed(term).await;
         let nearly = tokio::time::timeout(timeout, self.matched(to, last));
         nearly.await.map_err(behind)?;
-        let guard = self.timers.hand_over();
+        let guard = self.timers.begin_transfer();
         let caught_up = async {
             let mut last = None;
             loop {
@@ -380,10 +380,10 @@ impl Raft {
             }
             Ok(Ok(_)) => Err(refused("it answers something else than it was asked")),
             Ok(Err(lost @ CallError::Lost(_))) => {
-                Err(TransferFailure::Unanswered(lost.to_string()))
+                Err(TransferFailure::NoResponse(lost.to_string()))
             }
             Ok(Err(error)) => Err(refused(&error.to_string())),
-            Err(_) => Err(TransferFailure::Unanswered("it does not answer".to_owned())),
+            Err(_) => Err(TransferFailure::NoResponse("it does not answer".to_owned())),
         }
     }
 
@@ -472,14 +472,14 @@ impl Raft {
                 reply::Answer::Vote(vote_response_to_proto(&response.await?))
             }
             call::Question::PreVote(request) => {
-                let response = self.would_vote(&vote_request(request)?);
+                let response = self.handle_pre_vote(&vote_request(request)?);
                 reply::Answer::Vote(vote_response_to_proto(&response))
             }
             call::Question::Append(request) => {
-                reply::Answer::Append(self.append_one(request.clone()).await?)
+                reply::Answer::Append(self.handle_heartbeat(request.clone()).await?)
             }
             call::Question::Transfer(request) => {
-                reply::Answer::Transfer(self.take_over(request).await)
+                reply::Answer::Transfer(self.handle_transfer(request).await)
             }
             _ => return None,
         };
@@ -492,32 +492,32 @@ impl Raft {
     /// Handles a vote request. Rejects it while a leader is alive, unless that leader initiated the election as a transfer.
     async fn vote(&self, mut request: VoteRequest) -> Option<VoteResponse> {
         if !request.leadership_transfer && self.timers.has_leader(&self.view()) {
-            return Some(self.vote_is(false));
+            return Some(self.vote_reply(false));
         }
         // Bypass openraft's own leader lease check, because `Timers` has already decided.
         request.leadership_transfer = true;
-        let begun = tokio::time::Instant::now();
+        let started = tokio::time::Instant::now();
         let response = self.inner.vote(request).await.ok()?;
         if response.vote_granted {
-            self.timers.voted(begun.elapsed());
+            self.timers.record_vote(started.elapsed());
         }
         Some(response)
     }
 
     /// Handles a pre-vote request.
-    fn would_vote(&self, request: &VoteRequest) -> VoteResponse {
+    fn handle_pre_vote(&self, request: &VoteRequest) -> VoteResponse {
         let (from, term) = (
             request.vote.leader_id.voted_for,
             request.vote.leader_id.term.0,
         );
         let last = self.last_log_id();
-        let knows_enough = request.last_log_id >= last;
-        let goes_first = request.last_log_id > last || from > self.member_id;
+        let is_up_to_date = request.last_log_id >= last;
+        let wins_tie = request.last_log_id > last || from > self.member_id;
         let timers = &self.timers;
-        self.vote_is(knows_enough && timers.grants_pre_vote(&self.view(), from, term, goes_first))
+        self.vote_reply(is_up_to_date && timers.grants_pre_vote(&self.view(), from, term, wins_tie))
     }
 
-    fn vote_is(&self, granted: bool) -> VoteResponse {
+    fn vote_reply(&self, granted: bool) -> VoteResponse {
         let vote = self.inner.metrics().borrow_watched().vote;
         VoteResponse::new(vote, self.last_log_id(), granted)
     }
@@ -526,13 +526,13 @@ impl Raft {
     ///
     /// openraft responds only once all earlier writes are durable. A heartbeat need not wait for the disk: it only confirms that
     /// this member follows the leader, and any candidate that the member votes for later is elected later.
-    async fn append_one(&self, request: AppendRequest) -> Option<AppendResponse> {
+    async fn handle_heartbeat(&self, request: AppendRequest) -> Option<AppendResponse> {
         let request = append(request)?;
         let prev = request.prev_log_id;
         let last = request.entries.last().map(|e| e.log_id).or(prev);
         let is_heartbeat = request.entries.is_empty();
         let vote = request.vote;
-        self.timers.heard(vote.leader_id.term.0);
+        self.timers.record_leader_contact(vote.leader_id.term.0);
         let mut answer = std::pin::pin!(self.inner.append_entries(request));
         // openraft handles messages in order, so this check runs after the append. A rejection may wait for the disk too.
         let follows = self
@@ -559,7 +559,7 @@ impl Raft {
         Some(append_result_to_proto(&result))
     }
 
-    async fn take_over(&self, request: &TransferRequest) -> TransferResponse {
+    async fn handle_transfer(&self, request: &TransferRequest) -> TransferResponse {
         let refused = |why: &str| TransferResponse {
             refused: why.to_owned(),
         };
@@ -593,7 +593,7 @@ impl Raft {
                 let is_unanswered = request.unanswered;
                 let request = append(request)?;
                 asked.lock().push_back(is_unanswered);
-                timers.heard(request.vote.leader_id.term.0);
+                timers.record_leader_contact(request.vote.leader_id.term.0);
                 Some(request)
             }
             _ => None,

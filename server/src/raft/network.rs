@@ -40,7 +40,7 @@ const APPENDS_IN_FLIGHT_MAX: usize = 64;
 
 /// Timeout for a member's next append acknowledgement. In-flight entries cannot be purged from the log, so the leader must not
 /// wait forever for a hung disk. Slow disks and links stay below this limit.
-const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Delay before replication retries an unreachable member.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,7 +51,7 @@ pub struct Network {
     pub peers: Peers,
     /// Number of entries by which a member may fall further behind during replication. Beyond that, the log is purged regardless
     /// and the member gets a snapshot.
-    pub lost_ground_max: u64,
+    pub lag_growth_max: u64,
     /// Read-locked while a snapshot is being sent to a member.
     pub sending: Arc<RwLock<()>>,
     pub log: WeakLog,
@@ -79,7 +79,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             stream: Mutex::new(None),
             in_flight: 0,
             retry_at: None,
-            lost_ground_max: self.lost_ground_max,
+            lag_growth_max: self.lag_growth_max,
             acknowledged: None,
             holds: None,
             leaves_out: false,
@@ -88,7 +88,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &PeerNode) -> Connection {
-        self.connect(target, node, Appends::Called)
+        self.connect(target, node, Appends::Unary)
     }
 }
 
@@ -101,8 +101,8 @@ enum Appends {
         in_flight: usize,
         /// Earliest time to retry an unreachable member. openraft's own backoff has no effect while proposals keep arriving.
         retry_at: Option<Instant>,
-        /// See [`Network::lost_ground_max`].
-        lost_ground_max: u64,
+        /// See [`Network::lag_growth_max`].
+        lag_growth_max: u64,
         /// The last entry that the member acknowledged.
         acknowledged: Option<LogId>,
         /// See [`Session::holds`].
@@ -111,7 +111,7 @@ enum Appends {
         leaves_out: bool,
     },
     /// Heartbeats: unary calls, which never queue behind entries.
-    Called,
+    Unary,
 }
 
 /// openraft's client for one member.
@@ -192,14 +192,14 @@ struct Session<'s, S> {
     log: &'s WeakLog,
     input: Option<S>,
     /// Whether the member has acknowledged new entries in this session.
-    has_gained: bool,
+    made_progress: bool,
     /// When the wait for the next response began, if one is outstanding.
     awaited_since: Instant,
-    lost_ground_max: u64,
+    lag_growth_max: u64,
     /// The last commit index sent to the member.
     committed: Option<u64>,
     /// Number of committed entries that the member lacked at its first acknowledgement.
-    lacked: Option<u64>,
+    initial_lag: Option<u64>,
 }
 
 impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
@@ -210,7 +210,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
             if *self.in_flight == 0 && !may_send {
                 return None;
             }
-            let overdue = tokio::time::sleep_until(self.awaited_since + ANSWER_TIME_MAX);
+            let overdue = tokio::time::sleep_until(self.awaited_since + APPEND_TIMEOUT);
             let answered = tokio::select! {
                 biased;
                 frame = stream.rx.next(), if *self.in_flight > 0 => frame,
@@ -223,13 +223,13 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                     if let Some(known) = self.known(&request) {
                         return Some(Ok(Ok(Some(known))));
                     }
-                    let is_alone = *self.in_flight == 0;
-                    let says_nothing_new = request.entries.is_empty()
-                        && (!is_alone || request.prev_log_id <= *self.acknowledged);
-                    let unanswered = *self.leaves_out && says_nothing_new;
+                    let is_idle = *self.in_flight == 0;
+                    let is_commit_only = request.entries.is_empty()
+                        && (!is_idle || request.prev_log_id <= *self.acknowledged);
+                    let unanswered = *self.leaves_out && is_commit_only;
                     if !unanswered {
                         *self.in_flight += 1;
-                        if is_alone {
+                        if is_idle {
                             self.awaited_since = Instant::now();
                         }
                     }
@@ -240,7 +240,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                     let kind = Some(frame::Kind::Append(request));
                     match self.stream.as_ref()?.tx.send(Frame { kind }).await {
                         // openraft treats a session without any response as failed.
-                        Ok(()) if unanswered && is_alone && !self.has_gained => {
+                        Ok(()) if unanswered && is_idle && !self.made_progress => {
                             return Some(Ok(Ok(*self.acknowledged)));
                         }
                         Ok(()) => continue,
@@ -265,16 +265,20 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
             // Already 0 if sending a request that expects no response failed.
             *self.in_flight = self.in_flight.saturating_sub(1);
             if let Some(Ok(Some(last))) = &result {
-                let lacks = self.committed.map(|id| id.saturating_sub(last.index));
-                self.lacked = self.lacked.or(lacks);
-                if lacks > self.lacked.map(|lacked| lacked + self.lost_ground_max) {
+                let lag = self.committed.map(|id| id.saturating_sub(last.index));
+                self.initial_lag = self.initial_lag.or(lag);
+                if lag
+                    > self
+                        .initial_lag
+                        .map(|initial_lag| initial_lag + self.lag_growth_max)
+                {
                     return Some(Err(broken("the member does not keep up with the log")));
                 }
             }
             // The member closes the stream after any response other than an acknowledgement.
             match result {
                 Some(Ok(last)) => {
-                    self.has_gained |= last > *self.acknowledged;
+                    self.made_progress |= last > *self.acknowledged;
                     *self.acknowledged = last.max(*self.acknowledged);
                 }
                 _ => *self.stream = None,
@@ -325,19 +329,19 @@ impl NetStreamAppend<TypeConfig> for Connection {
         S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
     {
         async move {
-            if matches!(self.appends, Appends::Called) {
+            if matches!(self.appends, Appends::Unary) {
                 let this = &*self;
-                let answers = input.then(move |request| {
+                let responses = input.then(move |request| {
                     let option = option.clone();
                     async move { this.heartbeat(request, &option).await }
                 });
-                return Ok(answers.boxed());
+                return Ok(responses.boxed());
             }
             let Appends::Streamed {
                 stream,
                 in_flight,
                 retry_at,
-                lost_ground_max,
+                lag_growth_max,
                 acknowledged,
                 holds,
                 leaves_out,
@@ -377,19 +381,19 @@ impl NetStreamAppend<TypeConfig> for Connection {
                 leaves_out,
                 log: &self.log,
                 input: Some(input),
-                has_gained: false,
+                made_progress: false,
                 awaited_since: Instant::now(),
-                lost_ground_max: *lost_ground_max,
+                lag_growth_max: *lag_growth_max,
                 committed: None,
-                lacked: None,
+                initial_lag: None,
             };
             // Boxed, because it moves with every request.
             let session = Box::new(session);
-            let answers = futures_util::stream::unfold(session, |mut session| async {
+            let responses = futures_util::stream::unfold(session, |mut session| async {
                 let item = session.next().await?;
                 Some((item, session))
             });
-            Ok(answers.boxed())
+            Ok(responses.boxed())
         }
         .boxed()
     }
@@ -410,7 +414,7 @@ impl NetVote<TypeConfig> for Connection {
 }
 
 impl NetTransferLeader<TypeConfig> for Connection {
-    /// Unused: [`Raft::hand_over`](super::Raft::hand_over) contacts the target directly.
+    /// Unused: [`Raft::transfer_leadership`](super::Raft::transfer_leadership) contacts the target directly.
     async fn transfer_leader(
         &mut self,
         _req: TransferLeaderRequest<TypeConfig>,

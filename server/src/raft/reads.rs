@@ -15,7 +15,7 @@ use openraft::ServerState;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use super::Raft;
-use super::elections::is_majority;
+use super::elections::is_quorum;
 use super::types::{
     AppendRequest, LogId, StoredMembership, TypeConfig, Vote, append_result, append_to_proto,
     log_id, log_id_to_proto, term_of,
@@ -55,22 +55,22 @@ impl Raft {
     pub async fn read_index(
         &self,
         peers: &Peers,
-        asker: Option<ReadRequester>,
+        requester: Option<ReadRequester>,
     ) -> Option<log::LogId> {
         let leads = self.established().await?;
-        let is_followed = is_followed_by(&leads, self.member_id, asker)
-            || self.finds_majority(peers, &leads).await;
+        let is_followed = is_followed_by(&leads, self.member_id, requester)
+            || self.confirm_quorum(peers, &leads).await;
         is_followed.then(|| log_id_to_proto(leads.committed))
     }
 
-    /// Whether the term of `asker` alone shows that this member still leads.
-    pub async fn is_confirmed_by(&self, asker: ReadRequester) -> bool {
+    /// Whether the term of `requester` alone shows that this member still leads.
+    pub async fn is_confirmed_by(&self, requester: ReadRequester) -> bool {
         let leads = self.leads().await;
-        leads.is_some_and(|leads| is_followed_by(&leads, self.member_id, Some(asker)))
+        leads.is_some_and(|leads| is_followed_by(&leads, self.member_id, Some(requester)))
     }
 
     /// Whether this member is the leader of `term` and the only member, and `members` is the latest membership entry.
-    pub fn leads_alone(&self, term: u64, members: Option<log::LogId>) -> bool {
+    pub fn is_sole_leader(&self, term: u64, members: Option<log::LogId>) -> bool {
         let metrics = self.inner.metrics();
         let m = metrics.borrow_watched();
         let stored = &m.membership_config;
@@ -99,12 +99,12 @@ impl Raft {
         match self.leads().await {
             Some(leads) => Some(leads),
             // Boxed, because this future is large and rarely needed.
-            None => Box::pin(self.becomes_established()).await,
+            None => Box::pin(self.wait_until_established()).await,
         }
     }
 
     /// Waits until the first entry of this leader's term is committed. Until then, the leader does not know the commit index.
-    async fn becomes_established(&self) -> Option<EstablishedLeader> {
+    async fn wait_until_established(&self) -> Option<EstablishedLeader> {
         let wait = self.inner.wait(Some(self.timers.election_timeout()));
         let done = |m: &openraft::RaftMetrics<TypeConfig>| {
             let committed = m.cluster_committed.as_ref().map(term_of);
@@ -118,9 +118,9 @@ impl Raft {
     }
 
     /// Sends heartbeats to the other voters, and returns whether a quorum acknowledges this leader.
-    async fn finds_majority(&self, peers: &Peers, leads: &EstablishedLeader) -> bool {
+    async fn confirm_quorum(&self, peers: &Peers, leads: &EstablishedLeader) -> bool {
         // Heartbeats reset election timers, so a leader without quorum must not send them.
-        if self.timers.is_cut_off() {
+        if self.timers.has_lost_quorum() {
             return false;
         }
         let heartbeat = append_to_proto(AppendRequest {
@@ -131,7 +131,7 @@ impl Raft {
         });
         let others = leads.membership.voter_ids();
         let others = others.filter(|id| *id != self.member_id);
-        let mut answers: FuturesUnordered<_> = others
+        let mut responses: FuturesUnordered<_> = others
             .map(|id| {
                 let question = call::Question::Append(heartbeat.clone());
                 let answer = peers.call(id, Purpose::Heartbeats, question);
@@ -140,8 +140,8 @@ impl Raft {
             .collect();
         let mut follow = BTreeSet::from([self.member_id]);
         let is_followed = async {
-            while !is_majority(&leads.membership, &follow) {
-                match answers.next().await {
+            while !is_quorum(&leads.membership, &follow) {
+                match responses.next().await {
                     Some((id, Ok(reply::Answer::Append(response)))) => {
                         if let Some(Ok(_)) = append_result(response) {
                             follow.insert(id);
@@ -157,11 +157,18 @@ impl Raft {
     }
 }
 
-fn is_followed_by(leads: &EstablishedLeader, leader: u64, asker: Option<ReadRequester>) -> bool {
+fn is_followed_by(
+    leads: &EstablishedLeader,
+    leader: u64,
+    requester: Option<ReadRequester>,
+) -> bool {
     let term = leads.vote.leader_id.term.0;
-    let asker = asker.filter(|asker| asker.term == term);
-    let follow = asker.map(|asker| asker.id).into_iter().chain([leader]);
-    is_majority(&leads.membership, &follow.collect())
+    let requester = requester.filter(|requester| requester.term == term);
+    let follow = requester
+        .map(|requester| requester.id)
+        .into_iter()
+        .chain([leader]);
+    is_quorum(&leads.membership, &follow.collect())
 }
 
 #[cfg(test)]
@@ -185,11 +192,11 @@ mod tests {
 
     #[test]
     fn whoever_asks_counts_while_in_the_term_of_the_leader() {
-        let asker = |term| Some(ReadRequester { id: 2, term });
-        assert!(is_followed_by(&leads(3), 1, asker(7)));
-        assert!(!is_followed_by(&leads(5), 1, asker(7)));
+        let requester = |term| Some(ReadRequester { id: 2, term });
+        assert!(is_followed_by(&leads(3), 1, requester(7)));
+        assert!(!is_followed_by(&leads(5), 1, requester(7)));
         for other_term in [0, 6, 8] {
-            assert!(!is_followed_by(&leads(3), 1, asker(other_term)));
+            assert!(!is_followed_by(&leads(3), 1, requester(other_term)));
         }
         assert!(!is_followed_by(&leads(3), 1, None));
         assert!(is_followed_by(&leads(1), 1, None));

@@ -2,7 +2,7 @@
 //!
 //! openraft derives both the heartbeat interval and the append timeout from one setting, and both the election timeout and the vote
 //! timeout from another. A slow disk or a high-latency link would then depose the leader. Its timers are therefore disabled, its
-//! timeouts are long ([`ANSWER_TIMEOUTS`]), and this module keeps the time. Safety never depends on these timers.
+//! timeouts are long ([`RESPONSE_TIMEOUTS`]), and this module keeps the time. Safety never depends on these timers.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,10 +15,10 @@ use tokio::time::Instant;
 use super::View;
 
 /// openraft's response timeout, in election timeouts. A late response is still useful.
-pub const ANSWER_TIMEOUTS: u32 = 10;
+pub const RESPONSE_TIMEOUTS: u32 = 10;
 
 /// Maximum jitter added to the wait before a campaign, in election timeouts.
-const CHANCE_MAX: u32 = 2;
+const JITTER_MAX: u32 = 2;
 
 /// The recent events that determine this member's heartbeat and election timing.
 pub struct Timers {
@@ -30,34 +30,34 @@ pub struct Timers {
 struct Inner {
     started: Instant,
     /// The latest term whose leader was heard from, and the time of its last message.
-    heard: (u64, Instant),
+    leader_contact: (u64, Instant),
     /// The last term in which this member was elected, and when it learned of that.
     elected: (u64, Instant),
     /// When this member last voted or deferred to another candidate. The election timer restarts then, so that the candidate has
     /// time to win.
     voted: Instant,
     /// The term whose leader's process was seen to exit, and when.
-    ended: Option<(u64, Instant)>,
+    leader_exit: Option<(u64, Instant)>,
     /// When the last early pre-vote failed. See [`Timers::early_campaign`].
-    asked_early: Instant,
+    early_pre_vote_at: Instant,
     /// How long the last vote took to become durable.
     vote_time: Duration,
     /// Whether this member is running a pre-vote.
-    asks: bool,
+    in_pre_vote: bool,
     /// The term of this member's candidacy. openraft reports it only once the vote is durable.
     candidacy: u64,
     /// Candidates deferred to since a leader was last heard from. Each gets that only once, because it may be unable to win.
-    let_first: BTreeSet<u64>,
+    deferred_to: BTreeSet<u64>,
     /// Number of campaigns since a leader was last heard from.
     campaigns: u32,
     /// When the last heartbeat that a quorum acknowledged was sent, and when the acknowledgement was noticed.
     acked: (Instant, Instant),
     /// When a quorum last responded to this leader's probe, as opposed to a heartbeat.
-    answered: Instant,
+    probe_acked: Instant,
     /// Whether this leader has lost quorum.
-    is_cut_off: bool,
+    has_lost_quorum: bool,
     /// Number of leadership transfers in progress.
-    hands_over: u32,
+    transfers: u32,
 }
 
 impl Timers {
@@ -68,41 +68,43 @@ impl Timers {
             election_timeout,
             inner: Mutex::new(Inner {
                 started: now,
-                heard: (0, now),
+                leader_contact: (0, now),
                 elected: (0, now),
                 voted: now,
-                ended: None,
-                asked_early: now,
+                leader_exit: None,
+                early_pre_vote_at: now,
                 vote_time: Duration::ZERO,
-                asks: false,
+                in_pre_vote: false,
                 candidacy: 0,
-                let_first: BTreeSet::new(),
+                deferred_to: BTreeSet::new(),
                 campaigns: 0,
                 acked: (now, now),
-                answered: now,
-                is_cut_off: false,
-                hands_over: 0,
+                probe_acked: now,
+                has_lost_quorum: false,
+                transfers: 0,
             }),
         }
     }
 
     /// Records a message from the leader of `term`.
-    pub fn heard(&self, term: u64) {
+    pub fn record_leader_contact(&self, term: u64) {
         let mut inner = self.inner.lock();
-        if term >= inner.heard.0 {
-            inner.heard = (term, Instant::now());
-            inner.asks = false;
-            inner.let_first.clear();
+        if term >= inner.leader_contact.0 {
+            inner.leader_contact = (term, Instant::now());
+            inner.in_pre_vote = false;
+            inner.deferred_to.clear();
             inner.campaigns = 0;
             // Messages that the leader sent before it exited may arrive late.
             let late = 2 * self.heartbeat_interval;
-            inner.ended = inner.ended.filter(|(_, since)| since.elapsed() <= late);
+            inner.leader_exit = inner
+                .leader_exit
+                .filter(|(_, since)| since.elapsed() <= late);
         }
     }
 
     /// Returns the time since the last message from a leader.
     pub fn silence(&self) -> Duration {
-        self.inner.lock().heard.1.elapsed()
+        self.inner.lock().leader_contact.1.elapsed()
     }
 
     /// Returns the time without a heartbeat after which a member campaigns.
@@ -111,50 +113,50 @@ impl Timers {
     }
 
     /// Records the start of a pre-vote.
-    pub fn asks(&self) {
-        self.inner.lock().asks = true;
+    pub fn begin_pre_vote(&self) {
+        self.inner.lock().in_pre_vote = true;
     }
 
     /// Records that a due campaign did not take place, and restarts the timer.
-    pub fn passes(&self, view: &View) {
+    pub fn skip_campaign(&self, view: &View) {
         let mut inner = self.inner.lock();
-        inner.asks = false;
+        inner.in_pre_vote = false;
         match self.early_campaign(&inner, view) {
-            Some(_) => inner.asked_early = Instant::now(),
+            Some(_) => inner.early_pre_vote_at = Instant::now(),
             None => inner.voted = Instant::now(),
         }
     }
 
     /// Records that the process of the leader of `term` appears to have exited.
-    pub fn leader_ended(&self, term: u64) {
+    pub fn record_leader_exit(&self, term: u64) {
         let mut inner = self.inner.lock();
-        if inner.ended.is_none_or(|(known, _)| known != term) {
-            inner.ended = Some((term, Instant::now()));
+        if inner.leader_exit.is_none_or(|(known, _)| known != term) {
+            inner.leader_exit = Some((term, Instant::now()));
         }
     }
 
     /// Returns the time by which a live leader would have sent a heartbeat. Refused connections alone do not prove that it
     /// exited.
-    fn missed_at(&self, inner: &Inner) -> Instant {
-        inner.heard.1 + 2 * self.heartbeat_interval
+    fn heartbeat_deadline(&self, inner: &Inner) -> Instant {
+        inner.leader_contact.1 + 2 * self.heartbeat_interval
     }
 
     /// Returns when to campaign without waiting for the election timeout, because the leader's process has exited. Returns `None`
     /// if it has not exited, or if the early attempt is over: this member has voted since, or the election timeout has passed.
     fn early_campaign(&self, inner: &Inner, view: &View) -> Option<Instant> {
-        let is_first = inner.voted <= inner.heard.1;
-        let is_early = inner.heard.1.elapsed() < self.election_timeout;
+        let is_first = inner.voted <= inner.leader_contact.1;
+        let is_early = inner.leader_contact.1.elapsed() < self.election_timeout;
         // Retry after a failed pre-vote, because the peers may notice the exit slightly later.
-        let again = inner.asked_early + self.heartbeat_interval;
-        (is_first && is_early && inner.leader_has_ended(view))
-            .then(|| self.missed_at(inner).max(again))
+        let again = inner.early_pre_vote_at + self.heartbeat_interval;
+        (is_first && is_early && inner.leader_has_exited(view))
+            .then(|| self.heartbeat_deadline(inner).max(again))
     }
 
     /// Records the start of a campaign for `term`. Returns false if this member has heard from a leader, voted or deferred to
     /// another candidate since its pre-vote began.
-    pub fn campaigns(&self, term: u64) -> bool {
+    pub fn begin_campaign(&self, term: u64) -> bool {
         let mut inner = self.inner.lock();
-        if !std::mem::take(&mut inner.asks) {
+        if !std::mem::take(&mut inner.in_pre_vote) {
             return false;
         }
         inner.candidacy = term;
@@ -164,10 +166,10 @@ impl Timers {
     }
 
     /// Records that this member's vote became durable, and how long that took.
-    pub fn voted(&self, took: Duration) {
+    pub fn record_vote(&self, took: Duration) {
         let mut inner = self.inner.lock();
         inner.voted = Instant::now();
-        inner.asks = false;
+        inner.in_pre_vote = false;
         inner.vote_time = took;
     }
 
@@ -177,58 +179,61 @@ impl Timers {
         let mut inner = self.inner.lock();
         let silence = match view.leads {
             true => inner.quorum_silence(view),
-            false if inner.heard.0 < view.term => return false,
-            false if inner.leader_has_ended(view) && self.missed_at(&inner) <= Instant::now() => {
+            false if inner.leader_contact.0 < view.term => return false,
+            false
+                if inner.leader_has_exited(view)
+                    && self.heartbeat_deadline(&inner) <= Instant::now() =>
+            {
                 return false;
             }
-            false => inner.heard.1.elapsed(),
+            false => inner.leader_contact.1.elapsed(),
         };
         silence < self.election_timeout * 2 / 3
     }
 
     /// Whether to grant a pre-vote for `term` to `from`, whose log is up to date. Granting postpones this member's own campaign
-    /// to avoid a split vote. `goes_first` breaks the tie between two concurrent pre-votes.
-    pub fn grants_pre_vote(&self, view: &View, from: u64, term: u64, goes_first: bool) -> bool {
+    /// to avoid a split vote. `wins_tie` breaks the tie between two concurrent pre-votes.
+    pub fn grants_pre_vote(&self, view: &View, from: u64, term: u64, wins_tie: bool) -> bool {
         if self.has_leader(view) || term <= view.term {
             return false;
         }
         let mut inner = self.inner.lock();
-        if term <= inner.candidacy || (inner.asks && !goes_first) {
+        if term <= inner.candidacy || (inner.in_pre_vote && !wins_tie) {
             return false;
         }
-        inner.asks = false;
-        if inner.let_first.insert(from) {
+        inner.in_pre_vote = false;
+        if inner.deferred_to.insert(from) {
             inner.voted = Instant::now();
         }
         true
     }
 
     /// Returns when this member will campaign unless it hears from a leader or votes, and when it last did either.
-    pub fn next_campaign(&self, view: &View, chance: &mut SmallRng) -> (Instant, Instant) {
+    pub fn next_campaign(&self, view: &View, rng: &mut SmallRng) -> (Instant, Instant) {
         let inner = self.inner.lock();
-        let quiet_since = inner.quiet_since();
+        let last_reset = inner.last_reset();
         if let Some(at) = self.early_campaign(&inner, view) {
-            let wait = chance.random_range(Duration::ZERO..=self.heartbeat_interval / 2);
-            return (at + wait, quiet_since);
+            let wait = rng.random_range(Duration::ZERO..=self.heartbeat_interval / 2);
+            return (at + wait, last_reset);
         }
-        if quiet_since == inner.started {
+        if last_reset == inner.started {
             // Campaign soon after startup: an existing leader rejects the pre-vote, and a cluster that just started has none.
-            let wait = chance.random_range(Duration::ZERO..=self.election_timeout / 2);
-            return (quiet_since + wait, quiet_since);
+            let wait = rng.random_range(Duration::ZERO..=self.election_timeout / 2);
+            return (last_reset + wait, last_reset);
         }
         // Peers may take longer to vote than this member expects, so each failed campaign widens the jitter.
-        let most = self.election_timeout * (1 + 2 * inner.campaigns) / 3;
-        let most = most.min(self.election_timeout * CHANCE_MAX);
-        let wait = self.election_timeout + chance.random_range(Duration::ZERO..=most);
+        let jitter_max = self.election_timeout * (1 + 2 * inner.campaigns) / 3;
+        let jitter_max = jitter_max.min(self.election_timeout * JITTER_MAX);
+        let wait = self.election_timeout + rng.random_range(Duration::ZERO..=jitter_max);
         // Allow time for the votes, and then for the new leader's first entry, to become durable.
         let after_vote = inner.voted + wait + 4 * inner.vote_time;
-        let at = after_vote.max(inner.heard.1 + wait);
-        (at, quiet_since)
+        let at = after_vote.max(inner.leader_contact.1 + wait);
+        (at, last_reset)
     }
 
     /// Returns when this member last heard from a leader or voted.
-    pub fn quiet_since(&self) -> Instant {
-        self.inner.lock().quiet_since()
+    pub fn last_reset(&self) -> Instant {
+        self.inner.lock().last_reset()
     }
 
     /// On the leader, updates whether it has quorum and returns whether it may send heartbeats. Without quorum it is silent in
@@ -239,45 +244,45 @@ impl Timers {
             inner.elected = (view.term, Instant::now());
         }
         let silence = inner.quorum_silence(view);
-        inner.is_cut_off = silence > self.election_timeout;
-        let silence = silence.min(inner.answered.elapsed());
+        inner.has_lost_quorum = silence > self.election_timeout;
+        let silence = silence.min(inner.probe_acked.elapsed());
         let lost = silence.checked_sub(self.election_timeout);
         let period = (2 * self.election_timeout).as_nanos();
         lost.is_none_or(|lost| lost.as_nanos() / period % 2 == 1)
     }
 
     /// Records that a quorum responded to this leader's probe.
-    pub fn answered(&self) {
-        self.inner.lock().answered = Instant::now();
+    pub fn record_probe_ack(&self) {
+        self.inner.lock().probe_acked = Instant::now();
     }
 
     /// Whether this leader has lost quorum and cannot commit.
-    pub fn is_cut_off(&self) -> bool {
-        self.inner.lock().is_cut_off
+    pub fn has_lost_quorum(&self) -> bool {
+        self.inner.lock().has_lost_quorum
     }
 
     /// Whether this leader currently rejects proposals, because it has lost quorum or is transferring leadership.
     pub fn refuses_proposals(&self) -> bool {
         let inner = self.inner.lock();
-        inner.is_cut_off || inner.hands_over > 0
+        inner.has_lost_quorum || inner.transfers > 0
     }
 
     /// Refuses proposals until the guard is dropped, so that a successor can catch up.
-    pub fn hand_over(&self) -> TransferGuard<'_> {
-        self.inner.lock().hands_over += 1;
+    pub fn begin_transfer(&self) -> TransferGuard<'_> {
+        self.inner.lock().transfers += 1;
         TransferGuard(self)
     }
 }
 
 impl Inner {
     /// Whether this member follows a leader whose process has exited.
-    fn leader_has_ended(&self, view: &View) -> bool {
-        let ended = self.ended.map(|(term, _)| term);
-        !view.leads && self.heard.0 == view.term && ended == Some(view.term)
+    fn leader_has_exited(&self, view: &View) -> bool {
+        let leader_exit = self.leader_exit.map(|(term, _)| term);
+        !view.leads && self.leader_contact.0 == view.term && leader_exit == Some(view.term)
     }
 
-    fn quiet_since(&self) -> Instant {
-        self.voted.max(self.heard.1)
+    fn last_reset(&self) -> Instant {
+        self.voted.max(self.leader_contact.1)
     }
 
     /// Returns the time since a quorum last acknowledged this leader. Counts from the arrival of the acknowledgement, because a
@@ -304,7 +309,7 @@ pub struct TransferGuard<'a>(&'a Timers);
 
 impl Drop for TransferGuard<'_> {
     fn drop(&mut self) {
-        self.0.inner.lock().hands_over -= 1;
+        self.0.inner.lock().transfers -= 1;
     }
 }
 
@@ -317,15 +322,15 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn only_the_first_campaign_of_a_start_comes_early() {
         let timeout = Duration::from_secs(1);
-        let mut chance = SmallRng::seed_from_u64(1);
+        let mut rng = SmallRng::seed_from_u64(1);
         for _ in 0..100 {
             let view = View::default();
             let timers = Timers::new(timeout / 10, timeout);
             tokio::time::advance(Duration::from_millis(1)).await;
             let now = Instant::now();
-            assert!(timers.next_campaign(&view, &mut chance).0 <= now + timeout / 2);
-            timers.passes(&view);
-            assert!(timers.next_campaign(&view, &mut chance).0 >= now + timeout);
+            assert!(timers.next_campaign(&view, &mut rng).0 <= now + timeout / 2);
+            timers.skip_campaign(&view);
+            assert!(timers.next_campaign(&view, &mut rng).0 >= now + timeout);
         }
     }
 
@@ -338,12 +343,12 @@ mod tests {
             leader: 2,
             ..View::default()
         };
-        let mut chance = SmallRng::seed_from_u64(1);
+        let mut rng = SmallRng::seed_from_u64(1);
         for _ in 0..100 {
-            timers.heard(1);
-            timers.leader_ended(1);
+            timers.record_leader_contact(1);
+            timers.record_leader_exit(1);
             tokio::time::advance(interval).await;
-            assert!(timers.next_campaign(&view, &mut chance).0 > Instant::now());
+            assert!(timers.next_campaign(&view, &mut rng).0 > Instant::now());
             assert!(timers.has_leader(&view));
         }
         tokio::time::advance(interval).await;

@@ -20,8 +20,8 @@ use crate::storage::{AllRows, Snapshot};
 
 /// The oldest etcd version that can start from a backup. Newer versions raise the cluster version automatically.
 const ETCD_VERSION: &str = "3.6.0";
-/// Bytes of rows read between calls to `rest`: a few milliseconds of work.
-const BYTES_AT_A_TIME: usize = 256 << 10;
+/// Bytes of rows read between calls to `throttle`: a few milliseconds of work.
+const THROTTLE_BYTES: usize = 256 << 10;
 
 /// A point-in-time view of the state, to be written as a backup.
 pub struct Backup<'a> {
@@ -29,7 +29,7 @@ pub struct Backup<'a> {
     /// Size of the key history in `view`.
     size: Size,
     /// Called periodically while writing. It may block to throttle the backup, or return an error to cancel it.
-    rest: &'a dyn Fn() -> io::Result<()>,
+    throttle: &'a dyn Fn() -> io::Result<()>,
     /// The state without the keys.
     state: State,
     applied: LogId,
@@ -38,14 +38,14 @@ pub struct Backup<'a> {
 }
 
 impl<'a> Backup<'a> {
-    /// Creates a backup of `view`, whose key history has the size `size`. Writing it calls `rest` every few milliseconds.
+    /// Creates a backup of `view`, whose key history has the size `size`. Writing it calls `throttle` every few milliseconds.
     ///
     /// # Errors
     /// The view cannot be read.
     pub fn new(
         view: Arc<dyn Snapshot>,
         size: Size,
-        rest: &'a dyn Fn() -> io::Result<()>,
+        throttle: &'a dyn Fn() -> io::Result<()>,
     ) -> io::Result<Self> {
         let (applied, membership) = read_position(|key| view.get(Table::Meta, key))?;
         let mut failed = None;
@@ -59,7 +59,7 @@ impl<'a> Backup<'a> {
         Ok(Self {
             view,
             size,
-            rest,
+            throttle,
             state,
             applied: applied.unwrap_or_default(),
             removed: membership.removed,
@@ -193,9 +193,9 @@ impl<'a> Backup<'a> {
             writer.row(key, value)?;
             last = Rev::from_row_key(key).map_or(last, |(rev, _)| rev.main);
             bytes += key.len() + value.len();
-            if bytes >= BYTES_AT_A_TIME {
+            if bytes >= THROTTLE_BYTES {
                 bytes = 0;
-                (self.rest)()?;
+                (self.throttle)()?;
             }
             Ok(())
         })?;

@@ -17,7 +17,7 @@ use crate::base::chaos::{Point, reach};
 use crate::telemetry::logging::since_epoch;
 
 /// Timeout of a best-effort wait for a compaction.
-const PATIENCE: Duration = Duration::from_secs(3);
+const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The revisions that in-flight reads are using. Nothing visible at a pinned revision is removed.
 ///
@@ -152,7 +152,7 @@ impl Compactor {
         if self.pins.floor() < revision {
             return;
         }
-        let _ = tokio::time::timeout(PATIENCE, self.removed(revision)).await;
+        let _ = tokio::time::timeout(BEST_EFFORT_TIMEOUT, self.removed(revision)).await;
     }
 
     /// Sleeps for `time`, or until a caller waits for an unfinished compaction. Returns whether a caller is waiting.

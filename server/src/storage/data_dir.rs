@@ -150,9 +150,9 @@ pub enum DataDirError {
         "the log of this member is in {0}, which is not there now: mount the disk that has it, and start the member again. If that disk is lost, the member must not go on under its id. {help}",
         help = super::LOST_MEMBER_HELP
     )]
-    LogAway(PathBuf),
+    LogDirMissing(PathBuf),
     /// An I/O operation failed.
-    #[error("cannot use {path}: {source}{}", whose(source))]
+    #[error("cannot use {path}: {source}{}", ownership_hint(source))]
     Io {
         /// The file or directory.
         path: PathBuf,
@@ -162,7 +162,7 @@ pub enum DataDirError {
 }
 
 /// Returns a hint about file ownership for a permission error, or an empty string.
-fn whose(error: &io::Error) -> &'static str {
+fn ownership_hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
             ". The data directory and all in it have to belong to the user that runs batond: see who that is, and run \
@@ -183,7 +183,7 @@ impl DataDir {
             let path = path.to_owned();
             move |source| DataDirError::Io { path, source }
         };
-        refuse_data_of_etcd(&path)?;
+        reject_etcd_data(&path)?;
         make_dir(&path).map_err(io(&path))?;
         let lock_path = path.join("LOCK");
         let lock = OpenOptions::new()
@@ -200,7 +200,7 @@ impl DataDir {
         let (member, log) = (path.join("member"), path.join("member/log"));
         make_dir(&member).map_err(io(&member))?;
         make_dir(&log).map_err(|error| match fs::read_link(&log) {
-            Ok(target) if !log.exists() => DataDirError::LogAway(target),
+            Ok(target) if !log.exists() => DataDirError::LogDirMissing(target),
             _ => io(&log)(error),
         })?;
         sync_dir(&path).map_err(io(&path))?;
@@ -358,7 +358,7 @@ impl DataDir {
     /// # Errors
     /// The WAL is already in another directory, or `dir` contains other files.
     pub fn keep_log_in(&self, dir: &Path) -> Result<(), DataDirError> {
-        self.put_log_in(dir, false)
+        self.link_log_dir(dir, false)
     }
 
     /// Like [`keep_log_in`](Self::keep_log_in), but adopts an existing WAL in `dir`, for a member that lost its data directory.
@@ -366,10 +366,10 @@ impl DataDir {
     /// # Errors
     /// The WAL is already in another directory, or another process has locked it.
     pub fn take_over_log(&self, dir: &Path) -> Result<(), DataDirError> {
-        self.put_log_in(dir, true)
+        self.link_log_dir(dir, true)
     }
 
-    fn put_log_in(&self, dir: &Path, takes_over: bool) -> Result<(), DataDirError> {
+    fn link_log_dir(&self, dir: &Path, takes_over: bool) -> Result<(), DataDirError> {
         let link = self.path.join("member/log");
         let about = |path: &Path| {
             let path = path.to_owned();
@@ -459,7 +459,7 @@ fn lock_log(dir: &Path) -> Result<File, DataDirError> {
 
 /// Rejects an etcd data directory, or a path in its `member` directory, unless it also holds Baton's data. Both programs default
 /// to `default.etcd`, and starting with an empty store would look like total data loss.
-fn refuse_data_of_etcd(data_dir: &Path) -> Result<(), DataDirError> {
+fn reject_etcd_data(data_dir: &Path) -> Result<(), DataDirError> {
     let real = fs::canonicalize(data_dir).unwrap_or_else(|_| data_dir.to_owned());
     // Treat `<etcd>/member`, `<etcd>/member/snap` and `<etcd>/member/wal` like `<etcd>` itself.
     let around = real
@@ -468,7 +468,7 @@ fn refuse_data_of_etcd(data_dir: &Path) -> Result<(), DataDirError> {
         .filter(|dir| dir.ends_with("member"));
     let candidates = iter::once(data_dir).chain(around.filter_map(Path::parent));
     let Some((path, found)) = candidates
-        .map(|dir| (dir, data_of_etcd(dir)))
+        .map(|dir| (dir, etcd_files(dir)))
         .find(|(_, found)| !found.is_empty())
     else {
         return Ok(());
@@ -487,7 +487,7 @@ fn refuse_data_of_etcd(data_dir: &Path) -> Result<(), DataDirError> {
 }
 
 /// Returns the etcd files in `dir`. The result is empty if `dir` is not an etcd data directory.
-fn data_of_etcd(dir: &Path) -> Vec<&'static str> {
+fn etcd_files(dir: &Path) -> Vec<&'static str> {
     let is_log = |file: io::Result<fs::DirEntry>| {
         file.is_ok_and(|file| file.path().extension().is_some_and(|end| end == "wal"))
     };
@@ -522,7 +522,7 @@ fn read_meta(data_dir: &Path) -> Result<Option<Meta>, DataDirError> {
     let json = match fs::read(&path) {
         Ok(json) => json,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return refuse_data_of_etcd(data_dir).map(|()| None);
+            return reject_etcd_data(data_dir).map(|()| None);
         }
         Err(source) => return Err(DataDirError::Io { path, source }),
     };

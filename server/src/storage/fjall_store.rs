@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 
 use super::fs_util::{self, sync_dir};
-use super::state_store::behind;
+use super::state_store::resume_after;
 use super::{
     AllRows, EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
     out_of_space,
@@ -29,11 +29,11 @@ use crate::base::chaos::{Point, point};
 /// File that names the live state directory.
 const CURRENT: &str = "CURRENT";
 /// Marker file that names a state directory whose fsync failed.
-const DOUBTED: &str = "DOUBTED";
+const SYNC_FAILED: &str = "DOUBTED";
 /// Directory that keeps an unreadable state until it has been rebuilt.
 const DAMAGED: &str = "damaged-state";
 /// An in-memory file system, if the OS has one.
-const MEMORY: &str = "/dev/shm";
+const TMPFS: &str = "/dev/shm";
 /// Block cache size. The page cache holds the hot data, so this only has to speed up reading the next row of a block.
 const CACHE_BYTES: u64 = 4 << 20;
 /// Recovery after a crash reads at most this much journal, at about 10 ms per MB.
@@ -51,18 +51,18 @@ const OPEN_FILES_MAX: usize = 32;
 /// Returns the disk usage of the files below `dir`, excluding journals. Files that are deleted concurrently count as zero.
 ///
 /// A journal is deleted only once it has reached 64 MB and is fully flushed to tables, so its size is unrelated to the rows.
-fn occupied(dir: &Path) -> u64 {
+fn disk_usage(dir: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(dir) else {
         return 0;
     };
-    let occupied_by = |entry: fs::DirEntry| match entry.metadata() {
-        Ok(found) if found.is_dir() => occupied(&entry.path()),
+    let usage_of = |entry: fs::DirEntry| match entry.metadata() {
+        Ok(found) if found.is_dir() => disk_usage(&entry.path()),
         Ok(found) if found.is_file() && journal_number(&entry.file_name()).is_none() => {
             found.blocks() * 512
         }
         _ => 0,
     };
-    entries.flatten().map(occupied_by).sum()
+    entries.flatten().map(usage_of).sum()
 }
 
 /// Parses a journal's number from its file name.
@@ -80,7 +80,7 @@ fn journal_number(name: &OsStr) -> Option<u64> {
 /// directory. The marker needs no fsync: if it is lost, so is the page cache, and reads return what is really on disk.
 pub struct FjallStore {
     dir: PathBuf,
-    open: RwLock<Arc<Open>>,
+    open: RwLock<Arc<OpenDatabase>>,
     /// Serializes replacements.
     replacing: Mutex<()>,
 }
@@ -121,23 +121,23 @@ impl StateError {
 }
 
 /// An open database.
-struct Open {
+struct OpenDatabase {
     /// `None` only during `drop`.
     database: Option<Database>,
     rev: Keyspace,
     meta: Keyspace,
     /// Held while a batch is committed.
     writer: Mutex<()>,
-    /// The database as it was before the batch that is being committed, if there is one. See [`Open::view`].
+    /// The database as it was before the batch that is being committed, if there is one. See [`OpenDatabase::view`].
     before_batch: Mutex<Option<fjall::Snapshot>>,
     path: PathBuf,
     /// The database is not the live one, so its directory is deleted when the last reader drops it.
     replaced: AtomicBool,
     /// Delete on a background thread. Closing fjall waits for running compactions, which must not block the last reader.
-    behind: AtomicBool,
+    remove_async: AtomicBool,
 }
 
-impl Drop for Open {
+impl Drop for OpenDatabase {
     fn drop(&mut self) {
         let database = self.database.take();
         if !self.replaced.load(Ordering::Relaxed) {
@@ -150,30 +150,30 @@ impl Drop for Open {
                 tracing::warn!(%error, path = %path.display(), "cannot remove replaced state");
             }
         };
-        match self.behind.load(Ordering::Relaxed) {
-            true => on_a_thread(remove),
+        match self.remove_async.load(Ordering::Relaxed) {
+            true => remove_in_background(remove),
             false => remove(),
         }
     }
 }
 
 #[allow(clippy::disallowed_methods)] // Real file system only, and nothing waits for the removal.
-fn on_a_thread(remove: impl FnOnce() + Send + 'static) {
+fn remove_in_background(remove: impl FnOnce() + Send + 'static) {
     let thread = std::thread::Builder::new().name("old-state".to_owned());
     if let Err(error) = thread.spawn(remove) {
         tracing::warn!(%error, "replaced state is removed at the next start");
     }
 }
 
-impl Open {
+impl OpenDatabase {
     fn at(path: PathBuf) -> fjall::Result<Self> {
         if !path.try_exists()? {
-            begin(&path)?;
+            create_database(&path)?;
         }
-        Self::made(path)
+        Self::open_or_create(path)
     }
 
-    fn made(path: PathBuf) -> fjall::Result<Self> {
+    fn open_or_create(path: PathBuf) -> fjall::Result<Self> {
         let database = Database::builder(&path)
             .worker_threads(1)
             .manual_journal_persist(true)
@@ -198,7 +198,7 @@ impl Open {
             before_batch: Mutex::new(None),
             path,
             replaced: AtomicBool::new(false),
-            behind: AtomicBool::new(false),
+            remove_async: AtomicBool::new(false),
         })
     }
 
@@ -284,7 +284,7 @@ impl FjallStore {
             let path = path.to_owned();
             move |source| StateError::Io { path, source }
         };
-        let name = match in_use(&dir).map_err(|source| StateError::of(&dir, source))? {
+        let name = match live_state(&dir).map_err(|source| StateError::of(&dir, source))? {
             Some(name) => name,
             None => {
                 let name = state_name(1);
@@ -302,7 +302,7 @@ impl FjallStore {
         let path = dir.join(name);
         let is_new = newest_journal(&path).is_err();
         // Opening syncs, too.
-        let opened = match Open::at(path.clone()) {
+        let opened = match OpenDatabase::at(path.clone()) {
             Err(error @ fjall::Error::JournalRecovery(_)) => open_without_torn_batches(&dir, &path)
                 .map_err(|cause| {
                     tracing::warn!(%cause, "cannot drop the unreadable end of the state's journal");
@@ -315,7 +315,7 @@ impl FjallStore {
             match into_io(error) {
                 Ok(source) => {
                     if !is_used {
-                        doubt(&path);
+                        mark_sync_failed(&path);
                     }
                     StateError::Io { path, source }
                 }
@@ -345,7 +345,7 @@ impl FjallStore {
     /// Writes and syncs a first batch to an emptied journal, because a torn write is distinguished from other corruption by the
     /// intact batches before it. A full disk is ignored, since no further batches can be written either.
     fn begin_journal(&self) -> io::Result<()> {
-        match self.write(vec![nothing()]).and_then(|()| self.sync()) {
+        match self.write(vec![no_op()]).and_then(|()| self.sync()) {
             Err(error) if !out_of_space(&error) => Err(error),
             _ => Ok(()),
         }
@@ -353,13 +353,13 @@ impl FjallStore {
 
     fn rewrite_if_unsynced(&self) -> io::Result<()> {
         let path = self.current().path.clone();
-        let mark = self.dir.join(DOUBTED);
-        let doubted = match fs::read_to_string(&mark) {
-            Ok(doubted) => doubted,
+        let mark = self.dir.join(SYNC_FAILED);
+        let marked = match fs::read_to_string(&mark) {
+            Ok(marked) => marked,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(error),
         };
-        if path.ends_with(&doubted) {
+        if path.ends_with(&marked) {
             tracing::warn!(path = %path.display(), "the state could not be synced; rewriting it");
             let view = self.snapshot();
             match self.replace(&mut AllRows::of(&*view)) {
@@ -382,7 +382,7 @@ impl FjallStore {
     /// # Errors
     /// A file system operation failed.
     pub fn set_aside(dir: &Path) -> io::Result<()> {
-        let states = match in_use(dir) {
+        let states = match live_state(dir) {
             Ok(name) => name.into_iter().collect(),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => state_names(dir)?,
             Err(error) => return Err(error),
@@ -403,7 +403,7 @@ impl FjallStore {
         }
     }
 
-    fn current(&self) -> Arc<Open> {
+    fn current(&self) -> Arc<OpenDatabase> {
         self.open.read().clone()
     }
 }
@@ -421,27 +421,27 @@ impl FjallStore {
     fn stage(
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
-    ) -> io::Result<Open> {
+    ) -> io::Result<OpenDatabase> {
         let open = {
             let _one = self.replacing.lock();
-            Open::at(next_state(&self.dir)?).map_err(to_io)?
+            OpenDatabase::at(next_state(&self.dir)?).map_err(to_io)?
         };
         open.replaced.store(true, Ordering::Relaxed);
         ingest(&open, rows)?;
         // See `begin_journal`.
-        open.write_durably([nothing()])?;
+        open.write_durably([no_op()])?;
         fs_util::sync(&open.path)?;
         Ok(open)
     }
 
     /// Makes `open` the live database. Returns the previous one, which is deleted when its last reader drops it.
-    fn install(&self, open: Open) -> io::Result<Arc<Open>> {
+    fn install(&self, open: OpenDatabase) -> io::Result<Arc<OpenDatabase>> {
         let _one = self.replacing.lock();
         let name = open.path.file_name().unwrap_or_default().to_string_lossy();
         point(Point::ReplaceBeforeCurrent);
         // From here on, `CURRENT` may name this database even if the call fails, so it must not be deleted.
         open.replaced.store(false, Ordering::Relaxed);
-        open.behind.store(false, Ordering::Relaxed);
+        open.remove_async.store(false, Ordering::Relaxed);
         set_current(&self.dir, &name)?;
         point(Point::ReplaceAfterCurrent);
         let old = std::mem::replace(&mut *self.open.write(), Arc::new(open));
@@ -457,13 +457,15 @@ impl FjallStore {
                 .and_then(|()| table.major_compact());
             compacted
                 .map_err(to_io)
-                .inspect_err(|_| doubt(&open.path))?;
+                .inspect_err(|_| mark_sync_failed(&open.path))?;
         }
         // fjall deletes compacted files only when it flushes a memtable with later writes. An idle member might have none for a
         // long time, so force one.
-        self.write(vec![nothing()])?;
+        self.write(vec![no_op()])?;
         let flushed = open.meta.rotate_memtable_and_wait();
-        flushed.map_err(to_io).inspect_err(|_| doubt(&open.path))
+        flushed
+            .map_err(to_io)
+            .inspect_err(|_| mark_sync_failed(&open.path))
     }
 }
 
@@ -473,7 +475,7 @@ impl StateStore for FjallStore {
         open.write(rows).map_err(to_io).inspect_err(|error| {
             // A write that fails on a full disk loses nothing, unlike an fsync that does.
             if !out_of_space(error) {
-                doubt(&open.path);
+                mark_sync_failed(&open.path);
             }
         })
     }
@@ -483,7 +485,9 @@ impl StateStore for FjallStore {
         let start = Instant::now();
         let open = self.current();
         let synced = open.database().persist(PersistMode::SyncAll);
-        synced.map_err(to_io).inspect_err(|_| doubt(&open.path))?;
+        synced
+            .map_err(to_io)
+            .inspect_err(|_| mark_sync_failed(&open.path))?;
         metrics::histogram!("etcd_disk_backend_commit_duration_seconds").record(start.elapsed());
         Ok(())
     }
@@ -518,7 +522,7 @@ impl StateStore for FjallStore {
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<Replacement> {
         let open = self.stage(rows)?;
-        open.behind.store(true, Ordering::Relaxed);
+        open.remove_async.store(true, Ordering::Relaxed);
         Ok(Box::new(StagedDatabase { store: self, open }))
     }
 
@@ -550,7 +554,7 @@ impl StateStore for FjallStore {
     }
 
     fn disk_bytes(&self) -> u64 {
-        occupied(&self.current().path)
+        disk_usage(&self.current().path)
     }
 
     fn free_disk_bytes(&self) -> io::Result<u64> {
@@ -573,7 +577,7 @@ impl StateStore for FjallStore {
 }
 
 /// Returns a no-op change: the deletion of a row that never exists.
-fn nothing() -> RowChange {
+fn no_op() -> RowChange {
     RowChange {
         table: Table::Meta,
         key: Bytes::from_static(b"compacted"),
@@ -595,13 +599,13 @@ fn blocking<T: Send + 'static>(
 ///
 /// fjall issues about fifty sequential fsyncs to create a database, which takes half a minute on a stalled disk. The database is
 /// therefore created in memory, copied to disk, and synced in parallel.
-fn begin(path: &Path) -> fjall::Result<()> {
-    let Ok(memory) = tempfile::tempdir_in(MEMORY) else {
+fn create_database(path: &Path) -> fjall::Result<()> {
+    let Ok(memory) = tempfile::tempdir_in(TMPFS) else {
         // Let fjall create the database in place.
         return Ok(());
     };
     let made = memory.path().join("state");
-    drop(Open::made(made.clone())?);
+    drop(OpenDatabase::open_or_create(made.clone())?);
     let copy = path.with_extension("new");
     if copy.try_exists()? {
         fs::remove_dir_all(&copy)?;
@@ -615,7 +619,7 @@ fn begin(path: &Path) -> fjall::Result<()> {
 
 /// Bulk-loads rows that are sorted by table and key.
 fn ingest(
-    open: &Open,
+    open: &OpenDatabase,
     rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
 ) -> io::Result<()> {
     let mut rows = rows.peekable();
@@ -642,7 +646,7 @@ fn ingest(
 
 struct StagedDatabase {
     store: Arc<FjallStore>,
-    open: Open,
+    open: OpenDatabase,
 }
 
 impl StagedStore for StagedDatabase {
@@ -657,14 +661,14 @@ impl StagedStore for StagedDatabase {
 
     fn install(self: Box<Self>) -> io::Result<()> {
         let old = self.store.install(self.open)?;
-        old.behind.store(true, Ordering::Relaxed);
+        old.remove_async.store(true, Ordering::Relaxed);
         Ok(())
     }
 }
 
 struct FjallSnapshot {
     view: fjall::Snapshot,
-    open: Arc<Open>,
+    open: Arc<OpenDatabase>,
 }
 
 impl Snapshot for FjallSnapshot {
@@ -704,7 +708,7 @@ impl Snapshot for FjallSnapshot {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<'static, io::Result<Rows>> {
-        blocking(move || self.scan(table, behind(after.as_ref()), limit))
+        blocking(move || self.scan(table, resume_after(after.as_ref()), limit))
     }
 }
 
@@ -713,7 +717,7 @@ impl Snapshot for FjallSnapshot {
 /// # Errors
 /// [`io::ErrorKind::InvalidData`] if `CURRENT` is missing or corrupt. All other states get deleted, so the name must not be
 /// guessed.
-fn in_use(dir: &Path) -> io::Result<Option<String>> {
+fn live_state(dir: &Path) -> io::Result<Option<String>> {
     let name = current(dir)?.filter(|name| state_number(name).is_some());
     let states = state_names(dir)?;
     let is_there = name.as_ref().is_some_and(|name| states.contains(name));
@@ -741,11 +745,11 @@ fn set_current(dir: &Path, name: &str) -> io::Result<()> {
 }
 
 /// Records that an fsync of `state` failed.
-fn doubt(state: &Path) {
+fn mark_sync_failed(state: &Path) {
     let (Some(dir), Some(name)) = (state.parent(), state.file_name()) else {
         return;
     };
-    if let Err(error) = fs::write(dir.join(DOUBTED), name.as_encoded_bytes()) {
+    if let Err(error) = fs::write(dir.join(SYNC_FAILED), name.as_encoded_bytes()) {
         tracing::warn!(%error, "cannot mark the state as one that could not be synced");
     }
 }
@@ -795,8 +799,8 @@ fn set_aside(dir: &Path, state: &Path) -> io::Result<()> {
 /// Fails if the tables have later batches than the truncated journal: the journal is synced before a table is written, so the
 /// cause is not a torn write. Also fails on an I/O error, or if an earlier fsync failed, since the tables may then be corrupt
 /// too.
-fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<Open> {
-    if dir.join(DOUBTED).try_exists()? {
+fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<OpenDatabase> {
+    if dir.join(SYNC_FAILED).try_exists()? {
         return Err(io::Error::other("it could not be synced"));
     }
     let path = next_state(dir)?;
@@ -810,7 +814,7 @@ fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<Open> {
         fs_util::copy(damaged, &path, |from, to| fs::hard_link(from, to))?;
         fs::remove_file(path.join(&journal))?;
         fs::write(path.join(&journal), &content[..len])?;
-        Open::at(path.clone())
+        OpenDatabase::at(path.clone())
     };
     let mut whole = 0;
     let mut torn = content.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
@@ -987,11 +991,11 @@ mod tests {
         for key in 2..2000 {
             store.write(vec![put(key, 1)]).unwrap();
         }
-        let (asked, answer) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let rev = open.rev.clone();
-        std::thread::spawn(move || asked.send(rev.rotate_memtable().is_ok()));
+        std::thread::spawn(move || sender.send(rev.rotate_memtable().is_ok()));
         // The timeout only elapses if the test fails.
-        let has_room = answer.recv_timeout(Duration::from_secs(30));
+        let has_room = receiver.recv_timeout(Duration::from_secs(30));
         drop(busy);
         assert_eq!(has_room, Ok(true));
     }

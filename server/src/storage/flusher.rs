@@ -31,9 +31,9 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(5);
 /// Target number of rows per state store batch.
 const BATCH_ROWS: usize = 4096;
 /// How long rows are coalesced. A batch of one row costs nearly as much as a batch of a hundred.
-const GATHER_TIME: Duration = Duration::from_millis(20);
+const COALESCE_TIME: Duration = Duration::from_millis(20);
 /// Number of queued bytes that ends coalescing early. Any job other than a write ends it too.
-const GATHER_BYTES: u64 = 1 << 20;
+const COALESCE_BYTES: u64 = 1 << 20;
 
 /// All rows of a snapshot, in key order.
 pub type AllRows = Arc<Vec<(Table, Bytes, Bytes)>>;
@@ -100,7 +100,7 @@ impl Hooks {
 }
 
 /// Wraps `work` for another thread, and returns a receiver for its result. The receiver fails if that thread exits first.
-pub fn answered<T: Send + 'static>(
+pub fn with_result<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> (Box<dyn FnOnce() + Send>, oneshot::Receiver<T>) {
     let (done, result) = oneshot::channel();
@@ -143,7 +143,7 @@ impl Flusher {
             generation,
             bytes,
         });
-        if before + bytes > GATHER_BYTES {
+        if before + bytes > COALESCE_BYTES {
             self.queued.urgent.notify_one();
         }
     }
@@ -222,7 +222,7 @@ impl Flusher {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> io::Result<T> {
-        let (work, result) = answered(work);
+        let (work, result) = with_result(work);
         self.send(Job::Run(work));
         result.await.map_err(|_| stopped())
     }
@@ -288,7 +288,7 @@ impl Work {
             if received == 0 {
                 return self.sync();
             }
-            self.gather(&mut jobs).await;
+            self.coalesce(&mut jobs).await;
             self.run_jobs(&mut jobs)?;
             if self.unsynced >= SYNC_BYTES {
                 self.sync()?;
@@ -297,10 +297,10 @@ impl Work {
     }
 
     /// Waits briefly for more writes to coalesce with `jobs`, unless a caller is waiting for one of the jobs.
-    async fn gather(&mut self, jobs: &mut Vec<Job>) {
+    async fn coalesce(&mut self, jobs: &mut Vec<Job>) {
         if jobs.iter().all(|job| matches!(job, Job::Write { .. })) {
             let urgent = self.queued.urgent.notified();
-            let _ = tokio::time::timeout(GATHER_TIME, urgent).await;
+            let _ = tokio::time::timeout(COALESCE_TIME, urgent).await;
             while jobs.len() < BATCH_ROWS
                 && let Ok(job) = self.queue.try_recv()
             {
@@ -469,15 +469,15 @@ mod tests {
         }
     }
 
-    /// Copies a store with the rows `a` and `b`, of which only `b` is live, runs `meanwhile` during the copy, and returns the
+    /// Copies a store with the rows `a` and `b`, of which only `b` is live, runs `during_copy`, and returns the
     /// final keys.
-    async fn copied(meanwhile: impl AsyncFnOnce(&Flusher, &Arc<MemStore>)) -> Vec<Bytes> {
+    async fn copied(during_copy: impl AsyncFnOnce(&Flusher, &Arc<MemStore>)) -> Vec<Bytes> {
         let store = Arc::new(MemStore::new());
         let (flusher, work) = Flusher::new(store.clone(), Hooks::none());
         flusher.write(vec![put("a"), put("b")], None, 0);
         let copied = async {
             let view = flusher.begin_copy(0).await.unwrap().unwrap();
-            meanwhile(&flusher, &store).await;
+            during_copy(&flusher, &store).await;
             let needed = LiveRows {
                 keys: vec!["b".into()],
                 behind: "b".into(),

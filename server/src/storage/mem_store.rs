@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 
-use super::state_store::behind;
+use super::state_store::resume_after;
 use super::{EachRow, LiveRows, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore};
 
 /// Ordered tables in memory. Clones share the same store.
@@ -56,7 +56,7 @@ impl MemStore {
     }
 
     /// Locks the state for writing. Fails if errors are injected or the attached process has exited.
-    fn of_process(&self) -> io::Result<MutexGuard<'_, State>> {
+    fn lock_attached(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.state.lock();
         if state.fails {
             return Err(io::Error::other("injected error of the state store"));
@@ -68,7 +68,7 @@ impl MemStore {
     }
 
     fn install(&self, rows: Tables) -> io::Result<()> {
-        let mut state = self.of_process()?;
+        let mut state = self.lock_attached()?;
         state.rows = Arc::new(rows);
         state.undo.clear();
         Ok(())
@@ -114,10 +114,10 @@ fn change(tables: &mut Tables, rows: Vec<RowChange>) -> Vec<RowChange> {
     let mut undo: Vec<_> = rows
         .into_iter()
         .map(|row| {
-            let place = (row.table, row.key.clone());
+            let key = (row.table, row.key.clone());
             let value = match row.value {
-                Some(value) => tables.insert(place, value),
-                None => tables.remove(&place),
+                Some(value) => tables.insert(key, value),
+                None => tables.remove(&key),
             };
             RowChange {
                 table: row.table,
@@ -132,14 +132,14 @@ fn change(tables: &mut Tables, rows: Vec<RowChange>) -> Vec<RowChange> {
 
 impl StateStore for MemStore {
     fn write(&self, rows: Vec<RowChange>) -> io::Result<()> {
-        let mut state = self.of_process()?;
+        let mut state = self.lock_attached()?;
         let undo = change(Arc::make_mut(&mut state.rows), rows);
         state.undo.push(undo);
         Ok(())
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut state = self.of_process()?;
+        let mut state = self.lock_attached()?;
         state.undo.clear();
         Ok(())
     }
@@ -253,6 +253,6 @@ impl Snapshot for MemSnapshot {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<'static, io::Result<Rows>> {
-        std::future::ready(self.scan(table, behind(after.as_ref()), limit)).boxed()
+        std::future::ready(self.scan(table, resume_after(after.as_ref()), limit)).boxed()
     }
 }

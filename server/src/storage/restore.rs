@@ -29,7 +29,7 @@ use crate::storage::{
 };
 
 /// The log position of the restored state: the first entry of every new cluster.
-const BEGINNING: LogId = LogId { term: 0, index: 0 };
+const INITIAL_LOG_ID: LogId = LogId { term: 0, index: 0 };
 
 /// Recovery advice for errors that a restart cannot fix.
 const RESTORE_AGAIN_HELP: &str = "This member has not served yet: remove the directory, and run `batonctl snapshot restore FILE --data-dir NEW` again";
@@ -108,13 +108,13 @@ fn cluster(
     Bootstrap::restored(&restored).map_err(RestoreError::Cluster)
 }
 
-/// Starts the log after [`BEGINNING`], as after a snapshot from the leader. If counters are bumped or holds revoked, every member
+/// Starts the log after [`INITIAL_LOG_ID`], as after a snapshot from the leader. If counters are bumped or holds revoked, every member
 /// appends the same entry for that, and the first leader commits it.
 async fn begin_log(data_dir: &DataDir, safeguards: Safeguards) -> Result<(), RestoreError> {
     let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread)?;
-    let LogId { term, index } = BEGINNING;
+    let LogId { term, index } = INITIAL_LOG_ID;
     let beginning = wal::LogId { term, index };
-    durably(|done| log.purge(beginning, done)).await?;
+    wait_durable(|done| log.purge(beginning, done)).await?;
     // An interrupted import may have appended the entry already.
     if let Some(invalidate) = safeguards.invalidation()
         && log.state().last == Some(beginning)
@@ -144,10 +144,10 @@ pub(crate) async fn append(log: &Log, payloads: Vec<Payload>) -> io::Result<()> 
         id: wal::LogId { term, index },
         payload,
     });
-    durably(|done| log.append(entries.collect(), done)).await
+    wait_durable(|done| log.append(entries.collect(), done)).await
 }
 
-async fn durably(start: impl FnOnce(wal::Done)) -> io::Result<()> {
+async fn wait_durable(start: impl FnOnce(wal::Done)) -> io::Result<()> {
     let (done, is_done) = oneshot::channel();
     start(Box::new(move |result| {
         let _ = done.send(result);
@@ -208,18 +208,18 @@ fn replace(
         Some(Ok((row.table, row.key, value)))
     });
     let membership = StoredMembership {
-        log_id: Some(BEGINNING),
+        log_id: Some(INITIAL_LOG_ID),
         membership: Some(members),
         removed: Vec::new(),
     };
     let hash = StoredStateHash {
         is_comparable: false,
-        log_id: Some(BEGINNING),
+        log_id: Some(INITIAL_LOG_ID),
         // Equal on two members if and only if they restored the same state.
         hash: cluster.cluster_id,
     };
     let own = [
-        (APPLIED_KEY, BEGINNING.encode_to_vec()),
+        (APPLIED_KEY, INITIAL_LOG_ID.encode_to_vec()),
         (MEMBERSHIP_KEY, membership.encode_to_vec()),
         (STATE_HASH_KEY, hash.encode_to_vec()),
     ];

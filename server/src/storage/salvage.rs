@@ -39,7 +39,7 @@ impl Salvage {
         let save = || {
             DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
             dir.parent().map_or(Ok(()), sync_dir)?;
-            check_room(dir, &backup)?;
+            check_capacity(dir, &backup)?;
             write_atomically(&backup, &dir.join(TEMP), 0o666, |out| {
                 Backup::new(Arc::clone(&view), size, &|| Ok(()))?.write_file(out)
             })
@@ -110,7 +110,7 @@ fn is_contradicted(own: &dyn Snapshot, later: &[(Table, Bytes, Bytes)]) -> io::R
     Ok(is_contradicted)
 }
 
-fn check_room(dir: &Path, backup: &Path) -> io::Result<()> {
+fn check_capacity(dir: &Path, backup: &Path) -> io::Result<()> {
     let is_other_backup = |path: &PathBuf| path.extension() == backup.extension() && path != backup;
     let paths = fs::read_dir(dir)?.flatten().map(|entry| entry.path());
     match paths.filter(is_other_backup).count() {

@@ -249,7 +249,7 @@ impl SimDisk {
     }
 
     /// Locks the state. Fails if the attached process has exited.
-    fn of_process(&self) -> io::Result<MutexGuard<'_, State>> {
+    fn lock_attached(&self) -> io::Result<MutexGuard<'_, State>> {
         let state = self.state.lock();
         match self.process {
             Some(process) if process != state.epoch => Err(gone()),
@@ -362,11 +362,11 @@ impl Disk for SimDisk {
     type File = SimFile;
 
     fn list(&self) -> io::Result<Vec<String>> {
-        Ok(self.of_process()?.names.keys().cloned().collect())
+        Ok(self.lock_attached()?.names.keys().cloned().collect())
     }
 
     fn open(&self, name: &str) -> io::Result<SimFile> {
-        let state = self.of_process()?;
+        let state = self.lock_attached()?;
         let inode = *state.names.get(name).ok_or_else(not_found)?;
         Ok(SimFile {
             disk: Self {
@@ -379,7 +379,7 @@ impl Disk for SimDisk {
 
     fn create(&self, name: &str) -> io::Result<SimFile> {
         {
-            let mut state = self.of_process()?;
+            let mut state = self.lock_attached()?;
             if state.names.contains_key(name) {
                 return Err(io::Error::new(io::ErrorKind::AlreadyExists, name));
             }
@@ -392,7 +392,7 @@ impl Disk for SimDisk {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        let mut state = self.of_process()?;
+        let mut state = self.lock_attached()?;
         if !state.names.contains_key(from) {
             return Err(not_found());
         }
@@ -401,7 +401,7 @@ impl Disk for SimDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        let mut state = self.of_process()?;
+        let mut state = self.lock_attached()?;
         if !state.names.contains_key(name) {
             return Err(not_found());
         }
@@ -410,7 +410,7 @@ impl Disk for SimDisk {
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        let mut state = self.of_process()?;
+        let mut state = self.lock_attached()?;
         state.dir_ops.clear();
         state.durable_names = state.names.clone();
         state.drop_orphans();
@@ -427,7 +427,7 @@ pub struct SimFile {
 
 impl SimFile {
     fn with<T>(&self, f: impl FnOnce(&mut Inode) -> io::Result<T>) -> io::Result<T> {
-        f(self.disk.of_process()?.inode(self.inode)?)
+        f(self.disk.lock_attached()?.inode(self.inode)?)
     }
 }
 
@@ -449,7 +449,7 @@ impl DiskFile for SimFile {
     }
 
     fn write_at(&mut self, offset: u64, buf: &[u8]) -> io::Result<()> {
-        let mut state = self.disk.of_process()?;
+        let mut state = self.disk.lock_attached()?;
         if tick(&mut state.writes_until_error) {
             return Err(io::Error::other("injected write error"));
         }
@@ -466,7 +466,7 @@ impl DiskFile for SimFile {
     }
 
     fn set_len(&mut self, len: u64) -> io::Result<()> {
-        let mut state = self.disk.of_process()?;
+        let mut state = self.disk.lock_attached()?;
         let now = state.inode(self.inode)?.now.len() as u64;
         state.grow(len.saturating_sub(now))?;
         let file = state.inode(self.inode)?;
@@ -476,7 +476,7 @@ impl DiskFile for SimFile {
     }
 
     fn sync(&mut self) -> io::Result<()> {
-        let mut state = self.disk.of_process()?;
+        let mut state = self.disk.lock_attached()?;
         if state.lies {
             return Ok(());
         }

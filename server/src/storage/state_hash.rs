@@ -21,7 +21,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub const HASHES_KEPT: usize = 4096;
 
 /// The hash before the first entry.
-const BEGINNING: u64 = 0;
+const INITIAL_HASH: u64 = 0;
 
 /// The hash after an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl StateHashes {
     /// Creates the hashes of a member that has applied no entries.
     pub fn new() -> Self {
         let inner = Inner {
-            running: Some(BEGINNING),
+            running: Some(INITIAL_HASH),
             ..Inner::default()
         };
         Self {
@@ -86,7 +86,7 @@ impl StateHashes {
     /// Restarts the hash at the entry that is added next.
     pub fn restart(&self, is_comparable: bool) {
         let mut inner = self.inner.lock();
-        inner.running = Some(BEGINNING);
+        inner.running = Some(INITIAL_HASH);
         inner.is_comparable = is_comparable;
     }
 

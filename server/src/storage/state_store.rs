@@ -92,7 +92,7 @@ pub trait Snapshot: Send + Sync + 'static {
 }
 
 /// Returns the bound that resumes a scan after the key `last`, or starts it if `None`.
-pub(super) fn behind(last: Option<&Bytes>) -> Bound<&[u8]> {
+pub(super) fn resume_after(last: Option<&Bytes>) -> Bound<&[u8]> {
     last.map_or(Bound::Unbounded, |key| Bound::Excluded(&key[..]))
 }
 
@@ -162,7 +162,10 @@ impl Iterator for AllRows<'_> {
                 self.last = Some(key.clone());
                 return Some(Ok((table, key, value)));
             }
-            match self.view.scan(table, behind(self.last.as_ref()), PAGE_ROWS) {
+            match self
+                .view
+                .scan(table, resume_after(self.last.as_ref()), PAGE_ROWS)
+            {
                 Ok(rows) if rows.is_empty() => {
                     self.last = None;
                     self.table = (table == Table::Rev).then_some(Table::Meta);

@@ -151,8 +151,8 @@ impl Mailbox {
         let mut all = self.due.lock();
         let was_empty = all.is_empty();
         match all.binary_search_by_key(&watcher, |(watcher, _)| *watcher) {
-            Ok(place) => all[place].1.last = due.last,
-            Err(place) => all.insert(place, (watcher, due)),
+            Ok(position) => all[position].1.last = due.last,
+            Err(position) => all.insert(position, (watcher, due)),
         }
         drop(all);
         if was_empty {
@@ -342,7 +342,7 @@ impl Inner {
     fn announce(&self, revision: &RevisionEvents) {
         for event in &revision.events {
             let key = &event.kv.key[..];
-            let tell = |id: u64| {
+            let notify = |id: u64| {
                 let entry = &self.watchers[&id];
                 if revision.revision >= entry.from && entry.spec.wants_kind(event.kind) {
                     let (first, last) = (revision.revision, revision.revision);
@@ -350,9 +350,9 @@ impl Inner {
                 }
             };
             if let Some(ids) = self.keys.get(key) {
-                ids.iter().copied().for_each(tell);
+                ids.iter().copied().for_each(notify);
             }
-            self.ranges.containing(key, tell);
+            self.ranges.containing(key, notify);
         }
     }
 
@@ -374,8 +374,8 @@ impl Inner {
         match end {
             None => {
                 if let Some(ids) = self.keys.get_mut(start) {
-                    if let Ok(place) = ids.binary_search(&id) {
-                        ids.remove(place);
+                    if let Ok(position) = ids.binary_search(&id) {
+                        ids.remove(position);
                     }
                     if ids.is_empty() {
                         self.keys.remove(start);

@@ -52,8 +52,8 @@ impl Ranges {
     pub(crate) fn insert(&mut self, start: &Bytes, end: &UpperBound, id: u64) {
         if let Some(node) = self.find(start, end) {
             let ids = &mut self.nodes[node].ids;
-            if let Err(place) = ids.binary_search(&id) {
-                ids.insert(place, id);
+            if let Err(position) = ids.binary_search(&id) {
+                ids.insert(position, id);
             }
             return;
         }
@@ -62,7 +62,7 @@ impl Ranges {
             start: start.clone(),
             end: end.clone(),
             ids: vec![id],
-            priority: scramble(self.inserted),
+            priority: mix(self.inserted),
             max_end: end.clone(),
             left: None,
             right: None,
@@ -88,8 +88,8 @@ impl Ranges {
             return;
         };
         let ids = &mut self.nodes[node].ids;
-        if let Ok(place) = ids.binary_search(&id) {
-            ids.remove(place);
+        if let Ok(position) = ids.binary_search(&id) {
+            ids.remove(position);
         }
         if ids.is_empty() {
             self.root = self.remove_node(self.root, node);
@@ -197,7 +197,7 @@ impl Ranges {
 }
 
 /// Spreads consecutive numbers over all of `u64` (the finalizer of splitmix64).
-fn scramble(number: u64) -> u64 {
+fn mix(number: u64) -> u64 {
     let mut z = number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -46,7 +46,7 @@ const QUIET_PERCENT: u32 = 40;
 /// Maximum delay of an expiry, in election timeouts, while a blocked thread may have unread renewals.
 const DRAIN_TIMEOUTS: u32 = 30;
 
-/// Tracks lease deadlines on the leader. On a follower it has no deadlines and returns [`NotLeading`].
+/// Tracks lease deadlines on the leader. On a follower it has no deadlines and returns [`NotPrimary`].
 #[derive(Debug)]
 pub struct Lessor {
     election_timeout: Duration,
@@ -66,7 +66,7 @@ pub struct Lessor {
 /// This member is not the leader, or has not yet applied the first entry of its term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a primary lessor")]
-pub struct NotLeading;
+pub struct NotPrimary;
 
 /// The announced deadlines of quiet leases. An announcement is valid only for the next leader, because any intervening leader may
 /// have renewed the lease.
@@ -198,16 +198,16 @@ impl Primary {
         due.any(|(_, id)| self.leases.get(id).is_some_and(|l| l.deadline <= now))
     }
 
-    /// Handles up to `most` timers: marks expired leases as ending, and queues announcements for quiet ones. Returns the
+    /// Handles up to `limit` timers: marks expired leases as ending, and queues announcements for quiet ones. Returns the
     /// expired leases, and the time of the next timer.
-    fn take_due(&mut self, now: Instant, most: usize) -> (Expire, Option<Instant>) {
+    fn take_due(&mut self, now: Instant, limit: usize) -> (Expire, Option<Instant>) {
         let mut due = Expire {
             term: self.term,
             ..Expire::default()
         };
         let mut quiet = 0;
         while let Some((at, id)) = self.timers.first().copied() {
-            if at > now || due.lease_ids.len() + quiet >= most {
+            if at > now || due.lease_ids.len() + quiet >= limit {
                 return (due, Some(at));
             }
             self.timers.pop_first();
@@ -384,7 +384,7 @@ impl Lessor {
 
     /// Renews a lease while the leader of `term` is still loading leases, by ensuring that the lease is loaded with its full TTL.
     /// `ttl` is `None` if the lease does not exist. Returns the same as [`renew`](Self::renew), or `None` if loading is complete.
-    pub fn renew_before_leading(&self, term: u64, id: i64, ttl: Option<Duration>) -> Option<i64> {
+    pub fn renew_while_loading(&self, term: u64, id: i64, ttl: Option<Duration>) -> Option<i64> {
         let mut primary = self.primary.lock();
         if primary
             .as_ref()
@@ -415,7 +415,7 @@ impl Lessor {
     ///
     /// # Errors
     /// This member is not the leader.
-    pub async fn renew(&self, id: i64) -> Result<i64, NotLeading> {
+    pub async fn renew(&self, id: i64) -> Result<i64, NotPrimary> {
         loop {
             let ended = self.ended.notified();
             tokio::pin!(ended);
@@ -424,7 +424,7 @@ impl Lessor {
             {
                 let mut primary = self.primary.lock();
                 let primary = primary.as_mut().filter(|primary| primary.complete);
-                let primary = primary.ok_or(NotLeading)?;
+                let primary = primary.ok_or(NotPrimary)?;
                 if primary.extend(id) {
                     self.queued.notify_one();
                 }
@@ -465,10 +465,10 @@ impl Lessor {
     ///
     /// # Errors
     /// This member is not the leader.
-    pub fn remaining(&self, id: i64) -> Result<Option<Duration>, NotLeading> {
+    pub fn remaining(&self, id: i64) -> Result<Option<Duration>, NotPrimary> {
         let primary = self.primary.lock();
         let primary = primary.as_ref().filter(|primary| primary.complete);
-        let primary = primary.ok_or(NotLeading)?;
+        let primary = primary.ok_or(NotPrimary)?;
         let now = now() + GRACE;
         Ok(primary
             .leases
@@ -750,7 +750,7 @@ mod tests {
         let lessor = Lessor::new(ELECTION);
         let left = Some(seconds(1));
         assert_eq!(
-            lessor.renew_before_leading(2, 7, Some(seconds(100))),
+            lessor.renew_while_loading(2, 7, Some(seconds(100))),
             Some(100)
         );
         lessor.effects(&[7, 8].map(|id| Effect::LeaseLeft { id, left }));
@@ -758,7 +758,7 @@ mod tests {
         lead(&lessor, 2, [(7, 100), (8, 100)]);
         assert!(lessor.remaining(7).unwrap() >= Some(seconds(100)));
         assert!(lessor.remaining(8).unwrap() < Some(seconds(2)));
-        assert_eq!(lessor.renew_before_leading(2, 7, Some(seconds(100))), None);
+        assert_eq!(lessor.renew_while_loading(2, 7, Some(seconds(100))), None);
     }
 
     #[tokio::test(start_paused = true)]
@@ -828,10 +828,10 @@ mod tests {
         let ttl = Duration::from_millis(1);
         lessor.effects(&[Effect::LeaseGranted { id: 7, ttl }]);
         let (unblock, blocked) = std::sync::mpsc::channel::<()>();
-        let its = std::sync::Arc::clone(&lessor);
+        let shared = std::sync::Arc::clone(&lessor);
         let renewal = rpc_thread.spawn(async move {
             let _ = blocked.recv();
-            its.renew(7).await
+            shared.renew(7).await
         });
         assert_eq!(ends(&lessor, 3 * GRACE).await, []);
         drop(unblock);
@@ -852,8 +852,8 @@ mod tests {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, [(7, 5)]);
         lessor.follow();
-        assert_eq!(lessor.renew(7).await, Err(NotLeading));
-        assert_eq!(lessor.remaining(7), Err(NotLeading));
+        assert_eq!(lessor.renew(7).await, Err(NotPrimary));
+        assert_eq!(lessor.remaining(7), Err(NotPrimary));
     }
 
     #[tokio::test(start_paused = true)]
@@ -919,7 +919,7 @@ mod tests {
         let lessor = Lessor::new(ELECTION);
         lessor.prepare(1);
         lessor.take_in([(7, seconds(5))]);
-        assert_eq!(lessor.renew(7).await, Err(NotLeading));
+        assert_eq!(lessor.renew(7).await, Err(NotPrimary));
         lessor.effects(&[Effect::LeaseRevoked { id: 7 }]);
         lessor.take_in([(8, seconds(5))]);
         lessor.lead();

@@ -196,8 +196,8 @@ fn record_hit(point: Point) -> (bool, Duration) {
     reason = "what a planted bug takes for the right clock"
 )]
 pub fn by_wall_clock() -> Instant {
-    static BEGAN: OnceLock<(Instant, SystemTime)> = OnceLock::new();
-    let (began, wall) = BEGAN.get_or_init(|| (Instant::now(), SystemTime::now()));
+    static STARTED: OnceLock<(Instant, SystemTime)> = OnceLock::new();
+    let (began, wall) = STARTED.get_or_init(|| (Instant::now(), SystemTime::now()));
     let moved = SystemTime::now().duration_since(*wall);
     *began + moved.unwrap_or_default()
 }

@@ -117,9 +117,9 @@ pub(super) enum Found {
         /// Chained checksum including this batch.
         chain: u32,
     },
-    /// The end of the acknowledged data. The remains of a torn write end at `remains`, which is the batch's own offset if there
+    /// The end of the acknowledged data. The remains of a torn write end at `torn_end`, which is the batch's own offset if there
     /// are none.
-    End { remains: usize },
+    End { torn_end: usize },
     /// Corruption in data that may have been acknowledged.
     Damage { offset: usize, what: String },
 }
@@ -129,7 +129,7 @@ pub(super) fn read_batch(file: &[u8], at: usize, serial: u32, batch: u64, chain:
     let sector = |offset: usize| classify(&file[offset..offset + SECTOR], offset as u64, serial);
     let damage = |offset: usize, what: String| Found::Damage { offset, what };
     if at + SECTOR > file.len() {
-        return Found::End { remains: at };
+        return Found::End { torn_end: at };
     }
     match sector(at) {
         Sector::Unwritten => return end(file, at, serial, batch),
@@ -208,7 +208,7 @@ pub(super) fn reread_batch(
 
 /// Treats `at` as the end of the log, unless a later batch follows anywhere in the file.
 fn end(file: &[u8], at: usize, serial: u32, batch: u64) -> Found {
-    let mut remains = at;
+    let mut torn_end = at;
     for (i, sector) in file[at..].chunks_exact(SECTOR).enumerate() {
         let offset = at + i * SECTOR;
         match classify(sector, offset as u64, serial) {
@@ -217,10 +217,10 @@ fn end(file: &[u8], at: usize, serial: u32, batch: u64) -> Found {
                 let what = format!("batch {batch} is missing, but batch {found} follows");
                 return Found::Damage { offset: at, what };
             }
-            Sector::Current { .. } | Sector::Damaged => remains = offset + SECTOR,
+            Sector::Current { .. } | Sector::Damaged => torn_end = offset + SECTOR,
         }
     }
-    Found::End { remains }
+    Found::End { torn_end }
 }
 
 /// Reads a little-endian `u32` at offset `at`.

@@ -150,7 +150,7 @@ impl Tail {
     }
 
     fn push(&mut self, entry: LogEntry) {
-        self.bytes += weight(&entry);
+        self.bytes += memory_size(&entry);
         self.entries.push_back(entry);
     }
 
@@ -160,7 +160,7 @@ impl Tail {
             .back()
             .is_some_and(|entry| entry.id.index >= next_after(last))
         {
-            self.bytes -= self.entries.pop_back().as_ref().map_or(0, weight);
+            self.bytes -= self.entries.pop_back().as_ref().map_or(0, memory_size);
         }
     }
 
@@ -180,7 +180,7 @@ impl Tail {
                 .front()
                 .is_some_and(|entry| entry.id.index < index)
         {
-            self.bytes -= self.entries.pop_front().as_ref().map_or(0, weight);
+            self.bytes -= self.entries.pop_front().as_ref().map_or(0, memory_size);
         }
     }
 }
@@ -199,7 +199,7 @@ pub(super) struct Active {
     /// Offset of the next batch.
     pub(super) position: u64,
     /// End offset of the remains of a torn write, or `position` if there are none.
-    pub(super) remains: u64,
+    pub(super) torn_end: u64,
     /// Number of the next batch.
     pub(super) batch: u64,
     pub(super) chain: u32,
@@ -254,12 +254,12 @@ pub(super) fn recover<D: Disk>(
             next_index: 0,
         });
         let (mut position, mut batch, mut chain) = (SECTOR, header.batch, header.chain);
-        let remains = loop {
+        let torn_end = loop {
             match read_batch(&file, position, *serial, batch, chain) {
                 Found::Damage { offset, what } => {
                     return Err(OpenError::damaged(name, offset as u64, &what));
                 }
-                Found::End { remains } => break remains,
+                Found::End { torn_end } => break torn_end,
                 Found::Batch {
                     records,
                     len,
@@ -293,7 +293,7 @@ pub(super) fn recover<D: Disk>(
             active = Some(Active {
                 header,
                 position: position as u64,
-                remains: remains as u64,
+                torn_end: torn_end as u64,
                 batch,
                 chain,
             });
@@ -312,6 +312,6 @@ pub(super) fn recover<D: Disk>(
 }
 
 /// Returns the approximate memory usage of an entry, in bytes.
-fn weight(entry: &LogEntry) -> usize {
+fn memory_size(entry: &LogEntry) -> usize {
     entry.payload.len() + 64
 }

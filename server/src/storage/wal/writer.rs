@@ -42,7 +42,7 @@ pub(super) struct Writer<D: Disk> {
     /// The next spare, while it is being zero-filled.
     filling: Option<Preallocation<D::File>>,
     /// Write position at which preallocation is retried after the disk was full.
-    fill_again_at: u64,
+    retry_fill_at: u64,
     next_spare: u64,
     /// Encoded records of the batch.
     records: Vec<u8>,
@@ -60,7 +60,7 @@ struct Preallocation<F> {
 struct Written {
     location: BatchLocation,
     /// The new segment, if the batch is its first.
-    begins: Option<Segment>,
+    new_segment: Option<Segment>,
 }
 
 /// Rewrites the first `len` bytes of a file in place.
@@ -113,9 +113,9 @@ impl<D: Disk> Writer<D> {
         let mut file = disk.open(&name)?;
         let position = active.position;
         // Zero the remains of a torn write. They carry the next batch's number and could be mistaken for part of that batch.
-        let remains = active.remains - position;
-        if remains > 0 {
-            file.write_at(position, &vec![0; remains as usize])?;
+        let torn_bytes = active.torn_end - position;
+        if torn_bytes > 0 {
+            file.write_at(position, &vec![0; torn_bytes as usize])?;
         }
         rewrite_prefix(&mut file, position)?;
         file.sync()?;
@@ -135,7 +135,7 @@ impl<D: Disk> Writer<D> {
             chain: active.chain,
             spares: Vec::new(),
             filling: None,
-            fill_again_at: 0,
+            retry_fill_at: 0,
             next_spare: names
                 .iter()
                 .filter_map(|name| spare_of(name))
@@ -208,10 +208,10 @@ impl<D: Disk> Writer<D> {
             record.encode(&mut self.records);
         }
         let len = framed_len(self.records.len());
-        let mut begins = None;
+        let mut new_segment = None;
         if self.position + len as u64 > self.len {
             let state = shared.inner.lock().content.state;
-            begins = Some(self.begin_segment(state, len)?);
+            new_segment = Some(self.begin_segment(state, len)?);
         }
         // A batch in the wrong place would overwrite synced sectors, or be invisible to recovery.
         assert!(
@@ -251,7 +251,10 @@ impl<D: Disk> Writer<D> {
         self.page.drain(..written / PAGE * PAGE);
         self.position += len as u64;
         self.batch += 1;
-        Ok(Written { location, begins })
+        Ok(Written {
+            location,
+            new_segment,
+        })
     }
 
     /// Completes a batch, runs its callbacks, and then retires and preallocates segments. Returns false if the WAL has failed.
@@ -275,7 +278,7 @@ impl<D: Disk> Writer<D> {
     fn commit(&self, written: Written, ops: &[Op], shared: &Shared) -> io::Result<()> {
         let mut inner = shared.inner.lock();
         let inner = &mut *inner;
-        inner.content.segments.extend(written.begins);
+        inner.content.segments.extend(written.new_segment);
         inner
             .content
             .replay(ops.iter().flat_map(|op| &op.records), written.location)
@@ -326,7 +329,7 @@ impl<D: Disk> Writer<D> {
         self.len = header.len;
         self.position = SECTOR as u64;
         self.page = header.encode();
-        self.fill_again_at = 0;
+        self.retry_fill_at = 0;
         Ok(Segment {
             id: self.segment.clone(),
             len: header.len,
@@ -370,7 +373,7 @@ impl<D: Disk> Writer<D> {
             shared.space_low.store(false, Ordering::Relaxed);
             return Ok(());
         }
-        if self.position < half.max(self.fill_again_at) {
+        if self.position < half.max(self.retry_fill_at) {
             return Ok(());
         }
         let mut step = || {
@@ -384,7 +387,7 @@ impl<D: Disk> Writer<D> {
             Err(error) if out_of_space(&error) => {
                 tracing::warn!(%error, "no space for the next segment of the log");
                 shared.space_low.store(true, Ordering::Relaxed);
-                self.fill_again_at = self.position + FILL_BYTES;
+                self.retry_fill_at = self.position + FILL_BYTES;
                 self.drop_filling()
             }
             result => {
