@@ -494,11 +494,11 @@ impl ApplyLoop {
         ]);
         point(Point::WatchReset);
         let (hub, wakes) = (Arc::clone(&self.hub), Arc::clone(&self.wakes));
-        let tell = move || {
+        let notify = move || {
             hub.reset(revision);
             wakes.all();
         };
-        self.flusher.run(tell).await?;
+        self.flusher.run(notify).await?;
         self.waiters.snapshot_installed(last.term);
         self.applied.send_replace(Some(last));
         self.waiters.term_applied(last.term);
@@ -670,7 +670,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_entry_after_the_last_is_applied() {
+    async fn an_out_of_order_entry_is_rejected() {
         let (apply_loop, _work) = apply_loop_over(State::new());
         apply_loop
             .applied
@@ -687,7 +687,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_revision_after_the_last_is_taken() {
+    fn an_out_of_order_revision_is_rejected() {
         let events = State::new().apply(1, &put(0), None).events;
         let made = events[0].revision;
         let id = log::LogId::default();
@@ -696,7 +696,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_snapshot_older_than_what_was_applied_is_refused() {
+    async fn a_snapshot_older_than_the_applied_index_is_rejected() {
         let (apply_loop, work) = apply_loop_over(State::new());
         let [old, applied] = [4, 5].map(|index| log::LogId { term: 1, index });
         apply_loop.applied.send_replace(Some(applied));
@@ -706,13 +706,13 @@ mod tests {
         };
         let refused = tokio::select! {
             refused = installed => refused,
-            () = work.run() => panic!("it runs as long as it is used"),
+            () = work.run() => panic!("the flusher exited early"),
         };
         assert!(refused.is_err());
     }
 
     #[tokio::test]
-    async fn a_deletion_of_very_many_keys_is_applied_by_the_flusher() {
+    async fn a_heavy_deletion_is_applied_by_the_flusher() {
         let mut state = State::new();
         for key in 0..HEAVY_BATCH_KEYS {
             state.apply(1, &put(key), None);
@@ -729,16 +729,19 @@ mod tests {
         };
         let mut applied = pin!(apply_loop.apply(vec![entry]));
         let first_poll = applied.as_mut().now_or_never();
-        assert!(first_poll.is_none(), "consensus would wait for this");
+        assert!(first_poll.is_none(), "this work would block Raft");
         assert!(work.run().now_or_never().is_none());
         let second_poll = applied.as_mut().now_or_never();
-        assert!(second_poll.is_none(), "whoever waits for the state is next");
-        applied.now_or_never().expect("it is done").unwrap();
+        assert!(second_poll.is_none(), "it must yield to waiting readers");
+        applied
+            .now_or_never()
+            .expect("the batch was applied")
+            .unwrap();
         assert_eq!(apply_loop.state.read().key_count(), 0);
     }
 
     #[tokio::test]
-    async fn many_entries_are_applied_on_a_thread_of_their_own() {
+    async fn a_large_batch_is_applied_on_the_apply_thread() {
         let (apply_loop, _work) = apply_loop_over(State::new());
         let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
         apply_loop.thread = Some(ApplyThread::beside(4).unwrap());
@@ -752,7 +755,7 @@ mod tests {
         });
         let mut applied = pin!(apply_loop.apply(entries.collect()));
         let first_poll = applied.as_mut().now_or_never();
-        assert!(first_poll.is_none(), "consensus would wait for this");
+        assert!(first_poll.is_none(), "this work would block Raft");
         applied.await.unwrap();
         assert_eq!(apply_loop.state.read().key_count(), LARGE_BATCH_ENTRIES);
     }
@@ -764,15 +767,18 @@ mod tests {
         let rows = Arc::new(vec![malformed]);
         let mut prepared = pin!(apply_loop.prepare(log::LogId::default(), rows));
         let first_poll = prepared.as_mut().now_or_never();
-        assert!(first_poll.is_none(), "the core would wait for this");
+        assert!(
+            first_poll.is_none(),
+            "this work would block the core thread"
+        );
         assert!(work.run().now_or_never().is_none());
-        let refused = prepared.now_or_never().expect("they were read");
+        let refused = prepared.now_or_never().expect("the rows were loaded");
         assert!(refused.is_err());
     }
 
     /// Otherwise watchers would receive events for keys that the snapshot's roles do not let them read.
     #[tokio::test]
-    async fn watchers_hear_of_a_snapshot_after_those_who_know_users() {
+    async fn a_snapshots_auth_effects_precede_its_watch_notifications() {
         let rows = State::new().apply(1, &put(0), None).rows.into_iter();
         let rows = rows.filter_map(|row| Some((row.table, row.key, row.value?)));
         let rows = Arc::new(rows.collect::<Vec<_>>());
@@ -780,8 +786,8 @@ mod tests {
         let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
         let hub = Arc::clone(&apply_loop.hub);
         let published = Arc::clone(&hub);
-        let (tell, received) = std::sync::mpsc::channel();
-        apply_loop.effects = Box::new(move |_| tell.send(published.published()).unwrap());
+        let (sender, receiver) = std::sync::mpsc::channel();
+        apply_loop.effects = Box::new(move |_| sender.send(published.published()).unwrap());
         let last = log::LogId::default();
         let installed = async {
             let prepared = apply_loop.prepare(last, rows).await?;
@@ -789,9 +795,9 @@ mod tests {
         };
         tokio::select! {
             installed = installed => installed.unwrap(),
-            () = work.run() => panic!("it runs as long as it is used"),
+            () = work.run() => panic!("the flusher exited early"),
         }
-        assert_eq!(received.recv().unwrap() + 1, hub.published());
+        assert_eq!(receiver.recv().unwrap() + 1, hub.published());
     }
 
     #[tokio::test]
@@ -817,12 +823,12 @@ mod tests {
         };
         let installed = tokio::select! {
             biased;
-            () = &mut work => panic!("it runs as long as it is used"),
+            () = &mut work => panic!("the flusher exited early"),
             installed = installed => installed,
         };
         installed.expect("no rows make an empty state");
         assert_eq!(apply_loop.state.read().key_count(), 0);
-        assert!(!key.is_unique(), "consensus would wait for this");
+        assert!(!key.is_unique(), "this work would block Raft");
         assert!(work.now_or_never().is_none());
         assert!(key.is_unique());
     }

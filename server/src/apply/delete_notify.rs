@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_for_a_key_is_told_when_it_is_deleted_and_of_nothing_else() {
+    fn a_waiter_wakes_only_when_one_of_its_keys_is_deleted() {
         let wakes = Arc::new(DeleteNotifier::default());
         let waiter = wakes.register(["a/1".into(), "a/2".into()]);
         wakes.deleted(&[
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn all_who_wait_for_a_key_are_told() {
+    fn a_deletion_wakes_every_waiter_of_the_key() {
         let wakes = Arc::new(DeleteNotifier::default());
         let waiters: Vec<_> = (0..3).map(|_| wakes.register(["a/1".into()])).collect();
         wakes.deleted(&[event(7, "a/1", EventKind::Delete)]);
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn when_the_state_is_replaced_everyone_looks_again() {
+    fn replacing_the_state_wakes_all_waiters() {
         let wakes = Arc::new(DeleteNotifier::default());
         let waiter = wakes.register(["a/1".into()]);
         wakes.all();
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_goes_away_is_forgotten() {
+    fn dropping_a_waiter_unregisters_it() {
         let wakes = Arc::new(DeleteNotifier::default());
         drop(wakes.register(["a/1".into(), "a/2".into()]));
         assert!(wakes.waiting.lock().is_empty());

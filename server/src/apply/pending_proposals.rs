@@ -179,7 +179,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_late_refusal_of_an_earlier_attempt_leaves_the_later_one_waiting() {
+    fn a_late_rejection_does_not_fail_the_retry() {
         let waiters = PendingProposals::new(0);
         let id = waiters.next_id();
         let first = waiters.wait(id, 1);
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_attempt_is_told_so() {
+    fn a_rejected_attempt_ends_as_not_proposed() {
         let waiters = PendingProposals::new(0);
         let id = waiters.next_id();
         let attempt = waiters.wait(id, 1);

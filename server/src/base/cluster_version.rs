@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn versions_are_read_with_and_without_their_last_number() {
+    fn the_patch_version_is_optional() {
         let version = ClusterVersion { major: 3, minor: 7 };
         for text in ["3.7", "3.7.0", "3.7.1+level.3", "3.7.0-rc.1"] {
             assert_eq!(ClusterVersion::parse(text), Some(version), "{text}");
@@ -66,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_member_that_has_served_decides() {
+    fn the_cluster_version_is_the_lowest_published_version() {
         let mut state = State::new();
         let nodes = (1..=3).map(|id| (id, Node::default())).collect();
         state.set_membership(&Membership {

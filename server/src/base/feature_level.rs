@@ -171,23 +171,23 @@ mod tests {
         assert_eq!(
             publish(1, "3.6.14+level.2"),
             0,
-            "nothing is known of the other"
+            "member 2 has not published a version"
         );
         assert_eq!(
             publish(1, &published("3.6.14")),
             LEVEL,
-            "members come to its like"
+            "member 2 has not started and is assumed to match"
         );
         assert_eq!(
             publish(2, "3.6.14"),
             0,
-            "the other is of a release without levels"
+            "member 2 runs a release without feature levels"
         );
         assert_eq!(publish(2, &published("3.6.14")), LEVEL);
     }
 
     #[test]
-    fn what_is_not_understood_is_refused() {
+    fn newer_unknown_and_malformed_commands_are_rejected() {
         let put = Command {
             op: Some(Op::Put(PutRequest::default())),
             ..Command::default()

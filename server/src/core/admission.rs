@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_costs_its_dearer_branch() {
+    fn a_transaction_costs_its_more_expensive_branch() {
         let request = TxnRequest {
             compare: vec![],
             success: vec![put("v")],

@@ -378,7 +378,7 @@ mod tests {
         }
     }
 
-    /// `members` has one letter per member, the leader first: `s` steady, `n` newly connected, `d` down, `u` not started yet, `l`
+    /// `members` has one letter per member, the leader first: `s` stable, `n` newly connected, `d` down, `u` not started yet, `l`
     /// a learner in sync, `b` a learner that is behind.
     fn refusal(members: &str, rules: MemberRules, change: Kind) -> Option<MemberRefusal> {
         let kinds: BTreeMap<u64, char> = (1..).zip(members.chars()).collect();
@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_comes_only_to_members_that_can_bear_it() {
+    fn adding_a_voter_requires_a_healthy_quorum() {
         let add = || Kind::Add(member(9, "", false));
         for (members, refused) in [
             ("s", None),
@@ -419,7 +419,7 @@ mod tests {
     }
 
     #[test]
-    fn no_member_comes_twice_and_few_come_as_learners() {
+    fn duplicate_urls_excess_learners_and_unknown_members_are_rejected() {
         let mut taken = member(9, "", false);
         taken.peer_ur_ls = member(2, "", false).peer_ur_ls;
         let learner = || Kind::Add(member(9, "", true));
@@ -436,7 +436,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_goes_only_if_the_others_go_on_without_it() {
+    fn removing_a_voter_must_preserve_quorum() {
         for (members, id, refused) in [
             ("sss", 1, None),
             ("sss", 3, None),
@@ -454,12 +454,12 @@ mod tests {
         }
         for rules in [STRICT, LOOSE] {
             let refusal = refusal("sl", rules, Kind::Remove(1));
-            assert_eq!(refusal, Some(NotEnoughStarted), "nobody would have a vote");
+            assert_eq!(refusal, Some(NotEnoughStarted), "no voter would remain");
         }
     }
 
     #[test]
-    fn only_a_learner_that_keeps_up_gets_a_vote() {
+    fn only_a_caught_up_learner_is_promoted() {
         for (members, id, refused) in [
             ("sssl", 4, None),
             ("sssb", 4, Some(NotInSync)),

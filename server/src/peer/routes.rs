@@ -580,7 +580,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_refusal_of_its_own_streams_tells_a_member_that_it_was_removed() {
+    async fn a_rejected_relay_leg_does_not_mark_the_relay_as_removed() {
         let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
         router.set_urls(3, Vec::new());
         let relayed = Hello {
@@ -623,7 +623,7 @@ mod tests {
         let _used = offer(&router);
         let mut stream = router.open(3, Purpose::Heartbeats).await.unwrap();
         let next = tokio::time::timeout(10 * RELAY_TIME_MIN, stream.rx.next());
-        assert!(next.await.is_err(), "there is no other way");
+        assert!(next.await.is_err(), "the offer is the only working route");
         set_reachable(true);
         assert!(stream.rx.next().await.is_none());
     }

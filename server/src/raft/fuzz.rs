@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_frame_is_understood_as_it_would_be_written_or_not_at_all() {
+    fn any_frame_round_trips_or_is_rejected() {
         let id = Some(LogId { term: 2, index: 3 });
         let vote = Some(Vote {
             term: 2,

@@ -193,7 +193,7 @@ mod tests {
     use crate::storage::wal::{Driver, LogOptions};
 
     #[tokio::test]
-    async fn entries_to_apply_come_in_pieces_that_leave_none_out() {
+    async fn a_chunked_read_returns_every_entry() {
         let driver = Driver::Task {
             sync: Box::new(|| Box::pin(std::future::ready(()))),
         };

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_asks_counts_while_in_the_term_of_the_leader() {
+    fn a_requester_in_the_leaders_term_counts_towards_quorum() {
         let requester = |term| Some(ReadRequester { id: 2, term });
         assert!(is_followed_by(&leads(3), 1, requester(7)));
         assert!(!is_followed_by(&leads(5), 1, requester(7)));

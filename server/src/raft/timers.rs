@@ -320,7 +320,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_the_first_campaign_of_a_start_comes_early() {
+    async fn only_the_first_campaign_after_startup_is_early() {
         let timeout = Duration::from_secs(1);
         let mut rng = SmallRng::seed_from_u64(1);
         for _ in 0..100 {
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_refuses_connections_and_speaks_is_followed() {
+    async fn a_leader_that_refuses_connections_but_sends_heartbeats_is_followed() {
         let interval = Duration::from_millis(100);
         let timers = Timers::new(interval, 10 * interval);
         let view = View {
@@ -352,6 +352,6 @@ mod tests {
             assert!(timers.has_leader(&view));
         }
         tokio::time::advance(interval).await;
-        assert!(!timers.has_leader(&view), "it says nothing any more");
+        assert!(!timers.has_leader(&view), "the heartbeats have stopped");
     }
 }

@@ -262,13 +262,13 @@ mod tests {
                 ..Command::default()
             };
             let applied = state.apply(1, &command, None);
-            applied.outcome.expect("it is possible");
+            applied.outcome.expect("the command is valid");
         }
         state
     }
 
     #[tokio::test(start_paused = true)]
-    async fn what_a_snapshot_brings_of_a_compaction_that_was_done_is_removed_again() {
+    async fn compacted_rows_restored_by_a_snapshot_are_removed_again() {
         let state = RwLock::new(compacted());
         let (compact, wanted) = watch::channel(0);
         let (tx, mut removed) = mpsc::unbounded_channel();
@@ -288,11 +288,11 @@ mod tests {
             *state.write() = compacted();
             compact.send_replace(3);
             let again = tokio::time::timeout(Duration::from_secs(60), removed.recv()).await;
-            (first, again.expect("it is removed"))
+            (first, again.expect("the row is removed again"))
         };
         tokio::select! {
             found = replaced => assert_eq!(found, (Some(1), Some(1))),
-            () = compacting => panic!("it runs as long as there may be compactions"),
+            () = compacting => panic!("the compactor exited early"),
         }
     }
 

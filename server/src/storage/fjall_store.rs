@@ -901,7 +901,7 @@ mod tests {
     }
 
     #[test]
-    fn a_settled_store_has_all_rows_without_its_journal_and_goes_on() {
+    fn a_settled_store_reopens_with_all_rows_and_an_empty_journal() {
         let dir = tempfile::tempdir().unwrap();
         for start in 0..3 {
             let store = FjallStore::open(dir.path()).unwrap();
@@ -922,7 +922,7 @@ mod tests {
     }
 
     #[test]
-    fn a_state_whose_beginning_was_cut_short_is_begun_anew() {
+    fn an_interrupted_creation_is_restarted() {
         let dir = tempfile::tempdir().unwrap();
         let half = dir.path().join("state-1.new");
         fs::create_dir(&half).unwrap();
@@ -930,11 +930,11 @@ mod tests {
         drop(FjallStore::open(dir.path()).unwrap());
         let mut left = fs::read_dir(dir.path()).unwrap().count();
         left -= usize::from(dir.path().join(CURRENT).exists());
-        assert_eq!(left, 1, "nothing but the state and its name");
+        assert_eq!(left, 1, "only the state and CURRENT remain");
     }
 
     #[test]
-    fn no_state_is_removed_because_the_file_that_names_it_was_lost_or_damaged() {
+    fn a_missing_or_corrupt_current_file_deletes_no_state() {
         let dir = tempfile::tempdir().unwrap();
         drop(FjallStore::open(dir.path()).unwrap());
         let name = dir.path().join(CURRENT);
@@ -964,10 +964,7 @@ mod tests {
     }
 
     #[test]
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "what may block for good has a thread"
-    )]
+    #[allow(clippy::disallowed_methods, reason = "the call may block forever")]
     fn writes_do_not_fill_the_queue_of_a_busy_worker() {
         let dir = tempfile::tempdir().unwrap();
         let store = FjallStore::open(dir.path()).unwrap();
@@ -983,10 +980,7 @@ mod tests {
             store.write(vec![large]).unwrap();
         }
         let waiting = open.rev.tree.sealed_memtable_count();
-        assert_eq!(
-            waiting, 1,
-            "a large memtable is flushed, the next one after it"
-        );
+        assert_eq!(waiting, 1, "only one memtable is flushed at a time");
         // fjall's queue has room for 1000.
         for key in 2..2000 {
             store.write(vec![put(key, 1)]).unwrap();

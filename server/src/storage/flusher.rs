@@ -442,12 +442,15 @@ mod tests {
 
     /// Otherwise one table could persist an entry's rows while the other table's rows are lost with the truncated journal.
     #[tokio::test]
-    async fn what_comes_after_the_store_was_settled_is_not_written() {
+    async fn writes_after_settling_are_discarded() {
         let store = MemStore::new();
         let (flusher, work) = Flusher::new(Arc::new(store.clone()), Hooks::none());
         flusher.write(vec![put("before")], None, 0);
         let mut settled = pin!(flusher.settle());
-        assert!(settled.as_mut().now_or_never().is_none(), "it is queued");
+        assert!(
+            settled.as_mut().now_or_never().is_none(),
+            "the job is only queued"
+        );
         flusher.write(vec![put("after")], None, 0);
         let ended = async {
             settled.await.unwrap();
@@ -455,7 +458,7 @@ mod tests {
         };
         tokio::select! {
             () = ended => {}
-            () = work.run() => panic!("it runs as long as it is used"),
+            () = work.run() => panic!("the flusher exited early"),
         }
         assert!(store.get(Table::Rev, b"before").unwrap().is_some());
         assert!(store.get(Table::Rev, b"after").unwrap().is_none());
@@ -487,20 +490,20 @@ mod tests {
         };
         tokio::select! {
             () = copied => {}
-            () = work.run() => panic!("it runs as long as it is used"),
+            () = work.run() => panic!("the flusher exited early"),
         }
         let rows = store.scan(Table::Rev, Bound::Unbounded, 9).unwrap();
         rows.into_iter().map(|(key, _)| key).collect()
     }
 
     #[tokio::test]
-    async fn a_copy_has_what_is_needed_and_what_was_written_since() {
+    async fn a_copy_holds_the_live_rows_and_concurrent_writes() {
         let rows = copied(async |flusher, _| flusher.write(vec![put("c")], None, 0)).await;
         assert_eq!(rows, ["b", "c"]);
     }
 
     #[tokio::test]
-    async fn a_copy_does_not_take_the_place_of_a_state_that_is_newer() {
+    async fn a_copy_does_not_replace_a_newer_state() {
         let rows = copied(async |flusher, store| {
             let rows = vec![(Table::Rev, "new".into(), Bytes::new())];
             let newer = store.clone().prepare(&mut rows.into_iter().map(Ok));
@@ -510,14 +513,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_compaction_removes_from_a_replaced_state_stays_in_the_new_one() {
+    async fn deletions_from_an_old_generation_are_ignored() {
         let store = MemStore::new();
         let (flusher, work) = Flusher::new(Arc::new(store.clone()), Hooks::none());
         let tombstone = Bytes::from_static(b"tombstone");
         let rows = vec![(Table::Rev, tombstone.clone(), Bytes::new())];
         let content = Arc::new(store.clone()).prepare(&mut rows.into_iter().map(Ok));
         let mut replaced = pin!(flusher.replace(content.unwrap()));
-        assert!(replaced.as_mut().now_or_never().is_none(), "it is queued");
+        assert!(
+            replaced.as_mut().now_or_never().is_none(),
+            "the job is only queued"
+        );
         let removed = RowChange {
             table: Table::Rev,
             key: tombstone.clone(),
@@ -534,7 +540,7 @@ mod tests {
         };
         let found = tokio::select! {
             found = find => found,
-            () = work.run() => panic!("it runs as long as it is used"),
+            () = work.run() => panic!("the flusher exited early"),
         };
         assert_eq!(found, (Some(Bytes::new()), None));
         assert_eq!(flusher.queued.bytes.load(Ordering::Relaxed), 0);

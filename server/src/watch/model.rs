@@ -173,10 +173,12 @@ impl Client {
         let mut received = response.events.into_iter().peekable();
         while received.peek().is_some() {
             let Some((revision, events)) = self.expected(model) else {
-                return Err(format!("nothing was to be sent, got {:?}", received.next()));
+                return Err(format!("expected no event, got {:?}", received.next()));
             };
             for event in events {
-                let got = received.next().ok_or("a revision in parts")?;
+                let got = received
+                    .next()
+                    .ok_or("a revision was split across batches")?;
                 let kind = match event.kind {
                     EventKind::Put => mvccpb::event::EventType::Put,
                     EventKind::Delete => mvccpb::event::EventType::Delete,
@@ -185,7 +187,8 @@ impl Client {
                     return Err(format!("expected {event:?}, got {got:?}"));
                 }
                 let previous = event.previous.as_ref();
-                let previous = previous.map(|it| it.pair(|_| None).expect("the leader has it"));
+                let previous =
+                    previous.map(|it| it.pair(|_| None).expect("the leader caches all values"));
                 let prev_is_right = match &got.prev_kv {
                     Some(_) => self.with_prev && got.prev_kv == previous,
                     None => !self.with_prev || previous.is_none() || revision <= compact_revision,
@@ -287,7 +290,7 @@ fn random_client(rng: &mut StdRng, member: &Member) -> Option<Client> {
     })
 }
 
-async fn turn(
+async fn poll_client(
     client: &mut Client,
     member: &Member,
     model: &BTreeMap<i64, Arc<RevisionEvents>>,
@@ -323,7 +326,7 @@ async fn turn(
             }
             // Whether the compacted revisions matched the watcher can no longer be determined.
             if compact_revision <= client.cursor.next() {
-                return Err("cancelled though nothing it needs is gone".into());
+                return Err("cancelled although no needed revision was compacted".into());
             }
             Ok(false)
         }
@@ -394,7 +397,7 @@ async fn run(seed: u64, planted: Planted) -> Result<usize, String> {
                 let client = rng.random_range(0..clients.len());
                 let client = &mut clients[client];
                 if !client.cancelled {
-                    sent += usize::from(turn(client, &member, &model, planted, rng).await?);
+                    sent += usize::from(poll_client(client, &member, &model, planted, rng).await?);
                 }
             }
             _ => {}
@@ -405,7 +408,7 @@ async fn run(seed: u64, planted: Planted) -> Result<usize, String> {
     }
     member.hub.publish(&std::mem::take(&mut member.unpublished));
     for client in clients.iter_mut().filter(|client| !client.cancelled) {
-        while turn(client, &member, &model, planted, rng).await? {}
+        while poll_client(client, &member, &model, planted, rng).await? {}
         if let Some((revision, _)) = client.expected(&model)
             && !client.cancelled
         {
@@ -416,32 +419,32 @@ async fn run(seed: u64, planted: Planted) -> Result<usize, String> {
 }
 
 #[tokio::test]
-async fn every_watcher_is_sent_every_event_once_in_order_or_told_what_was_compacted() {
+async fn every_watcher_gets_each_event_once_in_order_or_is_cancelled_by_compaction() {
     let mut sent = 0;
     for seed in 0..40 {
         sent += run(seed, Planted::Nothing)
             .await
             .unwrap_or_else(|error| panic!("seed {seed}: {error}"));
     }
-    assert!(sent > 3_000, "{sent} batches: the histories are too quiet");
+    assert!(sent > 3_000, "only {sent} batches were sent");
 }
 
 #[tokio::test]
-async fn the_model_notices_a_lost_announcement() {
-    let mut noticed = 0;
+async fn the_model_detects_a_lost_announcement() {
+    let mut detected = 0;
     for seed in 0..20 {
-        noticed += usize::from(run(seed, Planted::LostAnnouncement).await.is_err());
+        detected += usize::from(run(seed, Planted::LostAnnouncement).await.is_err());
     }
-    assert!(noticed > 10, "noticed in {noticed} of 20 runs");
+    assert!(detected > 10, "detected in {detected} of 20 runs");
 }
 
 #[tokio::test]
-async fn the_model_notices_a_repeated_batch() {
-    let mut noticed = 0;
+async fn the_model_detects_a_duplicate_batch() {
+    let mut detected = 0;
     for seed in 0..20 {
-        noticed += usize::from(run(seed, Planted::RepeatedBatch).await.is_err());
+        detected += usize::from(run(seed, Planted::RepeatedBatch).await.is_err());
     }
-    assert!(noticed > 10, "noticed in {noticed} of 20 runs");
+    assert!(detected > 10, "detected in {detected} of 20 runs");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -471,7 +474,7 @@ async fn watchers_that_register_while_revisions_are_published_miss_none() {
                     }
                     mailbox.announced().await;
                     let [(_, due)] = mailbox.take()[..] else {
-                        panic!("one watcher has news");
+                        panic!("expected exactly one announcement");
                     };
                     assert_eq!(due.first, from, "every revision matches");
                     tokio::task::yield_now().await;

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_the_store_does_not_have_is_never_evicted() {
+    fn an_unflushed_revision_is_never_evicted() {
         let ring = small();
         for revision in 2..=10 {
             ring.push(put(revision, "k", "v"));
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn reading_before_the_oldest_revision_says_so() {
+    fn reading_an_evicted_revision_returns_none() {
         let ring = small();
         for revision in 2..=10 {
             ring.push(put(revision, "k", "v"));
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_reset_the_ring_goes_on_behind_the_snapshot() {
+    fn a_reset_ring_resumes_after_the_snapshots_revision() {
         let ring = small();
         ring.push(put(2, "k", "v"));
         ring.reset(40);
@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     #[should_panic(expected = "one after the other")]
-    fn a_gap_is_refused() {
+    fn a_revision_gap_panics() {
         small().push(put(3, "k", "v"));
     }
 

@@ -660,7 +660,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lease_ends_within_a_second_after_its_time_and_never_before() {
+    async fn a_lease_expires_within_a_second_after_its_ttl() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, []);
         for ttl in 2..20 {
@@ -690,7 +690,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewed_lease_lives_its_full_time_from_the_renewal() {
+    async fn a_renewal_restores_the_full_ttl() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, []);
         lessor.effects(&granted(7, 10));
@@ -701,7 +701,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_new_leader_gives_every_lease_its_full_time_and_an_election_timeout() {
+    async fn a_new_leader_gives_every_lease_its_ttl_plus_an_election_timeout() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, []);
         lessor.effects(&granted(7, 5));
@@ -713,7 +713,7 @@ mod tests {
 
     /// Lease 7 is never renewed. Lease 8 is renewed shortly before the leader fails, after it was announced as quiet.
     #[tokio::test(start_paused = true)]
-    async fn what_a_lease_has_left_survives_a_change_of_leader_and_a_renewal_counts() {
+    async fn the_remaining_ttl_survives_a_failover_unless_renewed() {
         let [leader, next] = [(); 2].map(|()| Lessor::new(ELECTION));
         let both = |effects: &[Effect]| [&leader, &next].map(|lessor| lessor.effects(effects));
         both(&[Effect::TermBegun]);
@@ -784,7 +784,7 @@ mod tests {
 
     /// The intervening leader may ignore announcements, as earlier releases do.
     #[tokio::test(start_paused = true)]
-    async fn what_was_told_before_the_last_leader_does_not_count() {
+    async fn announcements_from_before_the_previous_term_are_ignored() {
         let lessor = Lessor::new(ELECTION);
         lessor.effects(&granted(7, 100));
         let left = Some(seconds(1));
@@ -848,7 +848,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_follower_renews_nothing() {
+    async fn a_follower_rejects_renewals() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, [(7, 5)]);
         lessor.follow();
@@ -857,7 +857,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_follower_ends_nothing() {
+    async fn a_follower_expires_no_leases() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, [(7, 5)]);
         lessor.follow();
@@ -865,7 +865,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_failed_proposal_is_made_again() {
+    async fn a_failed_expiry_is_retried() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 3, [(7, 2)]);
         let attempts = Cell::new(0);
@@ -883,7 +883,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_that_meets_the_end_of_its_lease_waits_for_it_and_answers_zero() {
+    async fn a_renewal_of_an_expiring_lease_waits_and_returns_zero() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, [(7, 2)]);
         let renewed = Cell::new(None);
@@ -903,7 +903,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_id_granted_again_is_not_ended_by_the_timer_of_its_predecessor() {
+    async fn a_reused_id_is_not_expired_by_the_old_timer() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, []);
         lessor.effects(&granted(7, 5));
@@ -915,7 +915,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lease_that_is_revoked_while_others_are_still_taken_in_is_gone() {
+    async fn a_lease_revoked_during_loading_stays_revoked() {
         let lessor = Lessor::new(ELECTION);
         lessor.prepare(1);
         lessor.take_in([(7, seconds(5))]);

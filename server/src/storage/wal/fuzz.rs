@@ -159,7 +159,7 @@ mod tests {
 
     /// etcd's CVE-2020-15106 and CVE-2020-15112: lengths and indexes in a corrupt WAL were not validated.
     #[test]
-    fn files_with_any_content_are_read_as_written_or_refused() {
+    fn arbitrary_files_round_trip_or_are_rejected() {
         for input in inputs(&[&sample()], 5_000) {
             records(&input);
         }
@@ -174,8 +174,10 @@ mod tests {
     #[test]
     fn a_lost_sector_ends_the_log_only_at_its_end_and_a_damaged_one_never_does() {
         let content: Vec<u8> = (0..4_000_u32).map(|byte| byte as u8).collect();
-        let ways = (0..8).flat_map(|sector| [[90, sector, 100, 0], [90, sector, 252, 1]]);
-        let samples: Vec<_> = ways.map(|way| [&way[..], &content].concat()).collect();
+        let faults = (0..8).flat_map(|sector| [[90, sector, 100, 0], [90, sector, 252, 1]]);
+        let samples: Vec<_> = faults
+            .map(|fault| [&fault[..], &content].concat())
+            .collect();
         let samples: Vec<_> = samples.iter().map(Vec::as_slice).collect();
         for input in inputs(&samples, 1_000) {
             damage(&input);

@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_record_is_not_decoded() {
+    fn a_truncated_record_is_rejected() {
         let mut out = Vec::new();
         Record::Purge(LogId { term: 1, index: 2 }).encode(&mut out);
         for len in 1..out.len() {
