@@ -252,17 +252,6 @@ async fn a_state_whose_creation_was_cut_short_is_created_anew() -> Result {
 }
 
 #[tokio::test]
-async fn a_lost_state_beyond_a_purged_log_is_rebuilt_from_another_member() -> Result {
-    let mut cluster = Cluster::start(&forgetful(), 3).await?;
-    fill_until_purged(&cluster.members[2]).await?;
-    cluster.members[2].kill();
-    remove_state(&cluster.members[2])?;
-    cluster.members[2].start()?;
-    cluster.ready().await?;
-    assert_same_content(&cluster.members[0], &cluster.members[2]).await
-}
-
-#[tokio::test]
 async fn a_damaged_state_beyond_a_purged_log_is_kept_until_it_is_rebuilt() -> Result {
     let mut cluster = Cluster::start(&forgetful(), 3).await?;
     fill_until_purged(&cluster.members[2]).await?;

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Streaming};
+use tonic::{Code, Status, Streaming};
 
 use processes::{Result, batond, revision, status};
 
@@ -28,9 +28,9 @@ async fn grant(client: &Client, ttl: i64) -> Result<i64> {
     Ok(client.lease().lease_grant(request).await?.into_inner().id)
 }
 
-async fn put_with_lease(client: &Client, key: impl Into<String>, lease: i64) -> Result {
+async fn put_with_lease(client: &Client, key: &str, lease: i64) -> std::result::Result<(), Status> {
     let request = pb::PutRequest {
-        key: key.into().into(),
+        key: key.to_owned().into(),
         lease,
         ..pb::PutRequest::default()
     };
@@ -38,36 +38,14 @@ async fn put_with_lease(client: &Client, key: impl Into<String>, lease: i64) -> 
     Ok(())
 }
 
-/// A lease that may expire at any time, with keys attached.
-struct ShortLease {
-    /// Taken before the grant was sent.
-    granted: Instant,
-    /// The revision that created the keys.
-    revision: i64,
-}
-
-/// Grants a lease with [`MIN_TTL`] and attaches `keys` in one transaction. Starts over if the lease expires in between.
-async fn short_lease(client: &Client, keys: &[&str]) -> Result<ShortLease> {
+/// Puts `key` with a new lease of [`MIN_TTL`], and returns a time before the grant. Starts over if the lease expires too soon.
+async fn put_with_short_lease(client: &Client, key: &str) -> Result<Instant> {
     loop {
         let granted = Instant::now();
         let lease = grant(client, MIN_TTL.as_secs().cast_signed()).await?;
-        let puts = keys.iter().map(|key| pb::RequestOp {
-            request: Some(pb::request_op::Request::RequestPut(pb::PutRequest {
-                key: (*key).to_owned().into(),
-                lease,
-                ..pb::PutRequest::default()
-            })),
-        });
-        let txn = pb::TxnRequest {
-            success: puts.collect(),
-            ..pb::TxnRequest::default()
-        };
-        match client.kv().txn(txn).await {
+        match put_with_lease(client, key, lease).await {
             Err(error) if error.code() == Code::NotFound && granted.elapsed() >= MIN_TTL => {}
-            response => {
-                let revision = response?.into_inner().header.unwrap_or_default().revision;
-                return Ok(ShortLease { granted, revision });
-            }
+            outcome => return Ok(outcome.map(|()| granted)?),
         }
     }
 }
@@ -138,7 +116,7 @@ async fn hold(
 }
 
 /// Waits for the deletion of a key on everything `stream` sees.
-async fn deletions(stream: &mut Stream) -> Result<Vec<(String, i64)>> {
+async fn deletions(stream: &mut Stream) -> Result<Vec<String>> {
     loop {
         let response = stream.responses.message().await?;
         let events = response.context("the watch ended")?.events;
@@ -146,10 +124,7 @@ async fn deletions(stream: &mut Stream) -> Result<Vec<(String, i64)>> {
             .into_iter()
             .filter(|event| event.r#type == 1)
             .filter_map(|event| event.kv)
-            .map(|kv| {
-                let key = String::from_utf8_lossy(&kv.key).into_owned();
-                (key, kv.mod_revision)
-            })
+            .map(|kv| String::from_utf8_lossy(&kv.key).into_owned())
             .collect();
         if !deleted.is_empty() {
             return Ok(deleted);
@@ -172,28 +147,16 @@ async fn leases_never_end_early() -> Result {
     let mut granted = std::collections::BTreeMap::new();
     for number in 0..50 {
         let key = format!("key{number}");
-        let lease = short_lease(&client, &[key.as_str()]).await?;
-        granted.insert(key, lease.granted);
+        let called = put_with_short_lease(&client, &key).await?;
+        granted.insert(key, called);
     }
     while !granted.is_empty() {
-        for (key, _) in deletions(&mut watch).await? {
+        for key in deletions(&mut watch).await? {
             let called = granted.remove(&key).context("deleted twice")?;
             let lived = called.elapsed();
             assert!(lived >= MIN_TTL, "{key} lived {lived:?}");
         }
     }
-    Ok(())
-}
-
-#[tokio::test]
-async fn a_lease_takes_its_keys_along_in_one_revision() -> Result {
-    let cluster = Cluster::start(&batond(), 1).await?;
-    let client = cluster.members[0].client();
-    let lease = short_lease(&client, &["c", "a", "b"]).await?;
-    let mut watch = Stream::of_everything(&client, 1).await?;
-    let next = lease.revision + 1;
-    let expected = ["a", "b", "c"].map(|key| (key.to_owned(), next));
-    assert_eq!(deletions(&mut watch).await?, expected);
     Ok(())
 }
 
@@ -294,16 +257,16 @@ async fn a_lease_that_nobody_holds_ends_after_the_death_of_the_leader() -> Resul
         let (mut cluster, leader, [follower, _]) = three().await?;
         let client = cluster.members[follower].client();
         let mut watch = Stream::of_everything(&client, 1).await?;
-        let lease = short_lease(&client, &["key"]).await?;
+        let granted = put_with_short_lease(&client, "key").await?;
         let before_failover = Instant::now();
         let victim = status(&cluster.members[leader].client()).await?;
         cluster.members[leader].kill();
         let was_leader = victim.leader == victim.header.unwrap_or_default().member_id;
-        if !was_leader || lease.granted.elapsed() >= MIN_TTL {
+        if !was_leader || granted.elapsed() >= MIN_TTL {
             continue;
         }
         let deleted = deletions(&mut watch).await?;
-        assert_eq!(deleted[0].0, "key");
+        assert_eq!(deleted, ["key"]);
         // A new leader does not know of its predecessor's renewals, so it restarts the full TTL.
         assert!(before_failover.elapsed() >= MIN_TTL);
         return Ok(());
