@@ -44,9 +44,9 @@ const FORCED: &str = "forced";
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    _lock: File,
+    _lock: FileLock,
     /// Lock on the WAL directory, which can outlive the data directory if it is stored elsewhere.
-    log_lock: Mutex<File>,
+    log_lock: Mutex<FileLock>,
     meta: Option<Meta>,
 }
 
@@ -193,9 +193,9 @@ impl DataDir {
             .mode(0o600)
             .open(&lock_path)
             .map_err(io(&lock_path))?;
-        if !try_lock(&lock).map_err(io(&lock_path))? {
+        let Some(lock) = try_lock(lock).map_err(io(&lock_path))? else {
             return Err(DataDirError::Locked(path));
-        }
+        };
         let meta = read_meta(&path)?;
         let (member, log) = (path.join("member"), path.join("member/log"));
         make_dir(&member).map_err(io(&member))?;
@@ -433,21 +433,28 @@ impl DataDir {
     }
 }
 
-/// Takes an exclusive lock on a file or directory. Returns false if another process holds it.
-fn try_lock(file: &File) -> io::Result<bool> {
-    match flock(file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(true),
-        Err(rustix::io::Errno::WOULDBLOCK) => Ok(false),
+/// RAII guard for an exclusive lock on a file or directory.
+#[derive(Debug)]
+struct FileLock(File);
+
+impl Drop for FileLock {
+    fn drop(&mut self) {
+        // Closing is not enough: between fork and exec, a child process shares the descriptor and its lock.
+        let _ = flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
+/// Locks a file or directory exclusively. Returns `None` if another process holds the lock.
+fn try_lock(file: File) -> io::Result<Option<FileLock>> {
+    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(Some(FileLock(file))),
+        Err(rustix::io::Errno::WOULDBLOCK) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
 
-fn lock_log(dir: &Path) -> Result<File, DataDirError> {
-    let lock = || {
-        let dir = File::open(dir)?;
-        Ok(try_lock(&dir)?.then_some(dir))
-    };
-    match lock() {
+fn lock_log(dir: &Path) -> Result<FileLock, DataDirError> {
+    match File::open(dir).and_then(try_lock) {
         Ok(Some(lock)) => Ok(lock),
         Ok(None) => Err(DataDirError::LogLocked(dir.to_owned())),
         Err(source) => Err(DataDirError::Io {
