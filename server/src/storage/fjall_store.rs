@@ -497,10 +497,6 @@ impl StateStore for FjallStore {
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows> {
-        self.snapshot().scan(table, from, limit)
-    }
-
     fn snapshot(&self) -> Arc<dyn Snapshot> {
         let open = self.current();
         Arc::new(FjallSnapshot {

@@ -148,10 +148,6 @@ impl StateStore for MemStore {
         self.snapshot().get(table, key)
     }
 
-    fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows> {
-        self.snapshot().scan(table, from, limit)
-    }
-
     fn snapshot(&self) -> Arc<dyn Snapshot> {
         Arc::new(MemSnapshot(self.state.lock().rows.clone()))
     }

@@ -43,7 +43,9 @@ pub trait StateStore: Send + Sync + 'static {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Bytes>>;
     /// Returns up to `limit` rows starting at `from`, in key order, stopping early at about [`SCAN_BYTES`]. The result is empty
     /// only at the end of the table.
-    fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows>;
+    fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows> {
+        self.snapshot().scan(table, from, limit)
+    }
     /// Returns a view that holds only whole batches and never changes. Cheap, and safe on any thread during a write.
     fn snapshot(&self) -> Arc<dyn Snapshot>;
     /// Atomically and durably replaces all content with `rows`, which are sorted by table and key. A crash leaves either the old

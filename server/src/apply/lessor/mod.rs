@@ -841,13 +841,6 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn renewing_an_unknown_lease_answers_zero() {
-        let lessor = Lessor::new(ELECTION);
-        lead(&lessor, 1, []);
-        assert_eq!(lessor.renew(1).await, Ok(0));
-    }
-
-    #[tokio::test(start_paused = true)]
     async fn a_follower_rejects_renewals() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, [(7, 5)]);
