@@ -3,7 +3,7 @@
 use baton_client::{Client, Error, Options, Outcome};
 use baton_test_cluster::process::{Program, free_port};
 
-use crate::{in_use, of_both, single, three};
+use crate::{in_use, of_both, put_with_retry, single, three};
 
 of_both!(
     reads_go_on_when_the_member_in_use_is_killed,
@@ -13,7 +13,7 @@ of_both!(
 
 async fn reads_go_on_when_the_member_in_use_is_killed(program: Program) {
     let (mut cluster, client) = three(&program).await;
-    client.put(("k", "v")).await.expect("put");
+    put_with_retry(&client, "k", "v").await;
     let used = in_use(&cluster, &client);
     cluster.members[used].kill();
     let read = client.get("k").await.expect("get");
@@ -39,11 +39,21 @@ async fn a_client_of_a_dead_cluster_says_that_nothing_was_done(program: Program)
         ..Options::default()
     };
     let client = Client::with_options(cluster.urls(), options).expect("client");
-    let error = client.put(("k", "v")).await.expect_err("nobody there");
-    assert!(matches!(error, Error::Unavailable { .. }), "{error}");
+    let error = loop {
+        let error = client
+            .put(("k", "v"))
+            .await
+            .expect_err("the server is down");
+        assert_eq!(error.outcome(), Outcome::NotDone);
+        match &error {
+            // The timeout elapsed before the first connection attempt had ended.
+            Error::Unavailable { last, .. } if last == "no answer" => {}
+            Error::Unavailable { .. } => break error,
+            other => panic!("{other:?}"),
+        }
+    };
     assert!(
         error.to_string().contains(&cluster.members[0].address()),
         "{error}"
     );
-    assert_eq!(error.outcome(), Outcome::NotDone);
 }

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use baton_client::{BootInstant, Client, Options, Watch};
+use baton_client::{BootInstant, Watch};
 use baton_test_cluster::process::Program;
 use futures_util::future::try_join_all;
 
 use crate::proxy::{Mode, Proxy};
-use crate::{in_use, of_both, single, three};
+use crate::{SHORT_ATTEMPT, add_fallback, in_use, of_both, short_attempt_client, single, three};
 
 of_both!(
     five_hundred_leases_are_renewed_on_one_stream,
@@ -21,8 +21,9 @@ async fn five_hundred_leases_are_renewed_on_one_stream(program: Program) {
     let (_cluster, client) = single(&program).await;
     let ttl = Duration::from_secs(60);
     let mut ids = Vec::new();
-    for _ in 0..500 {
-        ids.push(client.grant(ttl, 0).await.expect("grant").id);
+    for _ in 0..10 {
+        let grants = try_join_all((0..50).map(|_| client.grant(ttl, 0))).await;
+        ids.extend(grants.expect("grants").iter().map(|granted| granted.id));
     }
     for _ in 0..3 {
         let before = BootInstant::now();
@@ -66,66 +67,31 @@ async fn renewals_go_on_when_the_member_they_went_to_is_killed(program: Program)
 async fn a_renewal_at_a_silent_endpoint_is_made_elsewhere_and_tells_when_it_was_sent_there(
     program: Program,
 ) {
-    let (cluster, _) = single(&program).await;
+    let (cluster, direct) = single(&program).await;
+    let granted = direct.grant(Duration::from_secs(60), 0).await;
+    let id = granted.expect("grant").id;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let silence = Duration::from_millis(300);
-    let options = Options {
-        attempt_timeout: silence,
-        ..Options::default()
-    };
-    let client = Client::with_options([proxy.endpoint()], options).expect("client");
-    let both = [proxy.endpoint(), cluster.urls()[0].clone()];
-    client.set_endpoints(both).expect("endpoints");
-    let id = client
-        .grant(Duration::from_secs(60), 0)
-        .await
-        .expect("grant")
-        .id;
-    client
-        .renew(id)
-        .await
-        .expect("renewal")
-        .expect("it is there");
+    let client = short_attempt_client(&proxy.endpoint());
+    assert!(client.renew(id).await.expect("renewal").is_some());
+    add_fallback(&client, &cluster.urls()[0]);
     proxy.set(Mode::Mute);
-    let asked = BootInstant::now();
-    let renewal = client
-        .renew(id)
-        .await
-        .expect("renewal")
-        .expect("it is there");
-    // The attempt nobody answered would promise time the server may not have given.
-    assert!(
-        renewal.sent.since(asked) >= silence,
-        "sent when it was sent again"
-    );
+    let called = BootInstant::now();
+    let renewal = client.renew(id).await.expect("renewal");
+    // `sent` belongs to the attempt that the server acknowledged.
+    let sent = renewal.expect("the lease exists").sent;
+    assert!(sent.since(called) >= SHORT_ATTEMPT);
 }
 
 async fn renewals_and_watches_leave_a_connection_that_died_silently(program: Program) {
     let (cluster, direct) = single(&program).await;
+    let granted = direct.grant(Duration::from_secs(60), 0).await;
+    let id = granted.expect("grant").id;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let options = Options {
-        attempt_timeout: Duration::from_millis(300),
-        keep_alive: Duration::from_secs(3600),
-        ..Options::default()
-    };
-    let client = Client::with_options([proxy.endpoint()], options).expect("client");
-    let id = client
-        .grant(Duration::from_secs(60), 0)
-        .await
-        .expect("grant")
-        .id;
-    client
-        .renew(id)
-        .await
-        .expect("renewal")
-        .expect("it is there");
+    let client = short_attempt_client(&proxy.endpoint());
+    assert!(client.renew(id).await.expect("renewal").is_some());
     let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
     proxy.mute_these();
-    client
-        .renew(id)
-        .await
-        .expect("renewal")
-        .expect("it is there");
+    assert!(client.renew(id).await.expect("renewal").is_some());
     direct.put(("k", "v")).await.expect("put");
     assert_eq!(watcher.next().await.expect("event").events.len(), 1);
 }

@@ -37,9 +37,14 @@ async fn a_lock_goes_to_the_next_in_line(program: Program) {
         .await
         .expect("the same lease has it");
     assert_eq!(again.key, held.key);
-    let late = client.lock("l", b, Some(Duration::from_millis(200))).await;
+    // The server removes a cancelled waiter in the background, which would race with another call for the same lease.
+    let timed_out = lease(&client).await;
+    let late = client
+        .lock("l", timed_out, Some(Duration::from_millis(200)))
+        .await;
     let error = late.expect_err("it is held");
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
+    client.revoke(timed_out).await.expect("revoke");
     let (next, ()) = tokio::join!(client.lock("l", b, None), async {
         line_of(&client, "l/", 2).await;
         client.unlock(&held.key).await.expect("unlock");

@@ -12,12 +12,14 @@ mod watches;
 
 use std::time::Duration;
 
-use baton_client::Client;
+use baton_client::{Client, Options, Outcome};
 use baton_test_cluster::process::{Cluster, Program};
 use baton_test_cluster::skip;
 
 /// Turns a hang into a failure.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Attempt timeout of [`short_attempt_client`].
+const SHORT_ATTEMPT: Duration = Duration::from_millis(200);
 
 fn baton() -> Option<Program> {
     Some(Program::built_baton())
@@ -58,17 +60,57 @@ async fn within(claim: impl Future<Output = ()>) {
         .expect("it ends");
 }
 
+/// Default options, with a request timeout that outlasts a stalled machine or several elections.
+fn options() -> Options {
+    Options {
+        request_timeout: PATIENCE,
+        ..Options::default()
+    }
+}
+
+/// Returns a client that detects an unresponsive endpoint quickly, and only through its attempt timeout.
+///
+/// Any attempt can exceed that timeout on a busy machine. Finish the set-up before calling [`add_fallback`], so that a slow
+/// attempt is retried at `endpoint` and does not fail over early.
+fn short_attempt_client(endpoint: &str) -> Client {
+    let options = Options {
+        attempt_timeout: SHORT_ATTEMPT,
+        keep_alive: Duration::from_secs(3600),
+        ..options()
+    };
+    Client::with_options([endpoint], options).expect("client")
+}
+
+/// Adds a second endpoint. The client keeps using its first one until that fails.
+fn add_fallback(client: &Client, fallback: &str) {
+    let first = client.endpoint_in_use();
+    client
+        .set_endpoints([&*first, fallback])
+        .expect("endpoints");
+    assert_eq!(client.endpoint_in_use(), first);
+}
+
+/// Puts a key and returns the revision. Retries unknown outcomes, which any election in a cluster can cause.
+async fn put_with_retry(client: &Client, key: &str, value: &str) -> i64 {
+    loop {
+        match client.put((key, value)).await {
+            Ok(put) => return put.header.expect("header").revision,
+            Err(error) => assert_eq!(error.outcome(), Outcome::Unknown, "{error}"),
+        }
+    }
+}
+
 /// One member and a client of it.
 async fn single(program: &Program) -> (Cluster, Client) {
     let cluster = Cluster::start(program, 1).await.expect("a server");
-    let client = Client::new(cluster.urls()).expect("a client");
+    let client = Client::with_options(cluster.urls(), options()).expect("a client");
     (cluster, client)
 }
 
 /// Three members and a client of all.
 async fn three(program: &Program) -> (Cluster, Client) {
     let cluster = Cluster::start(program, 3).await.expect("a cluster");
-    let client = Client::new(cluster.urls()).expect("a client");
+    let client = Client::with_options(cluster.urls(), options()).expect("a client");
     (cluster, client)
 }
 

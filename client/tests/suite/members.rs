@@ -1,10 +1,10 @@
 //! Tests of the Cluster and Maintenance APIs.
 
 use baton_client::{Client, pb};
-use baton_test_cluster::process::Program;
+use baton_test_cluster::process::{Program, poll_again};
 use pb::alarm_request::AlarmAction;
 
-use crate::{of_both, three};
+use crate::{of_both, put_with_retry, three};
 
 of_both!(
     each_member_is_asked_by_its_endpoint,
@@ -14,37 +14,32 @@ of_both!(
 
 async fn each_member_is_asked_by_its_endpoint(program: Program) {
     let (cluster, client) = three(&program).await;
+    let pinned = |url| client.at(url).expect("client");
+    let members: Vec<_> = cluster.urls().into_iter().map(pinned).collect();
     let mut ids = Vec::new();
-    for url in cluster.urls() {
-        let status = client
-            .at(&url)
-            .expect("client")
-            .status()
-            .await
-            .expect("status");
-        assert!(status.leader != 0);
+    for member in &members {
+        let status = member.status().await.expect("status");
         ids.push(status.header.expect("header").member_id);
     }
-    ids.sort_unstable();
-    ids.dedup();
-    assert_eq!(ids.len(), 3, "three members answered");
-    let leader = client.status().await.expect("status").leader;
-    let mut refused = 0;
-    for url in cluster.urls() {
-        let at = client.at(&url).expect("client");
-        let own = at
-            .status()
-            .await
-            .expect("status")
-            .header
-            .expect("header")
-            .member_id;
-        if own != leader {
-            at.move_leader(own).await.expect_err("it does not lead");
-            refused += 1;
+    assert!(ids[0] != ids[1] && ids[1] != ids[2] && ids[2] != ids[0]);
+    for (member, id) in members.iter().zip(ids) {
+        // A follower rejects a leadership transfer. Start again if an election interferes.
+        loop {
+            let before = member.status().await.expect("status");
+            if before.leader == id {
+                break;
+            }
+            let transfer = member.move_leader(id).await;
+            let after = member.status().await.expect("status");
+            if before.leader != 0
+                && (before.leader, before.raft_term) == (after.leader, after.raft_term)
+            {
+                transfer.expect_err("it is a follower");
+                break;
+            }
+            poll_again().await;
         }
     }
-    assert_eq!(refused, 2);
 }
 
 async fn endpoints_are_taken_from_the_member_list(program: Program) {
@@ -55,7 +50,7 @@ async fn endpoints_are_taken_from_the_member_list(program: Program) {
     let mut urls = cluster.urls();
     urls.sort();
     assert_eq!(endpoints, urls);
-    client.put(("k", "v")).await.expect("put");
+    put_with_retry(&client, "k", "v").await;
 }
 
 async fn a_store_is_compacted_hashed_and_read_whole(program: Program) {

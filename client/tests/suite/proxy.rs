@@ -87,7 +87,8 @@ pub async fn pass(
             let passes = match *mode.borrow() {
                 Mode::Pass => true,
                 Mode::MuteFirst(count) => number >= count,
-                Mode::Mute | Mode::Cut => false,
+                Mode::Mute => false,
+                Mode::Cut => return,
             };
             if !passes {
                 continue;

@@ -6,7 +6,7 @@ use baton_client::{Client, Error, Get, Options, Outcome, Txn, Watch};
 use baton_test_cluster::process::Program;
 
 use crate::proxy::{Mode, Proxy, says};
-use crate::{of_both, single};
+use crate::{PATIENCE, add_fallback, of_both, short_attempt_client, single};
 
 of_both!(
     a_put_without_an_answer_is_unknown_and_not_sent_twice,
@@ -18,18 +18,22 @@ of_both!(
     what_may_take_long_ends_when_the_only_member_goes_silent,
 );
 
-/// A client of both endpoints that is talking to the first.
-async fn preferring(first: &str, second: &str, options: Options) -> Client {
+/// Returns a client that uses `first` and fails over to `second` on an error, but never on a timeout.
+fn preferring(first: &str, second: &str) -> Client {
+    let options = Options {
+        connect_timeout: PATIENCE,
+        attempt_timeout: PATIENCE,
+        ..crate::options()
+    };
     let client = Client::with_options([first], options).expect("client");
-    client.set_endpoints([first, second]).expect("endpoints");
-    assert_eq!(client.endpoint_in_use(), first);
+    add_fallback(&client, second);
     client
 }
 
 async fn a_put_without_an_answer_is_unknown_and_not_sent_twice(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = preferring(&proxy.endpoint(), &cluster.urls()[0], Options::default()).await;
+    let client = preferring(&proxy.endpoint(), &cluster.urls()[0]);
     client.get("k").await.expect("get");
     let mut watcher = direct.watch(Watch::key("k")).await.expect("watch");
     proxy.set(Mode::Mute);
@@ -52,7 +56,7 @@ async fn a_read_without_an_answer_is_made_elsewhere(program: Program) {
     let (cluster, direct) = single(&program).await;
     direct.put(("k", "v")).await.expect("put");
     let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let client = preferring(&proxy.endpoint(), &cluster.urls()[0], Options::default()).await;
+    let client = preferring(&proxy.endpoint(), &cluster.urls()[0]);
     client.get("k").await.expect("get");
     proxy.set(Mode::Cut);
     let read = client.get("k").await.expect("get");
@@ -62,24 +66,21 @@ async fn a_read_without_an_answer_is_made_elsewhere(program: Program) {
 
 async fn a_read_at_an_endpoint_that_went_silent_is_made_elsewhere(program: Program) {
     let (cluster, _) = single(&program).await;
-    let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let options = Options {
-        attempt_timeout: Duration::from_millis(200),
-        ..Options::default()
-    };
-    let client = preferring(&proxy.endpoint(), &cluster.urls()[0], options).await;
-    client.get("k").await.expect("get");
-    proxy.set(Mode::Mute);
-    client.get("k").await.expect("get");
-    assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
-    // A transaction that only reads is a read.
-    client.set_endpoints([proxy.endpoint()]).expect("endpoints");
-    client
-        .set_endpoints([proxy.endpoint(), cluster.urls()[0].clone()])
-        .expect("endpoints");
-    let read = Txn::new().then(Get::key("k"));
-    client.txn(read).await.expect("txn");
-    assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
+    // A read-only transaction is retried like a read.
+    for is_txn in [false, true] {
+        let proxy = Proxy::of(&cluster.urls()[0]).await;
+        let client = short_attempt_client(&proxy.endpoint());
+        client.get("k").await.expect("get");
+        add_fallback(&client, &cluster.urls()[0]);
+        proxy.set(Mode::Mute);
+        if is_txn {
+            let read = Txn::new().then(Get::key("k"));
+            client.txn(read).await.expect("txn");
+        } else {
+            client.get("k").await.expect("get");
+        }
+        assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
+    }
 }
 
 async fn what_may_take_long_ends_when_the_only_member_goes_silent(program: Program) {
@@ -94,7 +95,8 @@ async fn what_may_take_long_ends_when_the_only_member_goes_silent(program: Progr
         ..Options::default()
     };
     let client = Client::with_options([proxy.endpoint()], options).expect("client");
-    client.status().await.expect("it answers");
+    // The short timeouts also apply to this request, which opens the connection.
+    while client.status().await.is_err() {}
     proxy.set(Mode::Mute);
     let (hash, snapshot, defragmented) =
         tokio::join!(client.hash_kv(0), client.snapshot(), client.defragment());
@@ -123,7 +125,7 @@ async fn a_put_the_server_refused_to_begin_is_made_elsewhere(program: Program) {
 async fn made_elsewhere(program: Program, frames: &'static [u8]) {
     let (cluster, _) = single(&program).await;
     let fake = says(frames).await;
-    let client = preferring(&fake, &cluster.urls()[0], Options::default()).await;
+    let client = preferring(&fake, &cluster.urls()[0]);
     client.put(("k", "v")).await.expect("put");
     assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
     let read = client.get("k").await.expect("get");
@@ -136,7 +138,7 @@ const CANCEL: &[u8] = &[0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 8];
 async fn a_put_whose_stream_is_reset_for_another_reason_is_unknown(program: Program) {
     let (cluster, direct) = single(&program).await;
     let fake = says(CANCEL).await;
-    let client = preferring(&fake, &cluster.urls()[0], Options::default()).await;
+    let client = preferring(&fake, &cluster.urls()[0]);
     let error = client.put(("k", "v")).await.expect_err("no answer");
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
     assert_eq!(direct.get("k").await.expect("get").count, 0);

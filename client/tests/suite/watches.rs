@@ -4,7 +4,7 @@ use baton_client::{Client, Options, Watch, WatchError, Watcher, pb};
 use baton_test_cluster::process::{Program, poll_again};
 
 use crate::proxy::{Mode, Proxy};
-use crate::{in_use, of_both, single, three};
+use crate::{add_fallback, in_use, of_both, put_with_retry, short_attempt_client, single, three};
 
 of_both!(
     watches_of_one_client_are_told_apart,
@@ -69,22 +69,16 @@ async fn a_watch_goes_on_when_its_member_is_killed(program: Program) {
     let mut expected = Vec::new();
     for round in 0..3 {
         for number in 0..10 {
-            expected.push(put(&client, &format!("k{round}{number}"), "").await);
+            expected.push(put_with_retry(&client, &format!("k{round}{number}"), "").await);
         }
         let used = in_use(&cluster, &client);
         cluster.members[used].kill();
         // What is written while the stream is down is told all the same.
-        let mut last = 0;
-        while last == 0 {
-            match client.put(("k", "")).await {
-                Ok(put) => last = put.header.expect("header").revision,
-                Err(error) => assert_eq!(error.outcome(), baton_client::Outcome::Unknown),
-            }
-        }
+        expected.push(put_with_retry(&client, "k", "").await);
         cluster.members[used].start().expect("start");
         cluster.ready().await.expect("ready");
     }
-    let end = put(&client, "k", "end").await;
+    let end = put_with_retry(&client, "k", "end").await;
     let seen = read_to(&mut watcher, end).await;
     for revision in expected {
         assert!(seen.contains(&revision), "revision {revision} was told");
@@ -172,7 +166,9 @@ async fn a_dropped_watcher_is_cancelled_at_the_server(program: Program) {
     let goes = client.watch(Watch::key("k")).await.expect("watch");
     let begun = client.watch(Watch::key("k"));
     drop(begun);
-    assert_eq!(watchers().await, 2);
+    while watchers().await != 2 {
+        poll_again().await;
+    }
     drop(goes);
     while watchers().await != 1 {
         poll_again().await;
@@ -239,9 +235,7 @@ async fn a_watch_leaves_a_member_that_lost_its_leader(program: Program) {
         ..Options::default()
     };
     let client = Client::with_options([&fake], options).expect("client");
-    client
-        .set_endpoints([&fake, &cluster.urls()[0]])
-        .expect("endpoints");
+    add_fallback(&client, &cluster.urls()[0]);
     let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
     let revision = put(&direct, "k", "").await;
     assert_eq!(watcher.next().await.expect("event").revision, revision);
@@ -250,14 +244,9 @@ async fn a_watch_leaves_a_member_that_lost_its_leader(program: Program) {
 async fn a_watch_at_a_silent_endpoint_is_begun_elsewhere(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let options = Options {
-        attempt_timeout: std::time::Duration::from_millis(200),
-        ..Options::default()
-    };
-    let client = Client::with_options([proxy.endpoint()], options).expect("client");
-    let both = [proxy.endpoint(), cluster.urls()[0].clone()];
-    client.set_endpoints(both).expect("endpoints");
+    let client = short_attempt_client(&proxy.endpoint());
     let mut first = client.watch(Watch::key("k")).await.expect("watch");
+    add_fallback(&client, &cluster.urls()[0]);
     proxy.set(Mode::Mute);
     let mut second = client.watch(Watch::key("k")).await.expect("watch");
     let revision = put(&direct, "k", "").await;
@@ -273,10 +262,9 @@ async fn progress_keeps_an_idle_watch_out_of_the_way_of_compactions() {
     };
     let program = program.flag("--watch-progress-notify-interval=100ms");
     crate::within(async {
-        let (mut cluster, _) = single(&program).await;
+        let (mut cluster, direct) = single(&program).await;
         let proxy = Proxy::of(&cluster.urls()[0]).await;
         let client = Client::new([proxy.endpoint()]).expect("client");
-        let direct = Client::new(cluster.urls()).expect("client");
         let mut watcher = client.watch(Watch::key("idle")).await.expect("watch");
         let mut told = client
             .watch(Watch::key("idle").progress())
@@ -285,6 +273,8 @@ async fn progress_keeps_an_idle_watch_out_of_the_way_of_compactions() {
         put(&direct, "other", "").await;
         let last = put(&direct, "other", "").await;
         while told.next().await.expect("progress").revision < last {}
+        // After another round of notifications, the other watch has received this revision too.
+        told.next().await.expect("progress");
         proxy.set(Mode::Cut);
         direct.compact(last, false).await.expect("compact");
         cluster.members[0].kill();
@@ -300,16 +290,9 @@ async fn progress_keeps_an_idle_watch_out_of_the_way_of_compactions() {
 async fn an_idle_watch_leaves_a_member_that_leaves_reads_unanswered(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
-    let hour = std::time::Duration::from_secs(3600);
-    let options = Options {
-        attempt_timeout: std::time::Duration::from_millis(200),
-        keep_alive: hour,
-        ..Options::default()
-    };
-    let client = Client::with_options([proxy.endpoint()], options).expect("client");
-    let both = [proxy.endpoint(), cluster.urls()[0].clone()];
-    client.set_endpoints(both).expect("endpoints");
+    let client = short_attempt_client(&proxy.endpoint());
     let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
+    add_fallback(&client, &cluster.urls()[0]);
     proxy.set(Mode::Mute);
     client.get("k").await.expect("get");
     let revision = put(&direct, "k", "").await;
