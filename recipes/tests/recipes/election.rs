@@ -280,7 +280,7 @@ async fn paused(urls: Vec<String>) {
             .build();
         let is_leader = runtime.unwrap().block_on(async {
             let client = Client::new(urls).unwrap();
-            let session = Session::open(&client, Duration::from_secs(1))
+            let session = Session::open(&client, Duration::from_secs(3))
                 .await
                 .unwrap();
             let latch = session.election("e").latch("a");

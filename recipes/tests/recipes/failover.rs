@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_client::pb::compare::CompareResult;
-use baton_client::{Client, Compare, Get, Put, Txn};
+use baton_client::{Client, Compare, Put, Txn};
 use baton_recipes::{Error, LeaderEvent, Session};
 use baton_test_cluster::process::Program;
 use futures_util::StreamExt;
@@ -20,36 +20,35 @@ async fn count_under_the_lock(client: &Client, turns: usize, done: &watch::Sende
     let mut counted = 0;
     for _ in 0..turns {
         let guard = mutex.lock().await.unwrap();
+        let read = loop {
+            if let Ok(read) = client.get("counter").await {
+                break read;
+            }
+        };
+        let pair = read.kvs.first();
+        let before: usize = pair.map_or(0, |pair| {
+            std::str::from_utf8(&pair.value).unwrap().parse().unwrap()
+        });
+        let revision = pair.map_or(0, |pair| pair.mod_revision);
+        let txn = Txn::new()
+            .when(Compare::mod_revision(
+                "counter",
+                CompareResult::Equal,
+                revision,
+            ))
+            .then(Put::new("counter", (before + 1).to_string()));
+        // Every retry has the same comparison, so at most one commits, however late it arrives.
+        let mut is_retry = false;
         loop {
-            let Ok(read) = client.get("counter").await else {
-                continue;
-            };
-            let pair = read.kvs.first();
-            let before: usize = pair.map_or(0, |pair| {
-                std::str::from_utf8(&pair.value).unwrap().parse().unwrap()
-            });
-            let revision = pair.map_or(0, |pair| pair.mod_revision);
-            // Repeated where the outcome is unknown: the value says whether it was done.
-            let txn = Txn::new()
-                .when(Compare::mod_revision(
-                    "counter",
-                    CompareResult::Equal,
-                    revision,
-                ))
-                .then(Put::new("counter", (before + 1).to_string()))
-                .or_else(Get::key("counter"));
-            match guard.txn(txn).await {
-                Ok(answer) => {
-                    assert!(answer.succeeded, "somebody else counts");
+            match guard.txn(txn.clone()).await {
+                Ok(response) => {
+                    assert!(
+                        response.succeeded || is_retry,
+                        "another holder wrote the counter"
+                    );
                     break;
                 }
-                Err(Error::Client(_)) => {
-                    let now = client.get("counter").await;
-                    let value = now.ok().and_then(|now| now.kvs.into_iter().next());
-                    if value.is_some_and(|pair| pair.value == (before + 1).to_string()) {
-                        break;
-                    }
-                }
+                Err(Error::Client(_)) => is_retry = true,
                 Err(error) => panic!("{error}"),
             }
         }

@@ -55,11 +55,11 @@ on_both! {
         let queue = mail(&server).await.time_limit(limit);
         queue.push("job").await.unwrap();
         let job = queue.pop().await.unwrap();
-        let before = job.remaining();
         tokio::time::sleep(NO_TIME).await;
+        let heartbeat = tokio::time::Instant::now();
         job.heartbeat().unwrap();
-        // The session's own time may be the shorter one.
-        assert!(job.is_held() && before <= limit);
+        let left = job.time_left().unwrap();
+        assert!(job.is_held() && left + heartbeat.elapsed() >= limit, "{left:?}");
         job.ack().await.unwrap();
     }
 

@@ -17,16 +17,17 @@ on_both! {
         for name in NAMES {
             guards.push(a.mutex(name).lock().await.unwrap());
         }
-        let mut all = tokio::spawn(b.multi_lock(NAMES).lock().timeout(PATIENCE).into_future());
+        // Polled here and not in a task, so that its timeout starts with the first wait below.
+        let mut all = b.multi_lock(NAMES).lock().timeout(PATIENCE).into_future();
         for guard in guards {
-            let _ = tokio::time::timeout(PATIENCE / 2, &mut all).await;
-            if all.is_finished() {
+            if let Ok(result) = tokio::time::timeout(PATIENCE / 2, &mut all).await {
+                let error = result.unwrap_err();
+                assert!(matches!(error, Error::TimedOut(_)), "{error}");
                 return;
             }
             guard.release().await.unwrap();
         }
-        let error = all.await.unwrap().unwrap_err();
-        assert!(matches!(error, Error::TimedOut(_)), "{error}");
+        panic!("the timeout restarted for each lock");
     }
 
     async fn locks_that_are_held_together_are_released_together(server: Server) {

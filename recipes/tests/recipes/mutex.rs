@@ -549,7 +549,13 @@ on_both! {
         let patience = Duration::from_millis(100);
         let options = Options { request_timeout: patience, ..Options::default() };
         let client = Client::with_options([proxy.address()], options).unwrap();
-        let session = Session::open(&client, Duration::from_secs(60)).await.unwrap();
+        // The short timeout also applies to the lease grant.
+        let session = loop {
+            match Session::open(&client, Duration::from_secs(600)).await {
+                Ok(session) => break session,
+                Err(error) => assert!(matches!(error, Error::Client(_)), "{error}"),
+            }
+        };
         proxy.cut();
         let mut lock = session.mutex("m").lock().into_future();
         let waited = tokio::time::timeout(patience * 5, &mut lock).await;

@@ -125,8 +125,10 @@ async fn accept(listener: TcpListener, shared: std::sync::Weak<Shared>) {
             });
             let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
             tokio::select! {
-                _ = server.serve_connection(TokioIo::new(connection), service) => {}
+                // Checked first, so that nothing passes once `cut` has returned.
+                biased;
                 _ = cuts.changed() => {}
+                _ = server.serve_connection(TokioIo::new(connection), service) => {}
             }
         });
     }
@@ -168,15 +170,20 @@ async fn pass(shared: &Shared, request: http::Request<Incoming>) -> http::Respon
         return broken();
     };
     let message = message.to_bytes();
-    let fate = (shared.rule.lock())(&path, message.get(5..).unwrap_or_default());
-    let request = http::Request::from_parts(parts, message);
-    match fate {
-        Fate::Refuse => return broken(),
-        Fate::Deny => return tonic::Status::permission_denied("not for you").into_http(),
-        Fate::Keep => {
-            shared.kept.lock().push(request);
+    let (fate, request) = {
+        // Locked before the rule runs: a test that the rule wakes must find the request stored.
+        let mut kept = shared.kept.lock();
+        let fate = (shared.rule.lock())(&path, message.get(5..).unwrap_or_default());
+        let request = http::Request::from_parts(parts, message);
+        if let Fate::Keep = fate {
+            kept.push(request);
             return broken();
         }
+        (fate, request)
+    };
+    match fate {
+        Fate::Refuse | Fate::Keep => return broken(),
+        Fate::Deny => return tonic::Status::permission_denied("not for you").into_http(),
         Fate::After(mut gate) => {
             let _ = gate.wait_for(|open| *open).await;
             let request = request.map(|message| Body::new(Full::new(message)));

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use baton_client::Get;
 use baton_recipes::{Job, Queue, Session};
+use baton_test_cluster::process::poll_again;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
@@ -129,10 +130,10 @@ async fn storm(server: Server) {
     let in_hand: BTreeSet<String> = kept.iter().map(|job| job.id().to_string()).collect();
     assert_eq!(in_hand, story.lock().in_hand);
     server.counted(&format!("{ROOT}line/"), 0).await;
-    server
-        .counted(&format!("{ROOT}claim/"), i64::try_from(kept.len()).unwrap())
-        .await;
-    assert_eq!(tails(&server, "claim").await, in_hand);
+    // The claim of a cancelled pop can still commit, and is then released in the background.
+    while tails(&server, "claim").await != in_hand {
+        poll_again().await;
+    }
     let remaining: BTreeSet<String> = {
         let story = story.lock();
         story

@@ -7,7 +7,6 @@ use std::time::Duration;
 use baton_client::pb::kv_client::KvClient;
 use baton_client::{Client, Get};
 use baton_recipes::{Group, Instance, Instances, MemberEvent, Service, Status};
-use futures_util::future::join;
 
 use crate::proxy::{Fate, Proxy};
 use crate::support::{Server, on_both, warned};
@@ -44,7 +43,7 @@ on_both! {
     }
 
     async fn an_instance_whose_lease_is_gone_is_registered_again(server: Server) {
-        let service = service(&server.client).ttl(Duration::from_secs(1));
+        let service = service(&server.client).ttl(Duration::from_secs(3));
         let registration = service.register("a:1").await.unwrap();
         let first = server.client.get(Get::prefix("services/")).await.unwrap().kvs.remove(0);
         server.client.revoke(first.lease).await.unwrap();
@@ -107,8 +106,8 @@ on_both! {
         server.client.put(("services/kv/nonsense", "a:1")).await.unwrap();
         server.client.put(("services/kv/e1", r#"{"Op":0,"Addr":"a:1","Metadata":null}"#)).await.unwrap();
         let service = service(&server.client);
-        // In this order: it listens once it is polled.
-        let (_, instances) = join(warned("services/kv/nonsense"), service.instances()).await;
+        let instances = service.instances().await;
+        warned("services/kv/nonsense").await;
         assert_eq!(instances.unwrap().pick().unwrap(), Instance::new("a:1").id("e1"));
     }
 

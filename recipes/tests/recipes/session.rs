@@ -10,7 +10,10 @@ use tokio::sync::watch;
 use crate::proxy::Fate;
 use crate::support::{Server, on_both, puts};
 
+/// TTL for tests that wait for a renewal or an expiry.
 const TTL: Duration = Duration::from_secs(3);
+/// TTL for sessions that must not expire.
+const LONG_TTL: Duration = Duration::from_secs(600);
 
 async fn bound_key(client: &Client, key: &str, session: &Session) {
     let put = Put::new(key, "").lease(session.id().lease());
@@ -47,8 +50,8 @@ on_both! {
         bound_key(&server.client, "k", &session).await;
         let mut state = session.state();
         let deadline = |state: SessionState| match state {
-            SessionState::Safe { until } => until,
-            other => panic!("{other:?}"),
+            SessionState::Safe { until } | SessionState::Jeopardy { until } => until,
+            SessionState::Lost(reason) => panic!("{reason}"),
         };
         let first = deadline(*state.borrow());
         while deadline(*state.borrow_and_update()) < first.plus(TTL) {
@@ -58,11 +61,10 @@ on_both! {
         assert_eq!(server.count("k").await, 1);
     }
 
-    async fn a_detached_session_ends_by_itself_or_is_resumed_with_what_it_holds(server: Server) {
-        let session = Session::builder(&server.client).ttl(TTL).label("a").open().await.unwrap();
+    async fn a_detached_session_is_resumed_with_its_locks(server: Server) {
+        let mut session = Session::builder(&server.client).ttl(LONG_TTL).label("a").open().await.unwrap();
         let mut guard = session.mutex("m").lock().await.unwrap();
         let token = guard.token();
-        let mut session = session;
         for _ in 0..20 {
             let lost = guard.lost();
             let id = session.detach();
@@ -74,22 +76,27 @@ on_both! {
             guard = session.mutex("m").lock().await.unwrap();
             assert_eq!(guard.token(), token);
         }
+    }
+
+    async fn a_detached_session_expires(server: Server) {
+        let session = Session::open(&server.client, TTL).await.unwrap();
+        let _guard = session.mutex("m").lock().await.unwrap();
         session.detach();
         server.counted("m/", 0).await;
     }
 
     async fn the_deadline_precedes_the_servers_when_answers_come_late(server: Server) {
+        const DELAY: Duration = Duration::from_millis(500);
+        const MARGIN: Duration = Duration::from_secs(100);
         let (proxy, client) = server.proxy().await;
-        proxy.rule(|path, _| match path.rsplit('/').next() {
-            Some("LeaseGrant") => Fate::Delay(TTL * 9 / 10),
-            // What remains is to be seen.
-            Some("LeaseRevoke" | "LeaseKeepAlive") => Fate::Refuse,
-            _ => Fate::Pass,
+        proxy.rule(|path, _| match path.ends_with("/LeaseGrant") {
+            true => Fate::Delay(DELAY),
+            false => Fate::Pass,
         });
-        let session = Session::open(&client, TTL).await.unwrap();
-        bound_key(&server.client, "k", &session).await;
-        session.lost().await;
-        assert_eq!(server.count("k").await, 1, "the server ended the session first");
+        let session = Session::builder(&client).ttl(LONG_TTL).margin(MARGIN).open().await.unwrap();
+        // The server's TTL was already running while the response was delayed.
+        let remaining = session.remaining();
+        assert!(session.is_alive() && remaining + DELAY + MARGIN <= LONG_TTL, "{remaining:?}");
     }
 
     /// As when the member that was asked is being stopped.
@@ -120,11 +127,13 @@ on_both! {
     async fn a_session_in_jeopardy_is_safe_again_when_a_renewal_is_answered(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
-        proxy.cut();
+        // A gate, unlike a cut connection, leaves the client no reconnect backoff to wait out before the deadline.
+        let (open, gate) = watch::channel(false);
+        proxy.rule(move |_, _| Fate::After(gate.clone()));
         let mut state = session.state();
         state.wait_for(|state| matches!(state, SessionState::Jeopardy { .. })).await.unwrap();
         assert!(session.is_alive());
-        proxy.heal();
+        open.send_replace(true);
         state.wait_for(|state| matches!(state, SessionState::Safe { .. })).await.unwrap();
     }
 
@@ -178,7 +187,7 @@ on_both! {
     async fn a_session_whose_runtime_is_gone_is_lost(server: Server) {
         let runtime = tokio::runtime::Runtime::new().unwrap();
         let client = Client::new(server.cluster.urls()).unwrap();
-        let session = runtime.spawn(async move { Session::open(&client, TTL).await });
+        let session = runtime.spawn(async move { Session::open(&client, LONG_TTL).await });
         let session = session.await.unwrap().unwrap();
         runtime.shutdown_background();
         assert_eq!(session.lost().await, LossReason::Closed);

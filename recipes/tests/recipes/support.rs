@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use baton_client::pb::request_op::Request;
-use baton_client::{Client, Get, Watch, pb};
+use baton_client::{Client, Get, Options, Watch, pb};
 use baton_recipes::{Acquire, Error, Hold, Position, Session};
 use baton_test_cluster::process::Program;
 use baton_test_cluster::skip;
@@ -34,7 +34,13 @@ impl Server {
     }
 
     pub fn on(cluster: Kept) -> Self {
-        let client = Client::new(cluster.urls()).unwrap();
+        // Warnings that are logged before the subscriber is installed would be lost.
+        LazyLock::force(&WARNINGS);
+        let options = Options {
+            request_timeout: limit(),
+            ..Options::default()
+        };
+        let client = Client::with_options(cluster.urls(), options).unwrap();
         Self { client, cluster }
     }
 
