@@ -1,6 +1,5 @@
 //! Double barrier: participants enter and leave a round together.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_client::{Client, Get, Put};
@@ -239,11 +238,7 @@ on_both! {
 
     async fn a_copy_of_ready_that_comes_a_generation_late_opens_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let kept = AtomicBool::new(false);
-        proxy.rule(move |path, message| {
-            let is_first = puts(path, message, READY) && !kept.swap(true, Ordering::SeqCst);
-            if is_first { Fate::Keep } else { Fate::Pass }
-        });
+        proxy.once(Fate::Keep, |path, message| puts(path, message, READY));
         let mut members = Vec::new();
         for (place, me) in (1..).zip(NAMES) {
             let barrier = through(&client, me).await;
@@ -365,12 +360,7 @@ on_both! {
     async fn a_copy_of_an_arrival_that_comes_late_makes_no_member(server: Server) {
         let (proxy, client) = server.proxy().await;
         let barrier = through(&client, "a").await;
-        let kept = AtomicBool::new(false);
-        proxy.rule(move |path, message| {
-            let is_first = puts(path, message, MEMBERS)
-                && !kept.swap(true, Ordering::SeqCst);
-            if is_first { Fate::Keep } else { Fate::Pass }
-        });
+        proxy.once(Fate::Keep, |path, message| puts(path, message, MEMBERS));
         let waiting = entering(&server, &barrier, 1).await;
         waiting.abort();
         server.counted(MEMBERS, 0).await;

@@ -6,22 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use baton_client::{Client, Put};
-use baton_recipes::{Error, LeaderEvent, Leadership, LossReason, Position, Session};
+use baton_recipes::{Error, LeaderEvent, Leadership, LossReason, Session};
 use futures_util::StreamExt;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::proxy::Fate;
-use crate::support::{Server, deletes, on_both, puts};
+use crate::support::{Server, deletes, on_both, puts, standing};
 
 /// Campaigns in the background; done when it stands in line.
-async fn standing(session: &Session, value: &str) -> JoinHandle<Result<Leadership, Error>> {
-    let (enqueued, position) = oneshot::channel();
-    let campaign = session.election("e").campaign(value);
-    let campaign = campaign.on_enqueued(|position| enqueued.send(position).unwrap());
-    let campaign = tokio::spawn(campaign.into_future());
-    assert!(position.await.unwrap() > Position(0));
-    campaign
+async fn candidate(session: &Session, value: &str) -> JoinHandle<Result<Leadership, Error>> {
+    standing(session.election("e").campaign(value)).await
 }
 
 on_both! {
@@ -66,7 +61,7 @@ on_both! {
         first.proclaim("2").await.unwrap();
         let LeaderEvent::Updated(leader) = next().await else { panic!() };
         assert_eq!((leader.candidate.token, &*leader.candidate.value), (first.term(), &b"2"[..]));
-        let second = standing(&b, "3").await;
+        let second = candidate(&b, "3").await;
         first.resign().await.unwrap();
         let LeaderEvent::Elected(leader) = next().await else { panic!() };
         let second = second.await.unwrap().unwrap();
@@ -190,7 +185,7 @@ on_both! {
         let (a, b) = (server.session().await, server.session().await);
         let latch = a.election("e").latch("a");
         latch.changes().wait_for(Option::is_some).await.unwrap();
-        let other = standing(&b, "b").await;
+        let other = candidate(&b, "b").await;
         server.revoke(&a).await;
         let _other = other.await.unwrap().unwrap();
         a.lost().await;

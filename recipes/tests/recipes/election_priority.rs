@@ -1,6 +1,5 @@
 //! Leadership transfer to a candidate with a priority.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_recipes::{Error, LeaderEvent, Leadership, LossReason, Session};
@@ -61,13 +60,7 @@ on_both! {
         let b = server.session().await;
         let first = a.election("p").campaign("a").await.unwrap();
         let next = candidate(&server, &b, "b", 0).await;
-        let is_first = AtomicBool::new(true);
-        proxy.rule(move |path, message| {
-            match deletes(path, message, "p/") && is_first.swap(false, Ordering::SeqCst) {
-                true => Fate::LoseAnswer,
-                false => Fate::Pass,
-            }
-        });
+        proxy.once(Fate::LoseAnswer, |path, message| deletes(path, message, "p/"));
         let at = first.hand_over(b.id()).await.unwrap();
         assert_eq!(next.await.unwrap().unwrap().term().revision(), at);
     }

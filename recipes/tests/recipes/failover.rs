@@ -9,7 +9,7 @@ use baton_test_cluster::process::Program;
 use futures_util::StreamExt;
 use tokio::sync::watch;
 
-use crate::support::{Server, baton, etcd, limit};
+use crate::support::{Server, baton, etcd, limit, standing};
 
 /// A counter that is read, and written under the lock and its fence: a second holder would lose a count.
 async fn count_under_the_lock(client: &Client, turns: usize, done: &watch::Sender<usize>) -> usize {
@@ -66,11 +66,7 @@ async fn a_lock_outlives_the_leader(program: Program) {
     let holder = server.unaware_session().await;
     let guard = holder.mutex("m").lock().await.unwrap();
     let waiting = server.unaware_session().await;
-    let (enqueued, is_enqueued) = tokio::sync::oneshot::channel();
-    let lock = waiting.mutex("m").lock();
-    let lock = lock.on_enqueued(|_| enqueued.send(()).unwrap());
-    let waiter = tokio::spawn(lock.into_future());
-    is_enqueued.await.unwrap();
+    let waiter = standing(waiting.mutex("m").lock()).await;
     let token = holder.mutex("m").inspect().await.unwrap().waiters[0].token;
     let mut observed = holder.election("m").observe();
     assert!(matches!(

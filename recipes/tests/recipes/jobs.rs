@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use baton_client::{Get, Put};
@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 
 use crate::proxy::Fate;
-use crate::support::{Server, on_both};
+use crate::support::{Server, on_both, puts};
 
 const ROOT: &str = "baton.recipes/queue/mail/";
 const NO_TIME: Duration = Duration::from_millis(1);
@@ -79,14 +79,7 @@ on_both! {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
         let queue = session.queue("mail").unwrap();
-        let calls = Arc::new(AtomicUsize::new(0));
-        let counter = calls.clone();
-        proxy.rule(move |path, _| {
-            if path.ends_with("/Txn") {
-                counter.fetch_add(1, Ordering::SeqCst);
-            }
-            Fate::Pass
-        });
+        let calls = proxy.count(|path, _| path.ends_with("/Txn"));
         let names: Vec<String> = (0..JOBS).map(|job| job.to_string()).collect();
         queue.push_all(&names).await.unwrap();
         assert_eq!(calls.swap(0, Ordering::SeqCst), 1);
@@ -120,14 +113,7 @@ on_both! {
         let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
         let queue = session.queue("mail").unwrap().attempts(3);
         queue.push_all([NewJob::new("a"), NewJob::new("b").key("b")]).await.unwrap();
-        let is_first = AtomicUsize::new(0);
-        proxy.rule(move |path, message| {
-            let claims = crate::support::puts(path, message, &format!("{ROOT}claim/"));
-            match claims && is_first.fetch_add(1, Ordering::SeqCst) == 0 {
-                true => Fate::LoseAnswer,
-                false => Fate::Pass,
-            }
-        });
+        proxy.once(Fate::LoseAnswer, |path, message| puts(path, message, &format!("{ROOT}claim/")));
         let jobs = queue.pop_many(2).await.unwrap();
         assert_eq!(payloads(&jobs), [b"a", b"b"]);
         assert!(jobs.iter().all(|job| job.attempt() == 1));
@@ -161,15 +147,9 @@ on_both! {
         server.client.put(Put::new(format!("{ROOT}line/1"), "")).await.unwrap();
         queue.try_pop().await.unwrap().unwrap().ack().await.unwrap();
         let _taken = others.try_pop_many(2).await.unwrap();
-        let places = Arc::new(AtomicUsize::new(0));
-        let counter = places.clone();
-        proxy.rule(move |path, message| {
-            let is_place = crate::support::puts(path, message, &format!("{ROOT}line/"));
-            counter.fetch_add(usize::from(is_place), Ordering::SeqCst);
-            Fate::Pass
-        });
+        let enqueues = proxy.count(|path, message| puts(path, message, &format!("{ROOT}line/")));
         assert_eq!(queue.pop().await.unwrap().payload(), "3");
-        assert_eq!(places.load(Ordering::SeqCst), 0);
+        assert_eq!(enqueues.load(Ordering::SeqCst), 0);
     }
 
     async fn urgent_jobs_go_first_though_others_of_their_priority_are_taken(server: Server) {

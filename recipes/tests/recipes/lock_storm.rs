@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use baton_recipes::{Acquire, Error, Hold, Session};
@@ -12,9 +11,8 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::proxy::Fate;
-use crate::storm::drops;
-use crate::support::{Server, on_both, puts};
+use crate::storm::{disturb_creates, drops};
+use crate::support::{Server, on_both};
 
 /// How much of each thing is held, as far as the holders know.
 #[derive(Clone, Default)]
@@ -90,17 +88,7 @@ async fn storm<F: Future<Output = ()> + Send + 'static>(
         let session = Session::open(&client, Duration::from_secs(3600)).await;
         sessions.push(session.unwrap());
     }
-    let creates = AtomicU32::new(0);
-    proxy.rule(move |path, message| {
-        if !puts(path, message, prefix) {
-            return Fate::Pass;
-        }
-        match creates.fetch_add(1, Ordering::Relaxed) % 16 {
-            3 | 11 => Fate::LoseAnswer,
-            7 => Fate::Keep,
-            _ => Fate::Pass,
-        }
-    });
+    disturb_creates(&proxy, prefix);
     let mut tasks = JoinSet::new();
     let mut number = 0;
     // On a slow machine many are dropped before they send anything.

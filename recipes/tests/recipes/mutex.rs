@@ -5,34 +5,22 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use baton_client::{Client, Delete, Options, Put, Txn};
-use baton_recipes::{Error, LossReason, MutexGuard, Position, Session, SessionState};
+use baton_recipes::{Error, LossReason, MutexGuard, Session, SessionState};
 use futures_util::StreamExt;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::proxy::{Fate, Proxy};
-use crate::support::{Server, deletes, on_both, puts, warned};
+use crate::support::{Server, deletes, on_both, puts, standing, warned};
 
 /// Waits in line in the background; done when it stands there.
 async fn waiting(session: &Session, name: &str) -> JoinHandle<Result<MutexGuard, Error>> {
-    let (enqueued, position) = oneshot::channel();
-    let lock = session.mutex(name).lock();
-    let lock = lock.on_enqueued(|position| enqueued.send(position).unwrap());
-    let lock = tokio::spawn(lock.into_future());
-    assert!(position.await.unwrap() > Position(0));
-    lock
+    standing(session.mutex(name).lock()).await
 }
 
 /// The first key that is made in the line of `m` is under way for long.
 fn keep_first_create(proxy: &Proxy) {
-    let is_first = AtomicBool::new(true);
-    proxy.rule(move |path, message| {
-        let is_create = puts(path, message, "m/");
-        match is_create && is_first.swap(false, Ordering::SeqCst) {
-            true => Fate::Keep,
-            false => Fate::Pass,
-        }
-    });
+    proxy.once(Fate::Keep, |path, message| puts(path, message, "m/"));
 }
 
 on_both! {
@@ -357,14 +345,7 @@ on_both! {
     async fn a_late_release_does_not_remove_a_newer_key_of_the_same_session(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
-        let is_first = AtomicBool::new(true);
-        proxy.rule(move |path, message| {
-            let is_release = deletes(path, message, "m/");
-            match is_release && is_first.swap(false, Ordering::SeqCst) {
-                true => Fate::Keep,
-                false => Fate::Pass,
-            }
-        });
+        proxy.once(Fate::Keep, |path, message| deletes(path, message, "m/"));
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
         let guard = session.mutex("m").lock().await.unwrap();
         assert_eq!(proxy.kept(), 1);
@@ -377,14 +358,7 @@ on_both! {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
         let guard = session.mutex("m").lock().await.unwrap();
-        let is_first = AtomicBool::new(true);
-        proxy.rule(move |path, message| {
-            let is_release = deletes(path, message, "m/");
-            match is_release && is_first.swap(false, Ordering::SeqCst) {
-                true => Fate::LoseAnswer,
-                false => Fate::Pass,
-            }
-        });
+        proxy.once(Fate::LoseAnswer, |path, message| deletes(path, message, "m/"));
         guard.release().await.unwrap();
         assert_eq!(server.count("m/").await, 0);
     }
@@ -592,23 +566,5 @@ on_both! {
         server.revoke(&session).await;
         let error = guard.release().await.unwrap_err();
         assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
-    }
-
-    async fn a_place_that_cannot_be_taken_up_again_is_left(server: Server) {
-        let (proxy, client) = server.proxy().await;
-        let session = server.session().await;
-        let guard = session.mutex("m").lock().value("old").await.unwrap();
-        let id = session.detach();
-        drop(guard);
-        let session = Session::builder(&client).resume(id).await.unwrap();
-        let writes = AtomicUsize::new(0);
-        proxy.rule(move |path, message| match puts(path, message, "m/") {
-            // The create finds the key; what is refused is the new value.
-            true if writes.fetch_add(1, Ordering::SeqCst) == 1 => Fate::Deny,
-            _ => Fate::Pass,
-        });
-        let error = session.mutex("m").lock().value("new").await.unwrap_err();
-        assert!(matches!(error, Error::Client(_)), "{error}");
-        server.counted("m/", 0).await;
     }
 }

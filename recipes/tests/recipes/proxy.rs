@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -78,6 +79,29 @@ impl Proxy {
     /// Decides over every call from now on.
     pub fn rule(&self, rule: impl Fn(&str, &[u8]) -> Fate + Send + Sync + 'static) {
         *self.shared.rule.lock() = Box::new(rule);
+    }
+
+    /// Applies `fate` to the first call that `matches` accepts, and passes all other calls.
+    pub fn once(&self, fate: Fate, matches: impl Fn(&str, &[u8]) -> bool + Send + Sync + 'static) {
+        let fate = Mutex::new(Some(fate));
+        self.rule(move |path, message| match matches(path, message) {
+            true => fate.lock().take().unwrap_or(Fate::Pass),
+            false => Fate::Pass,
+        });
+    }
+
+    /// Passes all calls, and counts those that `matches` accepts.
+    pub fn count(
+        &self,
+        matches: impl Fn(&str, &[u8]) -> bool + Send + Sync + 'static,
+    ) -> Arc<AtomicUsize> {
+        let count = Arc::new(AtomicUsize::new(0));
+        let counter = count.clone();
+        self.rule(move |path, message| {
+            counter.fetch_add(usize::from(matches(path, message)), Ordering::SeqCst);
+            Fate::Pass
+        });
+        count
     }
 
     /// Breaks all connections; new ones are broken too until [`heal`](Self::heal).

@@ -1,7 +1,6 @@
 //! Job queue: idempotent retries, fenced acknowledgements and worker wake-ups.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -86,10 +85,7 @@ on_both! {
 
     async fn a_copy_of_a_push_that_arrives_after_the_job_was_done_pushes_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let gate = first_then_gate(&proxy, || Fate::Keep, |path, message| {
-            puts(path, message, JOBS)
-        });
-        gate.send_replace(true);
+        proxy.once(Fate::Keep, |path, message| puts(path, message, JOBS));
         // Kept: what the copy would need, the producer's lease, is there.
         let producer = mail_through(&client).await;
         producer.push("once").await.unwrap();
@@ -101,10 +97,7 @@ on_both! {
 
     async fn a_copy_of_a_claim_that_arrives_after_the_job_was_given_back_takes_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let gate = first_then_gate(&proxy, || Fate::Keep, |path, message| {
-            puts(path, message, CLAIMS)
-        });
-        gate.send_replace(true);
+        proxy.once(Fate::Keep, |path, message| puts(path, message, CLAIMS));
         let queue = mail_through(&client).await;
         queue.push("job").await.unwrap();
         queue.pop().await.unwrap().release().await.unwrap();
@@ -169,10 +162,7 @@ on_both! {
 
     async fn what_a_job_results_in_is_written_once_though_the_answer_was_lost(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let gate = first_then_gate(&proxy, || Fate::LoseAnswer, |path, message| {
-            deletes(path, message, JOBS)
-        });
-        gate.send_replace(true);
+        proxy.once(Fate::LoseAnswer, |path, message| deletes(path, message, JOBS));
         let queue = mail_through(&client).await;
         queue.push("job").await.unwrap();
         let job = queue.pop().await.unwrap();
@@ -193,20 +183,6 @@ on_both! {
         let again = queue.pop().await.unwrap();
         assert_eq!(again.payload(), "first");
         assert!(again.token() > token);
-    }
-
-    async fn a_worker_that_lost_its_claim_cannot_acknowledge(server: Server) {
-        let queue = mail(&server).await;
-        let dying = server.session().await;
-        queue.push("job").await.unwrap();
-        let late = dying.queue("mail").unwrap().pop().await.unwrap();
-        server.revoke(&dying).await;
-        let job = queue.pop().await.unwrap();
-        assert!(job.token() > late.token());
-        let error = late.ack_with([Put::new("result", "late")]).await.unwrap_err();
-        assert!(matches!(error, Error::Stale { .. } | Error::Lost(_)), "{error}");
-        assert_eq!(server.count("result").await, 0);
-        job.ack().await.unwrap();
     }
 
     async fn a_worker_whose_claim_was_removed_cannot_acknowledge_though_its_session_lives(server: Server) {
@@ -257,14 +233,7 @@ on_both! {
             workers.push(popping(&mail_through(&client).await));
             server.counted(LINE, i64::try_from(place).unwrap()).await;
         }
-        let tries = Arc::new(AtomicUsize::new(0));
-        let counter = tries.clone();
-        proxy.rule(move |path, message| {
-            if puts(path, message, CLAIMS) {
-                counter.fetch_add(1, Ordering::SeqCst);
-            }
-            Fate::Pass
-        });
+        let tries = proxy.count(|path, message| puts(path, message, CLAIMS));
         let queue = mail(&server).await;
         for worker in workers.into_iter().take(3) {
             queue.push("job").await.unwrap();

@@ -1,12 +1,10 @@
 //! Read-write lock: upgrades, downgrades, wake-ups, and interoperation with etcd's lock service.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use baton_recipes::Session;
 
-use crate::proxy::Fate;
 use crate::support::{Server, on_both, standing};
 
 on_both! {
@@ -88,12 +86,7 @@ on_both! {
         let first = a.rw_lock("l").write().await.unwrap();
         let second = standing(b.rw_lock("l").write()).await;
         let reader = standing(c.rw_lock("l").read()).await;
-        let looks = Arc::new(AtomicUsize::new(0));
-        let counted = looks.clone();
-        proxy.rule(move |path, _| {
-            counted.fetch_add(usize::from(path.ends_with("/Txn")), Ordering::SeqCst);
-            Fate::Pass
-        });
+        let looks = proxy.count(|path, _| path.ends_with("/Txn"));
         first.release().await.unwrap();
         let second = second.await.unwrap().unwrap();
         client.get("x").await.unwrap();

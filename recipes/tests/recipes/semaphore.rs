@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use baton_recipes::{Error, Permit, Semaphore, Session};
 
-use crate::proxy::Fate;
 use crate::support::{Server, on_both, standing};
 
 const LINE: &str = "baton.recipes/semaphore/s/line/";
@@ -66,12 +65,7 @@ on_both! {
         let _other = semaphore(&a, 2).acquire().await.unwrap();
         let second = standing(semaphore(&b, 2).acquire_many(2)).await;
         let third = standing(semaphore(&c, 2).acquire()).await;
-        let looks = Arc::new(AtomicUsize::new(0));
-        let counted = looks.clone();
-        proxy.rule(move |path, _| {
-            counted.fetch_add(usize::from(path.ends_with("/Txn")), Ordering::SeqCst);
-            Fate::Pass
-        });
+        let looks = proxy.count(|path, _| path.ends_with("/Txn"));
         first.release().await.unwrap();
         // Its answer comes behind whatever the release has told.
         client.get("x").await.unwrap();

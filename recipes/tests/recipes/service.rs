@@ -1,7 +1,6 @@
 //! Service discovery and group membership: watches, re-registration and load balancing.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_client::pb::kv_client::KvClient;
@@ -68,11 +67,7 @@ on_both! {
     async fn an_update_whose_answer_is_lost_is_made_and_undoes_no_later_one(server: Server) {
         let (proxy, client) = server.proxy().await;
         let registration = service(&client).register("a:1").await.unwrap();
-        let lost = AtomicBool::new(false);
-        proxy.rule(move |path, _| {
-            let is_first = path.ends_with("/Txn") && !lost.swap(true, Ordering::Relaxed);
-            if is_first { Fate::Keep } else { Fate::Pass }
-        });
+        proxy.once(Fate::Keep, |path, _| path.ends_with("/Txn"));
         registration.update(|instance| instance.weight = 2).await.unwrap();
         registration.update(|instance| instance.weight = 3).await.unwrap();
         assert_eq!(proxy.kept(), 1);

@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::proxy::Fate;
+use crate::proxy::{Fate, Proxy};
 use crate::support::{Server, on_both, puts};
 
 const SESSIONS: usize = 8;
@@ -24,6 +24,21 @@ const TASKS: usize = 32;
 pub fn drops() -> usize {
     let drops = std::env::var("BATON_STORM").ok();
     drops.map_or(200, |drops| drops.parse().expect("BATON_STORM is a number"))
+}
+
+/// Of every 16 transactions that put a key under `prefix`, drops the responses of two and withholds one.
+pub fn disturb_creates(proxy: &Proxy, prefix: &'static str) {
+    let creates = AtomicU32::new(0);
+    proxy.rule(move |path, message| {
+        if !puts(path, message, prefix) {
+            return Fate::Pass;
+        }
+        match creates.fetch_add(1, Ordering::Relaxed) % 16 {
+            3 | 11 => Fate::LoseAnswer,
+            7 => Fate::Keep,
+            _ => Fate::Pass,
+        }
+    });
 }
 
 /// One attempt, dropped somewhere.
@@ -126,17 +141,7 @@ on_both! {
     /// Answers are lost, and creates come late.
     async fn after_a_storm_with_lost_answers_late_creates_create_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let creates = AtomicU32::new(0);
-        proxy.rule(move |path, message| {
-            if !puts(path, message, "storm/") {
-                return Fate::Pass;
-            }
-            match creates.fetch_add(1, Ordering::Relaxed) % 16 {
-                3 | 11 => Fate::LoseAnswer,
-                7 => Fate::Keep,
-                _ => Fate::Pass,
-            }
-        });
+        disturb_creates(&proxy, "storm/");
         storm(&server, &client).await;
         assert!(proxy.kept() > 0);
         proxy.deliver().await;

@@ -1,7 +1,6 @@
 //! Test fixtures: servers, sessions, store queries and the `on_both!` macro.
 
 use std::io::Write;
-use std::path::PathBuf;
 use std::sync::LazyLock;
 use std::time::Duration;
 
@@ -207,18 +206,7 @@ pub fn baton() -> Option<Program> {
     if let Some(path) = std::env::var_os("BATON_TEST_SUBJECT") {
         return Some(Program::new(path));
     }
-    let path: PathBuf = std::env::current_exe()
-        .unwrap()
-        .parent()
-        .and_then(|directory| directory.parent())
-        .unwrap()
-        .join("batond");
-    assert!(
-        path.is_file(),
-        "{} is not there: build it with cargo build -p batond",
-        path.display()
-    );
-    Some(Program::new(path))
+    Some(Program::built_baton())
 }
 
 /// A real etcd, if one is installed.
