@@ -60,7 +60,7 @@ impl Core {
         let deadline = sending.limit.map(|limit| started + limit);
         // The last time an endpoint was processing the request.
         let mut taken = started;
-        let mut patience = self.options.attempt_timeout;
+        let mut read_timeout = self.options.attempt_timeout;
         let mut reauthentications = 0;
         // Set if an earlier attempt of an idempotent request may have taken effect.
         let mut perhaps_done = None;
@@ -73,17 +73,17 @@ impl Core {
             };
             let (endpoint, via) = connected?;
             let token = via.token.clone();
-            let patient_until = match sending.effect {
+            let attempt_deadline = match sending.effect {
                 // Limit this attempt, because another endpoint may respond sooner.
                 Effect::Read if self.endpoints.count() > 1 && sending.limit.is_some() => {
-                    let until = Instant::now() + patience;
-                    patience *= 2;
+                    let until = Instant::now() + read_timeout;
+                    read_timeout = self.next_attempt_timeout(read_timeout);
                     Some(deadline.map_or(until, |deadline| deadline.min(until)))
                 }
                 Effect::Read | Effect::Idempotent | Effect::Change => deadline,
             };
             let sent = Instant::now();
-            let status = match within(patient_until, send(via)).await {
+            let status = match within(attempt_deadline, send(via)).await {
                 Some(Ok(response)) => {
                     endpoint.answered();
                     self.endpoints.prefer(&endpoint);
@@ -136,6 +136,12 @@ impl Core {
         }
     }
 
+    /// Returns the timeout for the next attempt: twice `timeout`, but growing no further than `request_timeout`.
+    fn next_attempt_timeout(&self, timeout: Duration) -> Duration {
+        let max = timeout.max(self.options.request_timeout);
+        timeout.saturating_mul(2).min(max)
+    }
+
     /// Whether retrying is pointless because the only endpoint is a learner.
     fn is_hopeless(&self, status: &Status) -> bool {
         self.endpoints.count() == 1
@@ -171,9 +177,7 @@ impl Core {
                 Err(TokenError::NoAnswer(why)) => {
                     // A busy server may need longer than one attempt to hash the password, every time.
                     if sent.elapsed() >= login_timeout {
-                        login_timeout = login_timeout
-                            .saturating_mul(2)
-                            .min(login_timeout.max(self.options.request_timeout));
+                        login_timeout = self.next_attempt_timeout(login_timeout);
                     }
                     endpoint.failed(format!("{}: {why}", endpoint.address));
                 }
