@@ -6,7 +6,7 @@ use bytes::Bytes;
 use pb::auth_client::AuthClient;
 
 use crate::core::ask;
-use crate::rules::Rpc;
+use crate::retry::Rpc;
 use crate::{Client, Error};
 
 impl Client {

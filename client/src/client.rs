@@ -16,7 +16,7 @@ use crate::endpoints::Endpoints;
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
 use crate::parts::Parts;
-use crate::rules::{self, Rpc};
+use crate::retry::{self, Rpc};
 use crate::tls::Source;
 use crate::token::Token;
 use crate::watch_hub::{self, Begin, Command};
@@ -253,7 +253,7 @@ impl Client {
     /// Returns the default send policy for `rpc`: require a leader, and time out after `request_timeout`.
     pub(crate) fn sending(&self, rpc: Rpc<'_>) -> Sending {
         Sending {
-            effect: rules::effect(rpc),
+            effect: retry::effect(rpc),
             require_leader: true,
             limit: Some(self.shared.core.options.request_timeout),
         }

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb as pb;
 use pb::cluster_client::ClusterClient;
 
 use crate::core::{Sending, ask};
-use crate::rules::Rpc;
+use crate::retry::Rpc;
 use crate::{Client, Error};
 
 impl Client {

@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tonic::body::Body;
 
 use crate::address::{Address, Target};
-use crate::greeting::Greeted;
+use crate::preface::Greeted;
 use crate::{Error, Options, tls};
 
 /// HTTP/2 flow control window of each stream, in bytes.

@@ -9,7 +9,7 @@ use tonic::{Response, Status};
 
 use crate::connection::{Connection, Dialer, Raw};
 use crate::endpoints::{Endpoint, Endpoints};
-use crate::rules::{self, Effect, Fate, Next};
+use crate::retry::{self, Effect, Fate, Next};
 use crate::token::{Token, TokenError};
 use crate::{Error, Options, Refusal};
 
@@ -104,9 +104,9 @@ impl Core {
             if sent.elapsed() >= self.options.attempt_timeout {
                 taken = Instant::now();
             }
-            let fate = rules::fate(&status);
+            let fate = retry::fate(&status);
             let text = || format!("{}: {}", endpoint.address, status.message());
-            match rules::next(sending.effect, fate) {
+            match retry::next(sending.effect, fate) {
                 Next::Refuse => {
                     endpoint.answered();
                     self.endpoints.prefer(&endpoint);

@@ -4,7 +4,7 @@ use baton_proto::v1;
 use v1::baton_client::BatonClient;
 
 use crate::core::ask;
-use crate::rules::Rpc;
+use crate::retry::Rpc;
 use crate::{Client, Error};
 
 impl Client {

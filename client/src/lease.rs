@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::core::ask;
 use crate::renewals::Ask;
-use crate::rules::Rpc;
+use crate::retry::Rpc;
 use crate::{BootInstant, Client, Error};
 
 /// A successful renewal of a lease.

@@ -90,7 +90,6 @@ mod connection;
 mod core;
 mod endpoints;
 mod error;
-mod greeting;
 mod guards;
 mod kv;
 mod lease;
@@ -100,8 +99,9 @@ mod maintenance;
 mod namespace;
 mod options;
 mod parts;
+mod preface;
 mod renewals;
-mod rules;
+mod retry;
 #[doc(hidden)]
 pub mod simulation;
 #[cfg(feature = "srv")]

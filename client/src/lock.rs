@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tonic::Streaming;
 
 use crate::core::{Sending, ask};
-use crate::rules::{self, Fate, Rpc};
+use crate::retry::{self, Fate, Rpc};
 use crate::{Client, Error, Refusal};
 
 fn needs_lease(lease: i64) -> Result<(), Error> {
@@ -230,7 +230,7 @@ impl Observer {
                     return Ok(response);
                 }
                 Ok(None) => "the stream ended".to_owned(),
-                Err(status) => match rules::fate(&status) {
+                Err(status) => match retry::fate(&status) {
                     Fate::Refused | Fate::Failed | Fate::Unauthenticated => {
                         self.stream = None;
                         return Err(Refusal::of(&status).into());

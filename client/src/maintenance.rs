@@ -8,7 +8,7 @@ use pb::maintenance_client::MaintenanceClient;
 
 use crate::core::{Sending, ask};
 use crate::parts::Parts;
-use crate::rules::Rpc;
+use crate::retry::Rpc;
 use crate::{Client, Error};
 
 impl Client {

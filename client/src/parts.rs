@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tonic::Streaming;
 
-use crate::rules::{self, Fate};
+use crate::retry::{self, Fate};
 use crate::{Error, Refusal};
 
 /// A response that the server streams in chunks. Dropping it cancels the stream.
@@ -26,7 +26,7 @@ impl<T> Parts<T> {
         self.stream
             .message()
             .await
-            .map_err(|status| match rules::fate(&status) {
+            .map_err(|status| match retry::fate(&status) {
                 Fate::Refused | Fate::Unauthenticated | Fate::Failed => Refusal::of(&status).into(),
                 Fate::NotDone | Fate::Unknown => Error::Unavailable {
                     waited: Duration::ZERO,

@@ -16,7 +16,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::core::Core;
-use crate::rules::{self, Fate};
+use crate::retry::{self, Fate};
 use crate::{BootInstant, Error, Refusal, Renewal};
 
 type Answer = Result<Option<Renewal>, Error>;
@@ -113,7 +113,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut asks: mpsc::UnboundedReceiver<Ask
                 let limit = core.options.attempt_timeout;
                 endpoint.fell_silent(format!("{}: no renewal within {limit:?}", endpoint.address));
             }
-            End::Failed(status) => match rules::fate(&status) {
+            End::Failed(status) => match retry::fate(&status) {
                 // Responses arrive in request order, so the rejection belongs to the oldest pending renewal.
                 Fate::Refused => {
                     if let Some(refused) = waiting.pop_front() {

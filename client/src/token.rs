@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use tonic::Code;
 
 use crate::connection::Raw;
-use crate::rules::{self, Fate};
+use crate::retry::{self, Fate};
 use crate::{Credentials, Error, Refusal};
 
 /// A failure to obtain an auth token.
@@ -110,7 +110,7 @@ impl Token {
             *state = State::NotNeeded;
             return Ok(None);
         }
-        match rules::fate(&status) {
+        match retry::fate(&status) {
             Fate::Refused | Fate::Unauthenticated => Err(TokenError::Refused(Refusal::of(&status))),
             Fate::NotDone | Fate::Unknown | Fate::Failed => {
                 Err(TokenError::NoAnswer(status.message().to_owned()))

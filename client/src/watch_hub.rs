@@ -20,7 +20,7 @@ use tonic::{Status, Streaming};
 use crate::core::Core;
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
-use crate::rules::{self, Fate};
+use crate::retry::{self, Fate};
 use crate::{Error, Notification, Refusal, WatchError};
 
 /// Maximum number of token refreshes for one watch before the auth error is returned.
@@ -436,7 +436,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
                 endpoint.fell_silent(format!("{}: no watch within {limit:?}", endpoint.address));
             }
             End::Left => {}
-            End::Failed(status) => match rules::fate(&status) {
+            End::Failed(status) => match retry::fate(&status) {
                 Fate::Refused => hub.fail_all(&WatchError::Failed(Refusal::of(&status).into())),
                 Fate::Unauthenticated if core.token.is_wanted() => {
                     core.token.rejected(token.as_ref()).await;

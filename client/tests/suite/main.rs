@@ -5,8 +5,8 @@ mod leases;
 mod locks;
 mod members;
 mod proxy;
-mod repeating;
 mod requests;
+mod retry;
 mod security;
 mod watches;
 

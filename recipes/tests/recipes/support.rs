@@ -18,7 +18,7 @@ use crate::server_pool::Kept;
 
 /// What turns a hang into a failure.
 pub fn limit() -> Duration {
-    Duration::from_secs(60 + crate::storm::drops() as u64 / 10)
+    Duration::from_secs(60 + crate::mutex_stress::drops() as u64 / 10)
 }
 
 /// A cluster, most often of one member, and a client of it.

@@ -1,5 +1,5 @@
 //! Stress test: semaphore, read-write lock and multi-lock acquisitions are cancelled at random while responses are lost
-//! and writes are delayed. Longer run: `BATON_STORM=10000 cargo test -p baton-recipes --test recipes -- lock_storm`.
+//! and writes are delayed. Longer run: `BATON_STORM=10000 cargo test -p baton-recipes --test recipes -- lock_stress`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::storm::{disturb_creates, drops};
+use crate::mutex_stress::{disturb_creates, drops};
 use crate::support::{Server, on_both};
 
 /// How much of each thing is held, as far as the holders know.

@@ -1,6 +1,6 @@
 //! Stress test: lock acquisitions and campaigns are cancelled at random.
 //!
-//! Longer run: `BATON_STORM=10000 cargo test -p baton-recipes --release --test recipes storm`.
+//! Longer run: `BATON_STORM=10000 cargo test -p baton-recipes --release --test recipes stress`.
 
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;

@@ -1,5 +1,5 @@
 //! Stress test: `pop` calls are cancelled at random. Longer run:
-//! `BATON_STORM=10000 cargo test -p baton-recipes --test recipes -- queue_storm --nocapture`.
+//! `BATON_STORM=10000 cargo test -p baton-recipes --test recipes -- queue_stress --nocapture`.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
+use crate::mutex_stress::drops;
 use crate::proxy::Fate;
-use crate::storm::drops;
 use crate::support::{Server, on_both};
 
 const ROOT: &str = "baton.recipes/queue/storm/";
