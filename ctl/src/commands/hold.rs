@@ -727,8 +727,8 @@ const LISTEN_DELAY: Duration = Duration::from_secs(1);
 const DEFAULT_GRACE_MAX: Duration = Duration::from_secs(5);
 /// Timeout for cleanup after the server has already failed to respond.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for reads that only feed messages.
-const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for reads that only feed messages. The message is dropped if it elapses, so it must outlast a busy server.
+const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between progress reports while waiting.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
