@@ -221,8 +221,12 @@ async fn a_forced_cluster_with_safeguards_repeats_no_token_number_or_hold() {
     let leader = cluster.leader().await.expect("a leader");
     let survivor = (leader + 1) % 3;
     let (held, _stream) = surviving_writes(&cluster.members[leader]).await;
-    let caught_up = cluster.members[survivor].client().revision().await;
-    caught_up.expect("a linearizable read");
+    // A linearizable read waits until the survivor has caught up.
+    cluster.members[survivor]
+        .client()
+        .revision()
+        .await
+        .expect("a revision");
     cluster.members[survivor]
         .terminate()
         .await

@@ -22,8 +22,8 @@ const AT_ONCE: usize = 8;
 /// A process of its own for everything that a page starts, which ends with it.
 const ALONE: &str = "--map-root-user --net --pid --fork --kill-child --mount-proc";
 
-/// Runs servers in the background, where a reader would use a second terminal. `./quickstart` runs the real script
-/// against the binaries under test.
+/// Runs servers in the background, where a reader would use a second terminal. A plain `batond` returns once the server is
+/// healthy. `./quickstart` runs the real script against the binaries under test.
 const PRELUDE: &str = r#"
 set -e
 trap 'echo "failed in line $LINENO" >&2' ERR
@@ -37,6 +37,7 @@ trap 'echo "failed in line $LINENO" >&2' ERR
 batond() {
     if [ "$BASHPID" != $$ ]; then exec batond "$@"
     elif [ "$1" = inspect ]; then command batond "$@"
+    elif [ $# = 0 ]; then command batond & batonctl endpoint health > /dev/null
     else command batond "$@" &
     fi
 }

@@ -7,7 +7,7 @@ mod support;
 
 use baton_test_cluster::dns::Dns;
 use baton_test_cluster::process::{Cluster, Program};
-use support::{Lines, Output, Tool, baton};
+use support::{LONG_TIMEOUT, Lines, Output, Tool, baton};
 
 /// What `batonctl` prints otherwise than Debian's etcdctl 3.4, and why. The text is a line of the script.
 const INTENDED: &[(&str, &str)] = &[
@@ -486,7 +486,7 @@ async fn a_flag_that_is_in_the_environment_as_well_is_refused() {
 async fn check_datascale_tells_how_much_memory_its_keys_took_and_leaves_none() {
     let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
     let address = cluster.members[0].address();
-    let check = "check datascale --prefix=p/ --auto-compact";
+    let check = &format!("{LONG_TIMEOUT} check datascale --prefix=p/ --auto-compact");
     let checked = Tool::batonctl().run(&address, check, "").await;
     assert_eq!(checked.code, Some(0), "{checked}");
     let last = checked.out.lines().last().unwrap_or_default();
@@ -521,9 +521,11 @@ async fn flags_come_from_the_environment_under_either_name() {
 
 #[tokio::test]
 async fn an_endpoint_that_nobody_serves_is_named_with_what_to_do() {
-    let outcome = Tool::batonctl()
-        .run("127.0.0.1:1", "--dial-timeout=200ms get k", "")
-        .await;
+    let (tool, line) = (Tool::batonctl(), "--command-timeout=3s get k");
+    let (outcome, encrypted) = tokio::join!(
+        tool.run("127.0.0.1:1", line, ""),
+        tool.run("https://127.0.0.1:1", line, "")
+    );
     assert_eq!(outcome.code, Some(1));
     for text in [
         "Error: context deadline exceeded",
@@ -533,10 +535,7 @@ async fn an_endpoint_that_nobody_serves_is_named_with_what_to_do() {
     ] {
         assert!(outcome.err.contains(text), "{text} is missing: {outcome}");
     }
-    let outcome = Tool::batonctl()
-        .run("https://127.0.0.1:1", "--dial-timeout=200ms get k", "")
-        .await;
-    assert!(outcome.err.contains("http://HOST:PORT"), "{outcome}");
+    assert!(encrypted.err.contains("http://HOST:PORT"), "{encrypted}");
 }
 
 #[tokio::test]

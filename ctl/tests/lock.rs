@@ -7,7 +7,7 @@ mod support;
 use baton_test_cluster::process::Cluster;
 use running::{Running, Wire, gone, only_child, signal_group, tells};
 use rustix::process::{Pid, Signal};
-use support::{Tool, baton};
+use support::{SHORT_TTL, Tool, WARNING_TTL, baton};
 use tempfile::TempDir;
 
 /// A server, and a directory that commands tell each other things in.
@@ -25,7 +25,8 @@ const SECOND: &str = "if kill -0 $(cat first) 2>/dev/null; then echo BOTH; else 
 
 impl Scene {
     async fn begin() -> Self {
-        let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+        let program = baton().flag("--unsafe-no-fsync").flag("--bcrypt-cost=4");
+        let cluster = Cluster::start(&program, 1).await.expect("it starts");
         Self {
             address: cluster.members[0].address(),
             _cluster: cluster,
@@ -58,7 +59,7 @@ impl Scene {
 
     /// A holder whose command is stubborn.
     async fn stubborn_holder_at(&self, endpoint: &str, ttl: &str) -> (Running, Pid) {
-        let mut holder = self.lock_at(endpoint, &["--ttl", ttl], STUBBORN);
+        let mut holder = self.lock_at(endpoint, &[ttl], STUBBORN);
         let pid = holder.line().await.parse().expect("a pid");
         (holder, Pid::from_raw(pid).expect("a pid"))
     }
@@ -104,7 +105,7 @@ async fn a_waiter_whose_permission_is_revoked_says_how_others_pass_it() {
         let arguments = [&[user, "lock", "name", "--ttl=3600", "--"], command].concat();
         Running::start(&scene.address, &arguments)
     };
-    let mut holder = lock("--user=root:r", &["sh", "-c", "echo ready; sleep 60"]);
+    let mut holder = lock("--user=root:r", &["sh", "-c", "echo ready; sleep 600"]);
     assert_eq!(holder.line().await, "ready");
     let waiter = lock("--user=app:a", &["true"]);
     tells(&waiter, "waiting for the lock").await;
@@ -118,7 +119,7 @@ async fn a_waiter_whose_permission_is_revoked_says_how_others_pass_it() {
 #[tokio::test]
 async fn the_command_finds_token_and_key_in_its_environment() {
     let scene = Scene::begin().await;
-    let mut running = scene.lock(&[], "echo $BATON_FENCING_TOKEN $BATON_LOCK_KEY; sleep 60");
+    let mut running = scene.lock(&[], "echo $BATON_FENCING_TOKEN $BATON_LOCK_KEY; sleep 600");
     let line = running.line().await;
     let (token, key) = line.split_once(' ').expect("two words");
     let found = scene.ctl(&format!("get {key} -w fields")).await.out;
@@ -196,7 +197,7 @@ async fn a_lock_whose_name_is_that_of_a_subcommand_stands_behind_a_separator() {
 #[tokio::test]
 async fn a_command_dies_with_its_killed_batonctl_before_the_next_runs() {
     let scene = Scene::begin().await;
-    let (holder, command) = scene.stubborn_holder("2").await;
+    let (holder, command) = scene.stubborn_holder(SHORT_TTL).await;
     holder.signal(Signal::KILL);
     let mut next = scene.lock(&[], SECOND);
     assert_eq!(next.line().await, "ALONE");
@@ -206,7 +207,7 @@ async fn a_command_dies_with_its_killed_batonctl_before_the_next_runs() {
 #[tokio::test]
 async fn a_command_dies_with_its_killed_guard() {
     let scene = Scene::begin().await;
-    let (holder, command) = scene.stubborn_holder("2").await;
+    let (holder, command) = scene.stubborn_holder("--ttl=1h").await;
     rustix::process::kill_process(holder.guard(), Signal::KILL).expect("it runs");
     gone(command).await;
     let (status, story) = holder.ended().await;
@@ -217,7 +218,7 @@ async fn a_command_dies_with_its_killed_guard() {
 async fn a_command_whose_guard_is_paused_dies_when_its_batonctl_is_cut_off() {
     let scene = Scene::begin().await;
     let wire = Wire::to(scene.address.clone()).await;
-    let (holder, command) = scene.stubborn_holder_at(&wire.address, "2").await;
+    let (holder, command) = scene.stubborn_holder_at(&wire.address, SHORT_TTL).await;
     rustix::process::kill_process(holder.guard(), Signal::STOP).expect("it runs");
     scene.cut_off(&wire, holder, command).await;
 }
@@ -226,7 +227,7 @@ async fn a_command_whose_guard_is_paused_dies_when_its_batonctl_is_cut_off() {
 async fn a_command_whose_guard_was_paused_for_long_dies_when_its_batonctl_is_cut_off() {
     let scene = Scene::begin().await;
     let wire = Wire::to(scene.address.clone()).await;
-    let (holder, command) = scene.stubborn_holder_at(&wire.address, "2").await;
+    let (holder, command) = scene.stubborn_holder_at(&wire.address, SHORT_TTL).await;
     rustix::process::kill_process(holder.guard(), Signal::STOP).expect("it runs");
     // A signal takes as much room on the way to the guard as a renewal, and there is room for less than 300.
     for _ in 0..100 {
@@ -241,7 +242,7 @@ async fn a_command_whose_guard_was_paused_for_long_dies_when_its_batonctl_is_cut
 #[tokio::test]
 async fn a_command_dies_though_its_batonctl_is_paused_before_the_next_runs() {
     let scene = Scene::begin().await;
-    let (holder, command) = scene.stubborn_holder("2").await;
+    let (holder, command) = scene.stubborn_holder(SHORT_TTL).await;
     holder.signal(Signal::STOP);
     let mut next = scene.lock(&[], SECOND);
     assert_eq!(next.line().await, "ALONE");
@@ -249,6 +250,8 @@ async fn a_command_dies_though_its_batonctl_is_paused_before_the_next_runs() {
     holder.signal(Signal::CONT);
     let (status, story) = holder.ended().await;
     assert_eq!(status.code(), Some(76), "{story}");
+    // Only checked here: a `batonctl` that is running may kill the command before its supervisor does.
+    assert!(story.contains("killing the command (SIGKILL)"), "{story}");
     assert!(story.contains("lost the lock \"name\""), "{story}");
 }
 
@@ -257,8 +260,8 @@ async fn a_command_dies_though_its_batonctl_is_paused_before_the_next_runs() {
 async fn of_a_command_that_was_paused_with_its_batonctl_and_its_guard_the_fenced_write_fails() {
     let scene = Scene::begin().await;
     let script = "echo $$ > first; echo $$; until test -e go; do sleep 0.05; done; \
-         \"$BATONCTL\" put --fence result first 2>refusal; echo rc=$?; sleep 60";
-    let mut holder = scene.lock(&["--ttl=4"], script);
+         \"$BATONCTL\" put --fence result first 2>refusal; echo rc=$?; sleep 600";
+    let mut holder = scene.lock(&[SHORT_TTL], script);
     let command = holder.line().await.parse().expect("a pid");
     let command = Pid::from_raw(command).expect("a pid");
     let guard = holder.guard();
@@ -292,7 +295,7 @@ async fn of_a_command_that_was_paused_with_its_batonctl_and_its_guard_the_fenced
 async fn a_command_whose_batonctl_is_cut_off_dies_before_the_next_runs() {
     let scene = Scene::begin().await;
     let wire = Wire::to(scene.address.clone()).await;
-    let (holder, command) = scene.stubborn_holder_at(&wire.address, "4").await;
+    let (holder, command) = scene.stubborn_holder_at(&wire.address, WARNING_TTL).await;
     wire.cut();
     let mut next = scene.lock(&[], SECOND);
     assert_eq!(next.line().await, "ALONE");
@@ -302,7 +305,6 @@ async fn a_command_whose_batonctl_is_cut_off_dies_before_the_next_runs() {
     for text in [
         "a renewal has no answer",
         "stopping the command before the lock can be lost (SIGTERM",
-        "killing the command (SIGKILL)",
         "lost the lock \"name\"",
     ] {
         assert!(story.contains(text), "{text:?} is missing: {story}");
@@ -316,7 +318,7 @@ async fn a_command_whose_batonctl_is_cut_off_dies_though_nobody_reads_what_is_to
     // As much as a pipe takes.
     let script = format!(
         "cd {} && mkfifo full && exec 3<>full && head -c 65536 /dev/zero >&3 && \
-         exec \"$BATONCTL\" lock name --ttl=4 -- sh -c \"$0\" 2>&3",
+         exec \"$BATONCTL\" lock name {SHORT_TTL} -- sh -c \"$0\" 2>&3",
         scene.directory.path().display()
     );
     let mut holder = Running::start_program("sh", &wire.address, &["-c", &script, STUBBORN]);
@@ -331,9 +333,9 @@ async fn a_command_whose_batonctl_is_cut_off_dies_though_nobody_reads_what_is_to
 async fn one_who_is_cut_off_while_waiting_is_told_that_the_place_is_lost() {
     let scene = Scene::begin().await;
     let wire = Wire::to(scene.address.clone()).await;
-    let mut holder = scene.lock(&[], "echo ready; sleep 60");
+    let mut holder = scene.lock(&[], "echo ready; sleep 600");
     assert_eq!(holder.line().await, "ready");
-    let waiting = scene.lock_at(&wire.address, &["--ttl=2"], "echo never");
+    let waiting = scene.lock_at(&wire.address, &[WARNING_TTL], "echo never");
     tells(&waiting, "waiting for the lock").await;
     wire.cut();
     let (status, story) = waiting.ended().await;
@@ -351,7 +353,7 @@ async fn a_candidate_that_repeats_leads_again_after_it_was_cut_off_for_long() {
     let scene = Scene::begin().await;
     let wire = Wire::to(scene.address.clone()).await;
     let flags = [
-        "--ttl=2",
+        SHORT_TTL,
         "--repeat",
         "--dial-timeout=3s",
         "--command-timeout=3s",
@@ -383,7 +385,7 @@ async fn one_who_cannot_print_its_key_lets_go_of_the_lock() {
 async fn a_release_that_is_not_answered_is_told_of_and_ends() {
     let scene = Scene::begin().await;
     let wire = Wire::to(scene.address.clone()).await;
-    let flags = ["--ttl=1h", "--command-timeout=2s"];
+    let flags = ["--ttl=1h", "--command-timeout=3s"];
     let mut holder = scene.lock_at(&wire.address, &flags, "echo ready; exec sleep 600");
     assert_eq!(holder.line().await, "ready");
     wire.cut();
@@ -401,7 +403,7 @@ async fn a_release_that_is_not_answered_is_told_of_and_ends() {
 #[tokio::test]
 async fn a_label_of_several_lines_takes_one() {
     let scene = Scene::begin().await;
-    let mut holder = scene.lock(&["--label=a\nb\u{1b}[2J"], "echo ready; sleep 60");
+    let mut holder = scene.lock(&["--label=a\nb\u{1b}[2J"], "echo ready; sleep 600");
     assert_eq!(holder.line().await, "ready");
     for line in ["lock list", "lock show name", "lock show name -w table"] {
         let out = scene.ctl(line).await.out;
@@ -415,7 +417,7 @@ async fn a_label_of_several_lines_takes_one() {
 async fn a_command_that_is_stopped_takes_what_it_started_with_it() {
     let scene = Scene::begin().await;
     let mut holder = scene.lock(
-        &["--ttl=2"],
+        &[SHORT_TTL],
         "sleep 600 & echo $!; trap 'exit 0' TERM; wait",
     );
     let child = holder.line().await.parse().expect("a pid");
@@ -490,7 +492,7 @@ async fn the_time_to_wait_counts_from_the_first_attempt_to_reach_a_server() {
 #[tokio::test]
 async fn a_lock_that_is_forced_to_be_released_kills_the_command() {
     let scene = Scene::begin().await;
-    let (holder, command) = scene.stubborn_holder("60").await;
+    let (holder, command) = scene.stubborn_holder("--ttl=1h").await;
     let shown = scene.ctl("lock show name -w json").await.out;
     let (_, rest) = shown.split_once("\"token\":").expect("a token");
     let token = rest.split(',').next().expect("a number");
@@ -511,12 +513,13 @@ async fn a_lock_that_is_forced_to_be_released_kills_the_command() {
 #[tokio::test]
 async fn a_lock_that_is_taken_is_told_apart_by_the_exit_code() {
     let scene = Scene::begin().await;
-    let mut holder = scene.lock(&["--label=the first"], "echo ready; sleep 60");
+    let mut holder = scene.lock(&["--label=the first"], "echo ready; sleep 600");
     assert_eq!(holder.line().await, "ready");
     for flag in ["--try", "--timeout=10ms"] {
-        let (status, story) = scene.lock(&[flag], "echo never").ended().await;
-        assert_eq!(status.code(), Some(75), "{story}");
-        assert!(story.contains("held by the first (token "), "{story}");
+        let (tool, line) = (Tool::batonctl(), format!("lock name {flag} -- echo never"));
+        let output = tool.run_until_session_opens(&scene.address, &line).await;
+        assert_eq!(output.code, Some(75), "{output}");
+        assert!(output.err.contains("held by the first (token "), "{output}");
     }
     let list = scene.ctl("lock list").await.out;
     assert!(
@@ -627,7 +630,7 @@ async fn a_fenced_write_into_the_line_of_its_own_lock_is_refused() {
 async fn of_several_locks_a_fenced_write_needs_all() {
     let scene = Scene::begin().await;
     let script =
-        "echo $BATON_LOCK_KEY; echo $BATON_OTHER_LOCK_KEYS; echo $BATON_FENCING_TOKEN; sleep 60";
+        "echo $BATON_LOCK_KEY; echo $BATON_OTHER_LOCK_KEYS; echo $BATON_FENCING_TOKEN; sleep 600";
     let mut holder = scene.lock(&["--and=other"], script);
     let (key, other) = (holder.line().await, holder.line().await);
     let token = holder.line().await;
@@ -646,7 +649,7 @@ async fn of_several_locks_a_fenced_write_needs_all() {
 #[tokio::test]
 async fn one_who_is_interrupted_while_waiting_leaves_no_key() {
     let scene = Scene::begin().await;
-    let mut holder = scene.lock(&[], "echo ready; sleep 60");
+    let mut holder = scene.lock(&[], "echo ready; sleep 600");
     assert_eq!(holder.line().await, "ready");
     let waiting = scene.lock(&[], "echo never");
     tells(&waiting, "waiting for the lock").await;
@@ -756,7 +759,7 @@ async fn a_ttl_that_the_server_makes_longer_is_told() {
 async fn a_command_runs_only_while_its_batonctl_leads() {
     let scene = Scene::begin().await;
     let elect = |value: &str, script: &str| {
-        let arguments = ["elect", "name", value, "--ttl=2", "--", "sh", "-c", script];
+        let arguments = ["elect", "name", value, SHORT_TTL, "--", "sh", "-c", script];
         Running::start(&scene.address, &arguments)
     };
     let mut listener = Running::start(&scene.address, &["elect", "-l", "name"]);

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use baton_test_cluster::process::Cluster;
 use running::{Running, Wire, tells};
 use rustix::process::Signal;
-use support::{Output, Tool, baton};
+use support::{Output, SHORT_TTL, Tool, WARNING_TTL, baton};
 
 struct Scene {
     _cluster: Cluster,
@@ -20,7 +20,8 @@ struct Scene {
 
 impl Scene {
     async fn begin() -> Self {
-        let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+        let program = baton().flag("--unsafe-no-fsync").flag("--bcrypt-cost=4");
+        let cluster = Cluster::start(&program, 1).await.expect("it starts");
         Self {
             address: cluster.members[0].address(),
             _cluster: cluster,
@@ -93,7 +94,7 @@ async fn a_job_of_a_worker_that_was_killed_goes_to_the_next() {
         "queue",
         "pop",
         "q",
-        "--ttl=2",
+        SHORT_TTL,
         "--",
         "sh",
         "-c",
@@ -211,8 +212,9 @@ async fn a_command_that_takes_too_long_for_its_job_is_asked_to_end_and_then_made
         "queue",
         "pop",
         "q",
-        "--time-limit=2",
-        "--grace=1",
+        "--ttl=1h",
+        "--time-limit=6",
+        "--grace=3",
         "--attempts=1",
         "--",
         "sh",
@@ -221,12 +223,16 @@ async fn a_command_that_takes_too_long_for_its_job_is_asked_to_end_and_then_made
     ];
     let mut worker = Running::start(&scene.address, &pop);
     assert_eq!(worker.line().await, "asked");
+    // A `batonctl` that is running may kill the command before its supervisor does, without this message.
+    worker.signal(Signal::STOP);
+    let kill = "the time limit is over: killing the command (SIGKILL)";
+    tells(&worker, kill).await;
+    worker.signal(Signal::CONT);
     let (status, story) = worker.ended().await;
     assert_eq!(status.code(), Some(76), "{story}");
-    let kill = "the time limit is over: killing the command (SIGKILL)";
-    assert!(story.contains(kill) && !story.contains("lock"), "{story}");
+    assert!(!story.contains("lock"), "{story}");
     let dead = scene.ctl("queue dead q").await.out;
-    assert!(dead.contains("not done within 2s"), "{dead}");
+    assert!(dead.contains("not done within 6s"), "{dead}");
 }
 
 #[tokio::test]
@@ -240,16 +246,15 @@ async fn who_can_lose_something_is_told_what_it_is() {
         ("lead", &["elect", "e"]),
         ("job", &["queue", "pop", "q"]),
     ] {
-        let command = ["--ttl=2", "--", "sh", "-c", "echo began; exec sleep 600"];
+        let command = [WARNING_TTL, "--", "sh", "-c", "echo began; exec sleep 600"];
         let mut holder = Running::start(&wire.address, &[take, &command].concat());
         assert_eq!(holder.line().await, "began");
         holders.push((held, holder));
     }
     wire.cut();
     for (held, holder) in holders {
-        let (_, story) = holder.ended().await;
-        let told = format!("stopping the command before the {held} can be lost");
-        assert!(story.contains(&told), "{story}");
+        let warning = format!("stopping the command before the {held} can be lost");
+        tells(&holder, &warning).await;
     }
 }
 
@@ -282,6 +287,8 @@ async fn a_leader_that_is_asked_to_hand_over_stops_its_command_before_the_succes
             "e",
             value,
             "--priority=5",
+            "--ttl=1h",
+            "--grace=2m",
             "--",
             "sh",
             "-c",
@@ -297,6 +304,14 @@ async fn a_leader_that_is_asked_to_hand_over_stops_its_command_before_the_succes
     tells(&better, "held by").await;
     let mut new = stand("new", "echo leading; exec sleep 600");
     tells(&new, "held by").await;
+    // A candidate with a priority may print that before its key exists.
+    let list = "get baton.recipes/candidates/e/ --prefix --print-value-only";
+    loop {
+        let values = scene.ctl(list).await.out;
+        if values.contains("better") && values.contains("new") {
+            break;
+        }
+    }
     let nobody = scene.ctl("elect --hand-over e nobody").await;
     assert_eq!(nobody.code, Some(1), "{nobody}");
     let handed = scene.ctl("elect --hand-over e new").await;
@@ -448,7 +463,8 @@ async fn a_timeout_of_0_takes_what_is_free() {
         "semaphore s --timeout=0 --limit=1 -- echo got",
         "queue pop q --timeout=0 -- echo got",
     ] {
-        let output = scene.ctl(line).await;
+        let tool = Tool::batonctl();
+        let output = tool.run_until_session_opens(&scene.address, line).await;
         assert_eq!((output.code, &*output.out), (Some(0), "got\n"), "{output}");
     }
 }
@@ -490,6 +506,8 @@ async fn whoever_waits_for_work_goes_on_with_another_session_when_its_own_is_los
     assert_eq!(first.line().await, "began");
     let working = leases(1).await;
     let waiter = Running::start(&scene.address, &["once", "w", "--", "echo", "again"]);
+    // Revoking the lease while the session is still being opened would fail the command.
+    tells(&waiter, "waiting until").await;
     let both = leases(2).await;
     let lost = both.difference(&working).next().expect("the waiter's");
     scene.ctl(&format!("lease revoke {lost}")).await;

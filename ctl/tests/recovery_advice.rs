@@ -10,7 +10,7 @@ use std::process::Command;
 
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use running::{Running, tells};
-use support::{LIMIT, Output, Tool, baton, etcd, restore};
+use support::{LIMIT, LONG_TIMEOUT, Output, Tool, baton, etcd, restore};
 
 /// Members may come and go before they have been connected for seconds.
 fn lenient() -> Program {
@@ -44,7 +44,8 @@ fn advised(message: &str, command: &str, values: &[(&str, &str)]) -> String {
 }
 
 async fn batonctl(member: &Member, line: &str) -> Output {
-    let output = Tool::batonctl().run(&member.address(), line, "").await;
+    let line = format!("{LONG_TIMEOUT} {line}");
+    let output = Tool::batonctl().run(&member.address(), &line, "").await;
     assert_eq!(output.code, Some(0), "{line}: {output}");
     output
 }
@@ -144,8 +145,9 @@ async fn one_of_several_that_lost_what_it_acknowledged_is_replaced() {
         let message = last_words(&mut cluster.members[2], &[]).await;
         assert!(message.contains("an empty data directory"), "{message}");
 
+        cluster.leader().await.expect("a leader");
         let command = advised(&message, "member replace", &[("NAME", "m2")]);
-        let words: Vec<&str> = command.split(' ').collect();
+        let words: Vec<&str> = command.split(' ').chain([LONG_TIMEOUT]).collect();
         let replacing = Running::start(&cluster.members[0].address(), &words);
         tells(&replacing, "waiting for it").await;
         let _ = fs::remove_dir_all(&data);
@@ -311,7 +313,8 @@ async fn members_restored_from_different_backups_come_together_from_the_same_one
         member.start().expect("it can be run");
     }
     let advice = "restored from the same snapshot with the same options";
-    while !cluster.members[0].log_tail().contains(advice) {
+    let log = cluster.members[0].log_file();
+    while !fs::read_to_string(&log).is_ok_and(|log| log.contains(advice)) {
         poll_again().await;
     }
     cluster.members[1].kill();
@@ -354,8 +357,8 @@ async fn another_cluster_that_does_not_say_how_many_members_a_new_one_has_is_tol
         format!("--discovery-endpoints={}", service.members[0].address()),
     ];
     let message = last_words(&mut cluster.members[0], &flags).await;
-    let put = advised(&message, "--endpoints", &[("NUMBER", "1")]);
-    let output = Tool::batonctl().run_without_endpoint(&put).await;
+    let line = advised(&message, "--endpoints", &[("NUMBER", "1")]);
+    let output = Tool::batonctl().run_without_endpoint(&line).await;
     assert_eq!(output.out, "OK\n", "{output}");
     cluster.members[0].start_with(&flags).expect("it starts");
     cluster.ready().await.expect("it serves");

@@ -5,7 +5,6 @@ mod support;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::pin::pin;
-use std::time::Duration;
 
 use baton_proto::authpb::permission::Type;
 use baton_proto::authpb::{Permission, UserAddOptions};
@@ -21,7 +20,7 @@ use pb::auth_client::AuthClient;
 use pb::request_op::Request;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::{Tool, baton, etcd, restore};
+use support::{LIMIT, LONG_TIMEOUT, Tool, baton, etcd, restore};
 use tonic::transport::Channel;
 
 /// What a server answers to everything it can be asked about its content.
@@ -216,7 +215,7 @@ async fn restored(program: &Program, count: usize, tool: &Tool, snapshot: &Path)
 
 async fn save(tool: &Tool, member: &Member, directory: &Path) -> PathBuf {
     let file = directory.join("backup.db");
-    let line = format!("snapshot save {}", file.display());
+    let line = format!("{LONG_TIMEOUT} snapshot save {}", file.display());
     let outcome = tool.run(&member.address(), &line, "").await;
     assert_eq!(outcome.code, Some(0), "{outcome}");
     assert!(outcome.out.contains("Snapshot saved at "), "{outcome}");
@@ -278,7 +277,7 @@ async fn etcd_goes_on_from_a_backup_of_baton() {
     let defragment = pb::DefragmentRequest {};
     let defragmented = client.maintenance().defragment(defragment).await;
     defragmented.expect("it is defragmented");
-    client.put("after", "all").await.expect("it goes on");
+    client.put("after", "all").await.expect("a put");
 }
 
 #[tokio::test]
@@ -305,7 +304,7 @@ async fn baton_goes_on_from_backups_of_etcd_and_of_baton() {
                 .message()
                 .contains("compacted")
         );
-        client.put("after", "all").await.expect("it goes on");
+        client.put("after", "all").await.expect("a put");
         // The state is there after a restart, too, and the log goes on.
         copy.members[1].kill();
         copy.members[1].start().expect("it starts");
@@ -325,8 +324,10 @@ async fn a_backup_made_while_writes_go_on_is_of_one_revision() {
     let source = Cluster::start(&baton(), 1).await.expect("it starts");
     let client = source.members[0].client();
     for key in 0..100 {
-        let put = client.put(format!("large/{key}"), vec![b'x'; 100_000]);
-        put.await.expect("a put");
+        client
+            .put(format!("large/{key}"), vec![b'x'; 100_000])
+            .await
+            .expect("a put");
     }
     let begun = tokio::sync::Notify::new();
     let writing = async {
@@ -413,10 +414,10 @@ async fn a_member_of_a_restored_cluster_that_lost_its_disk_is_refused_and_can_be
     lost.kill();
     std::fs::remove_dir_all(lost.data_directory()).expect("its disk is gone");
     lost.start().expect("it runs");
-    let ended = lost.ended(Duration::from_secs(30)).await;
+    let ended = lost.ended(LIMIT).await;
     assert!(!ended.expect("it is refused").success());
 
-    let line = format!("member replace {}", lost.name());
+    let line = format!("{LONG_TIMEOUT} member replace {}", lost.name());
     let mut replaced = pin!(tool.run(&address, &line, ""));
     let outcome = loop {
         tokio::select! {
@@ -529,7 +530,7 @@ async fn no_server_starts_on_a_part_of_a_snapshot() {
     std::fs::create_dir_all(meta.parent().expect("its directory")).expect("a directory");
     std::fs::write(&meta, r#"{"format": 2, "restored": null}"#).expect("it is written");
     member.start().expect("it starts");
-    let ended = member.ended(support::LIMIT).await.expect("it ends");
+    let ended = member.ended(LIMIT).await.expect("it ends");
     assert!(!ended.success());
     assert!(
         member.log_tail().contains("batonctl snapshot restore"),

@@ -6,11 +6,15 @@ mod support;
 
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, poll_again};
+use futures_util::future::join_all;
 use running::{Running, tells};
 use rustix::process::Signal;
 use support::{Tool, baton};
 use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
+
+/// For commands that retry until they time out. One attempt must complete, because the message reports its error.
+const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
 
 /// The kernel takes connections for it, and nobody says a word.
 #[tokio::test]
@@ -80,8 +84,10 @@ async fn a_snapshot_that_does_not_arrive_leaves_no_part_of_a_file() {
     let member = &cluster.members[0];
     let client = member.client();
     for key in 0..4 {
-        let put = client.put(format!("k{key}"), vec![b'x'; 1 << 20]);
-        put.await.expect("a put");
+        client
+            .put(format!("k{key}"), vec![b'x'; 1 << 20])
+            .await
+            .expect("a put");
     }
     let file = cluster.directory().join("backup");
     let part = cluster.directory().join("backup.part");
@@ -108,8 +114,11 @@ async fn a_snapshot_that_does_not_arrive_leaves_no_part_of_a_file() {
 #[tokio::test]
 async fn a_watch_says_that_nobody_serves_it_and_goes_on_when_somebody_does() {
     let mut cluster = Cluster::start(&baton(), 1).await.expect("it starts");
-    let client = cluster.members[0].client();
-    client.put("k", "1").await.expect("a put");
+    cluster.members[0]
+        .client()
+        .put("k", "1")
+        .await
+        .expect("a put");
     let mut watch = Running::start(&cluster.members[0].address(), &["watch", "k", "--rev=1"]);
     let mut event = async || [watch.line().await, watch.line().await, watch.line().await];
     assert_eq!(event().await, ["PUT", "k", "1"]);
@@ -117,7 +126,12 @@ async fn a_watch_says_that_nobody_serves_it_and_goes_on_when_somebody_does() {
     tells(&watch, "the watch broke off").await;
     cluster.members[0].start().expect("it starts");
     tells(&watch, "the watch goes on").await;
-    client.put("k", "2").await.expect("a put");
+    cluster.ready().await.expect("it serves");
+    cluster.members[0]
+        .client()
+        .put("k", "2")
+        .await
+        .expect("a put");
     let mut event = async || [watch.line().await, watch.line().await, watch.line().await];
     assert_eq!(event().await, ["PUT", "k", "2"]);
 }
@@ -141,14 +155,23 @@ async fn a_server_that_wants_a_certificate_says_so_to_every_command() {
         let (certificate, key) = (identity.certificate.display(), identity.key.display());
         format!("{ca} --cert={certificate} --key={key}")
     };
-    for (command, who, said) in [
+    let address = member.address();
+    let run = async |line: String| {
+        let line = format!("{FAILURE_TIMEOUT} {line}");
+        Tool::batonctl().run(&address, &line, "").await
+    };
+    let cases = [
         ("get k", ca.clone(), "was shown none"),
         ("put k v", ca.clone(), "was shown none"),
         ("watch k", ca.clone(), "was shown none"),
         ("get k", show(&stranger), "that it trusts"),
-    ] {
-        let line = format!("--command-timeout=1s {who} {command}");
-        let output = Tool::batonctl().run(&member.address(), &line, "").await;
+    ];
+    let runs = cases
+        .iter()
+        .map(|(command, flags, _)| run(format!("{flags} {command}")));
+    let (outputs, plaintext) = tokio::join!(join_all(runs), run("get k".to_owned()));
+    assert!(plaintext.err.contains("https://HOST:PORT"), "{plaintext}");
+    for ((command, _, said), output) in cases.iter().zip(outputs) {
         assert_eq!(output.code, Some(1), "{command}: {output}");
         assert!(output.err.contains(said), "{command}: {output}");
         assert!(output.err.contains("--cert=FILE"), "{command}: {output}");
@@ -157,10 +180,6 @@ async fn a_server_that_wants_a_certificate_says_so_to_every_command() {
     let line = format!("{} put k v", show(&client));
     let output = Tool::batonctl().run(&member.address(), &line, "").await;
     assert_eq!(output.out, "OK\n", "{output}");
-
-    let line = "--command-timeout=1s get k";
-    let output = Tool::batonctl().run(&member.address(), line, "").await;
-    assert!(output.err.contains("https://HOST:PORT"), "{output}");
 }
 
 #[tokio::test]
@@ -168,10 +187,12 @@ async fn whoever_names_the_wrong_port_or_scheme_is_told_the_right_one() {
     let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
     let (clients, members) = (&cluster.members[0].url(), cluster.members[0].peer_url());
     let encrypted = clients.replace("http://", "https://");
-    let line = "--command-timeout=1s get k";
-    let output = Tool::batonctl().run(&members, line, "").await;
-    assert!(output.err.contains("the port for clients"), "{output}");
-    let output = Tool::batonctl().run(&encrypted, line, "").await;
+    let (tool, line) = (Tool::batonctl(), format!("{FAILURE_TIMEOUT} get k"));
+    let (peer, output) = tokio::join!(
+        tool.run(&members, &line, ""),
+        tool.run(&encrypted, &line, "")
+    );
+    assert!(peer.err.contains("the port for clients"), "{peer}");
     assert!(output.err.contains("does not speak TLS"), "{output}");
     assert!(output.err.contains("http://HOST:PORT"), "{output}");
 }

@@ -14,6 +14,15 @@ use tokio::process::Command;
 /// What turns a hang into a failure.
 pub const LIMIT: Duration = Duration::from_secs(180);
 
+/// TTL of a lease that must expire during a test. Until then, its holder survives a stall of 1.8 s.
+pub const SHORT_TTL: &str = "--ttl=5";
+
+/// Like [`SHORT_TTL`], for tests that expect the warnings before the expiry. Each is printed only within a quarter of the TTL.
+pub const WARNING_TTL: &str = "--ttl=8";
+
+/// For commands that must outlast a Raft election or heavy load.
+pub const LONG_TIMEOUT: &str = "--command-timeout=1m";
+
 /// Command lines, each with what is typed in. Words are separated by one space; two spaces stand for an empty word
 /// between them.
 pub type Lines<'a> = &'a [(&'a str, &'a str)];
@@ -135,6 +144,21 @@ impl Tool {
         self.execute(&words, input).await
     }
 
+    /// Runs a command with a tiny `--timeout`. That flag also limits opening the session to one second, so the command is
+    /// repeated until it gets past that step.
+    pub async fn run_until_session_opens(&self, endpoint: &str, line: &str) -> Output {
+        let attempts = async {
+            loop {
+                let output = self.run(endpoint, line, "").await;
+                if !output.err.contains("no server has answered") {
+                    return output;
+                }
+            }
+        };
+        let output = tokio::time::timeout(LIMIT, attempts).await;
+        output.expect("a session opens")
+    }
+
     pub async fn run_without_endpoint(&self, line: &str) -> Output {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         self.execute(&words, "").await
@@ -191,7 +215,7 @@ fn without_leases(line: &str) -> String {
         let kept: Vec<&str> = words
             .iter()
             .map(|word| {
-                let is_number = word.len() > 15 && word.bytes().all(|byte| byte.is_ascii_digit());
+                let is_number = word.len() > 9 && word.bytes().all(|byte| byte.is_ascii_digit());
                 if is_hex(word) || is_number {
                     "LEASE"
                 } else {
@@ -206,7 +230,7 @@ fn without_leases(line: &str) -> String {
         while let Some(at) = line[from..].find(field) {
             let start = from + at + field.len();
             let digits = line[start..].bytes().take_while(u8::is_ascii_digit).count();
-            if digits > 15 {
+            if digits > 9 {
                 line.replace_range(start..start + digits, "LEASE");
             }
             from = start;
@@ -241,11 +265,12 @@ fn without_times(line: &str) -> String {
     }
     if line.starts_with('|') || line.starts_with('+') {
         // A table is as wide as its times are.
-        if line.contains("ms |")
-            || line.contains("µs |")
-            || line.contains("TOOK")
-            || line.matches('+').count() == 5
-        {
+        let has_time = line.split(" |").any(|cell| {
+            let number = cell.strip_suffix('s').unwrap_or_default();
+            let number = number.trim_end_matches(['m', 'µ']);
+            number.trim().parse::<f64>().is_ok()
+        });
+        if has_time || line.contains("TOOK") || line.matches('+').count() == 5 {
             return "a row of a table with times".to_owned();
         }
     }

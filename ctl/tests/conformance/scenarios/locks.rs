@@ -61,7 +61,9 @@ scenarios! {
         for resource in [Lock, Permits(1, 1), Leadership("a", None)] {
             let (holder, waiter) = (t.acquire(resource.clone()).await, t.enqueue(resource).await);
             t.revoke(&holder).await;
-            assert_eq!(holder.error().await, Error::Revoked);
+            // The library notifies a holder promptly, and reports `Removed` if it cannot check the lease in time.
+            let error = holder.error().await;
+            assert!(error == Error::Revoked || (error == Error::Removed && t.driver != "grpc"), "{error:?}");
             waiter.granted().await.finish().await;
         }
     }
