@@ -15,8 +15,7 @@ use crate::seed;
 use crate::verdict::{Outcome, Verdict};
 use crate::workload::members::NO_STRICT_RECONFIG;
 
-/// The runs of the quick campaign, which every change has to pass: each aims at another promise. `seed` draws what they
-/// leave open.
+/// Returns the runs of the quick campaign, each of which targets a different guarantee.
 pub fn quick(seed: u64) -> Vec<Plan> {
     use Workload::{
         Append, Barrier, Election, Lease, Lock, Maintenance, Members, Queue, Recipes, Register,
@@ -61,7 +60,7 @@ pub fn quick(seed: u64) -> Vec<Plan> {
             hold_ms: 2800,
             gates: &[("leaders/changes", 2), ("faults/one_way proved", 2)],
         },
-        // Now and then, the leader is the only member. Cutting it off changes nothing then: no change of leader is wanted.
+        // The leader is sometimes the only member, and isolating it then has no effect, so no leader change is required.
         Scenario {
             name: "members-come-and-go",
             members: 3,
@@ -214,7 +213,7 @@ pub fn store(seed: u64, turn: u64, rounds: u64) -> Plan {
         name,
         members: 3,
         server: Server {
-            // A member that is away for a moment needs a snapshot.
+            // A member that is down briefly needs a snapshot.
             snapshot_count: 8,
             flags: has_joins
                 .then(|| NO_STRICT_RECONFIG.to_owned())
@@ -252,26 +251,26 @@ pub fn noisy(seed: u64, turn: u64, duration_ms: u64) -> Plan {
     })
 }
 
-/// The run of the quick campaign in which everybody speaks TLS.
+/// The run of the quick campaign that uses TLS.
 const WITH_TLS: &str = "leaders-die";
 
-/// A run that is told in a few words.
+/// Compact description of a run of the quick campaign.
 struct Scenario {
     name: &'static str,
     members: u64,
     workloads: &'static [Workload],
-    /// One after another.
+    /// Injected back to back.
     faults: Vec<Fault>,
-    /// How long each is held.
+    /// Duration of each fault.
     hold_ms: u64,
-    /// What else has to be seen.
+    /// Gates in addition to those of [`with_gates`].
     gates: &'static [(&'static str, u64)],
 }
 
 impl Scenario {
     fn plan(self, seed: u64) -> Plan {
         const GAP_MS: u64 = 1500;
-        // No sooner can anybody say that the end of a lease is late.
+        // The lease checker needs this long without faults to call an expiry late.
         const CALM_MS: u64 = 8000;
         let held = self.faults.into_iter().map(|fault| (self.hold_ms, fault));
         let faults = sequential(2000, GAP_MS, held);
@@ -320,11 +319,11 @@ fn load(workload: Workload) -> Load {
 /// Rounds of a [`store`] run in a soak.
 pub const STORE_ROUNDS: u64 = 12;
 
-/// Of so many runs of a soak, one is long.
+/// One in this many runs of a soak is long.
 const LONG_EVERY: u64 = 20;
 
-/// Run number `number` of a soak that began with `seed`: drawn whole, of one to three minutes; or, now and then, a [`store`],
-/// [`noisy`] or [`long`] one.
+/// Returns run `number` of a soak: usually a random plan of one to three minutes, periodically a [`store`], [`noisy`] or
+/// [`long`] run.
 pub fn soak(seed: u64, number: u64) -> Plan {
     match number % 10 {
         0 => return store(seed, number / 10, STORE_ROUNDS),
@@ -343,19 +342,18 @@ pub fn soak(seed: u64, number: u64) -> Plan {
     with_gates(generate::plan(seed, &spec))
 }
 
-/// Further points of the code, at which simulation does not aim.
+/// Failpoints that simulation does not target.
 const PROCESS_ONLY_POINTS: &[&str] = &[
     "replace.before_current",
     "replace.after_current",
     "observe.look",
 ];
 
-/// A run of a soak whose server has points for faults: it crashes or stalls at some of them, one after another. Runs that
-/// follow each other, counted by `turn`, come to all.
+/// Returns a run that crashes or stalls the server at a series of failpoints. Successive `turn`s cover all failpoints.
 pub fn points(seed: u64, turn: u64) -> Plan {
     use Workload::{Election, Lease, Queue, Register, Watch as Watching};
     const AIMED_AT: u64 = 7;
-    // Long enough for the code to come there, and for whoever crashed to be back.
+    // Long enough to reach the failpoint and to restart after a crash.
     const STEP_MS: u64 = 11_000;
     let name = format!("points {turn}");
     let mut rng = seed::stream(seed, &name);
@@ -369,7 +367,7 @@ pub fn points(seed: u64, turn: u64) -> Plan {
             at_ms,
             hold_ms: 1000,
             fault: Fault::Point {
-                // Who comes there after a cause is not known before.
+                // Any member may be the one that the trigger takes to the failpoint.
                 target: match cause {
                     Some(_) => Target::All,
                     None => target_for(point, &mut rng),
@@ -389,7 +387,7 @@ pub fn points(seed: u64, turn: u64) -> Plan {
         name,
         members: 3,
         server: Server {
-            // Members that were away for a moment are sent snapshots.
+            // A member that is down briefly needs a snapshot.
             snapshot_count: 50,
             disk: DiskKind::Ext4,
             ..Server::default()
@@ -403,7 +401,7 @@ pub fn points(seed: u64, turn: u64) -> Plan {
     })
 }
 
-/// Members that come to a point: to some only the leader does, to some only those who ask it.
+/// Returns a target that can reach `point`. Some failpoints are only on the leader's path, and some only on a follower's.
 fn target_for(point: &str, rng: &mut SmallRng) -> Target {
     match point {
         "lease.expire" | "lease.renew" | "read_index.answer" | "forward.receive" => Target::Leader,
@@ -412,7 +410,7 @@ fn target_for(point: &str, rng: &mut SmallRng) -> Target {
     }
 }
 
-/// What makes the server come to a point that it seldom comes to otherwise.
+/// Returns a fault that takes the server to a rarely reached failpoint.
 fn trigger_for(point: &str) -> Option<Fault> {
     let (part, _) = point.split_once('.')?;
     match part {
@@ -423,9 +421,8 @@ fn trigger_for(point: &str) -> Option<Fault> {
     }
 }
 
-/// A run that keeps its processes alive for so long that it shows whether they take more and more of the host. The load is
-/// the same in all of them, so that they can be compared, and what it leaves behind is compacted; the faults have
-/// connections, streams, leaders and leases come and go, and end no process.
+/// Returns a run that is long enough to reveal resource leaks. The load is fixed, so that runs are comparable, and includes
+/// compaction. The faults churn connections, streams, leaders and leases, but end no process.
 fn long(seed: u64, number: u64) -> Plan {
     const MEMBERS: u64 = 3;
     let faults = [
@@ -472,8 +469,7 @@ fn long(seed: u64, number: u64) -> Plan {
     with_gates(plan)
 }
 
-/// A plan with what has to be seen in any run like it, beside what it asks for already: that every member took a write in
-/// the end, that a fault took hold if there was to be one, and that each workload got to do what it is for.
+/// Adds the standard gates: every member accepts a final write, a planned fault takes effect, and each workload makes progress.
 pub fn with_gates(mut plan: Plan) -> Plan {
     let mut gate = |fact: &str, at_least: u64| plan.gates.push(Gate::new(fact, at_least));
     gate("final reads/members that took a write", plan.members);
@@ -517,7 +513,7 @@ pub fn with_gates(mut plan: Plan) -> Plan {
                 gate("store/old values read", 1);
             }
             Workload::Neighbour => gate("renewals/leases that outlived a heavy request", 1),
-            // Nobody else can say the same where there is one member.
+            // A single member has no peer to compare hashes with.
             Workload::Maintenance if plan.members == 1 => gate("hashes/HashKV under load", 1),
             Workload::Maintenance => gate("hashes/revisions compared under load", 1),
             Workload::Overload => {
@@ -536,7 +532,7 @@ pub fn with_gates(mut plan: Plan) -> Plan {
     plan
 }
 
-/// What the runs of the quick campaign have to have seen together.
+/// Facts that the quick campaign as a whole must cover.
 pub const QUICK_COVERAGE: &[&str] = &[
     "exclusion/lost while holding",
     "hashes/revisions compared under load",
@@ -549,7 +545,7 @@ pub const QUICK_COVERAGE: &[&str] = &[
     "watch/progress notifications",
 ];
 
-/// What those of a soak have to have seen besides.
+/// Facts that a soak must cover in addition.
 pub const SOAK_COVERAGE: &[&str] = &[
     "exclusion/control broken",
     "exclusion/fenced writes refused",
@@ -559,7 +555,7 @@ pub const SOAK_COVERAGE: &[&str] = &[
     "store/rewrites",
 ];
 
-/// What the runs of a campaign have not seen of what they have to, in words.
+/// Describes the coverage that a campaign lacks.
 pub fn missing<'a>(
     campaign: &Campaign,
     wanted: impl IntoIterator<Item = &'a &'a str>,
@@ -570,7 +566,7 @@ pub fn missing<'a>(
             missing.push(format!("{fact}: none"));
         }
     }
-    // A server that shows hashes of its state shows them for this.
+    // If the server exposes state hashes, some must have been compared between members.
     if campaign.counted("hashes/state hashes") > 0
         && campaign.counted("hashes/indexes compared") == 0
     {

@@ -22,10 +22,10 @@ use crate::history::{
     Answer, CallerId, Error, Member, Operation, Outcome, Record, Recorder, Request,
 };
 
-/// What is said of a call that was given up.
+/// Error message of a call that timed out.
 pub const NO_ANSWER: &str = "no answer in time";
 
-/// A client process: at one member, one call at a time.
+/// A logical process that makes one call at a time to one member.
 #[derive(Debug)]
 pub struct Client {
     dial: Dial,
@@ -39,7 +39,7 @@ pub struct Client {
 }
 
 impl Client {
-    /// A client at `member` that gives a call up after `call_timeout`, and calls as the user of its workload.
+    /// Creates a client of `member` that authenticates as its workload's user.
     pub fn new(
         dial: &Dial,
         recorder: &Recorder,
@@ -51,7 +51,7 @@ impl Client {
         Self::of_user(dial, recorder, workload, member, call_timeout, user)
     }
 
-    /// The same, as another user.
+    /// Creates a client that authenticates as `user`.
     pub fn of_user(
         dial: &Dial,
         recorder: &Recorder,
@@ -72,17 +72,17 @@ impl Client {
         }
     }
 
-    /// The user it calls as; none if it has none.
+    /// The user name, or an empty string.
     pub fn user(&self) -> &str {
         &self.user
     }
 
-    /// Its number now.
+    /// The current process number.
     pub fn number(&self) -> u32 {
         self.number
     }
 
-    /// The member it asks.
+    /// The member that the client calls.
     pub fn member(&self) -> Member {
         self.member
     }
@@ -97,7 +97,7 @@ impl Client {
         ElectionClient::new(self.channel.clone()).max_decoding_message_size(usize::MAX)
     }
 
-    /// Goes to another member, as a new client process.
+    /// Switches to another member, as a new process.
     pub fn move_to(&mut self, member: Member) {
         self.member = member;
         self.reconnect();
@@ -113,9 +113,9 @@ impl Client {
         self.call_within(request, self.call_timeout).await
     }
 
-    /// Makes a call that may take as long as `call_timeout`, such as one that waits for a lock.
+    /// Makes a call with its own timeout, such as one that waits for a lock.
     ///
-    /// Dropping the future gives the call up; it is recorded as unknown then.
+    /// Dropping the future cancels the call and records it as indeterminate.
     pub async fn call_within(
         &mut self,
         request: impl Into<Request>,
@@ -151,21 +151,21 @@ impl Client {
         };
         pending.finish(outcome.clone());
         if let Outcome::Unknown(_) = outcome {
-            // A call that is still under way somewhere is another process's from here on.
+            // The call may still be in flight, so later calls belong to a new process.
             self.reconnect();
         }
         outcome
     }
 }
 
-/// The number of a new client process.
+/// Allocates a process number and records its user.
 fn next_number(recorder: &Recorder, user: &str) -> u32 {
     let number = recorder.next_client();
     recorder.add_user(CallerId::Client(number), user);
     number
 }
 
-/// A call that is recorded even if its caller goes away.
+/// A call that is recorded even if its future is dropped.
 struct Pending {
     recorder: Recorder,
     operation: Option<Operation>,
@@ -199,10 +199,9 @@ impl From<&Status> for Error {
     }
 }
 
-/// Whether an error says that the request was not and never will be done: refused for its shape or by what the state was,
-/// before or instead of a change. Everything else may have happened.
+/// Returns whether an error proves that the request had no effect and never will. All other errors are indeterminate.
 pub fn is_definite_failure(status: &Status) -> bool {
-    // These come with codes that may mean anything.
+    // The codes of these errors are ambiguous.
     const REFUSED: [&str; 2] = [
         "etcdserver: unhealthy cluster",
         "etcdserver: re-configuration failed due to not enough started members",
@@ -219,7 +218,7 @@ pub fn is_definite_failure(status: &Status) -> bool {
         | Code::PermissionDenied
         | Code::Unauthenticated
         | Code::Unimplemented => true,
-        // A connection that is closed for too much traffic ends calls with this code, too, done or not.
+        // A connection that is closed for excessive traffic also fails calls with this code, whether or not they took effect.
         Code::ResourceExhausted => ["etcdserver: ", "grpc: received message larger than max"]
             .iter()
             .any(|known| status.message().starts_with(known)),
@@ -228,7 +227,7 @@ pub fn is_definite_failure(status: &Status) -> bool {
     }
 }
 
-/// Nobody listened, so nothing was sent.
+/// Returns whether the connection was refused, in which case nothing was sent.
 fn refused_before_it_was_sent(status: &Status) -> bool {
     let mut cause: Option<&(dyn std::error::Error + 'static)> = std::error::Error::source(status);
     while let Some(error) = cause {

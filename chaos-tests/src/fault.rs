@@ -11,23 +11,23 @@ use serde::{Deserialize, Serialize};
 
 use crate::units::Member;
 
-/// Whom a fault is about. Resolved when the fault is made; the history says to whom.
+/// Selects the members that a fault affects. It is resolved at injection, and the history records the result.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
-    /// Who leads at that moment.
+    /// The current leader.
     Leader,
-    /// Somebody who does not.
+    /// A random follower.
     Follower,
-    /// Anybody.
+    /// A random member.
     Any,
-    /// As many as may fail with a quorum left, drawn.
+    /// The largest minority, chosen at random.
     Minority,
-    /// One more than that, drawn.
+    /// The smallest majority, chosen at random.
     Majority,
-    /// Everybody.
+    /// All members.
     All,
-    /// This one.
+    /// A specific member.
     Member(Member),
 }
 
@@ -35,7 +35,7 @@ pub enum Target {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FileKind {
-    /// Segments of the log.
+    /// WAL segments.
     Log,
     /// The applied state.
     State,
@@ -43,41 +43,41 @@ pub enum FileKind {
     Meta,
 }
 
-/// What happens at a point of the code.
+/// The action at a failpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PointAction {
-    /// The process ends at once, as if killed.
+    /// The process exits as if killed.
     Crash,
-    /// The code waits this many milliseconds.
+    /// The code sleeps for this many milliseconds.
     Stall(u64),
 }
 
-/// Faults that are alike, and drawn alike.
+/// Groups of faults, each with its own colour in reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Family {
-    /// Members or clients that do not reach each other.
+    /// Network partitions.
     Cut,
-    /// Links that are bad.
+    /// Degraded links.
     Link,
-    /// Processes that end or stand still.
+    /// Killed or paused processes.
     Process,
-    /// Too little of something.
+    /// Resource exhaustion.
     Resource,
-    /// Clocks that are wrong.
+    /// Clock skew.
     Clock,
-    /// Disks that lose, refuse or delay.
+    /// Disks that lose, reject or delay writes.
     Disk,
-    /// Files that are not what was written.
+    /// Corrupted files.
     Corruption,
-    /// Points of the code.
+    /// Failpoints.
     Code,
-    /// What operators do.
+    /// Administrative operations.
     Upkeep,
 }
 
 impl Family {
-    /// All of them.
+    /// All families.
     pub const ALL: [Self; 9] = [
         Self::Cut,
         Self::Link,
@@ -90,7 +90,7 @@ impl Family {
         Self::Upkeep,
     ];
 
-    /// Its name, also in style sheets.
+    /// Returns the name, which is also a CSS class.
     pub fn name(self) -> &'static str {
         match self {
             Self::Cut => "cut",
@@ -106,29 +106,29 @@ impl Family {
     }
 }
 
-/// How a fault is drawn for a plan.
+/// The parameters with which a plan generator produces a fault.
 #[derive(Debug)]
 pub struct Draw {
-    /// The smallest cluster it makes sense in.
+    /// Minimum cluster size.
     pub members: u64,
-    /// How long it is held, in milliseconds.
+    /// Range of durations, in milliseconds.
     pub hold_ms: RangeInclusive<u64>,
-    /// Draws the fault itself.
+    /// Generates the fault.
     pub make: fn(&mut SmallRng) -> Fault,
 }
 
-/// Makes [`Fault`] and all that is to be known of its variants from one row for each:
+/// Defines [`Fault`] and its metadata from one row per variant:
 ///
 /// ```text
 /// Name { fields } in Family {
 ///     real(percent of plans that have it, smallest cluster, milliseconds it is held) |chance| { fields }
-///     simulated(place, smallest cluster, milliseconds it is held) |chance| { fields }
+///     simulated(position, smallest cluster, milliseconds it is held) |chance| { fields }
 ///     not_simulated("why")
 /// }
 /// ```
 ///
-/// Real plans draw from rows in their order, simulated ones by their places: a new fault goes behind the others in both, or
-/// no seed gives the plan it gave before.
+/// The generator for real processes uses the order of rows, and that for simulation the positions. Add a new fault last in both,
+/// or existing seeds will produce different plans.
 macro_rules! faults {
     ($(
         $(#[$doc:meta])*
@@ -147,12 +147,12 @@ macro_rules! faults {
         }
 
         impl Fault {
-            /// What it is like.
+            /// Returns the fault's family.
             pub fn family(&self) -> Family {
                 match self { $(Self::$name { .. } => Family::$family,)* }
             }
 
-            /// Whom it is about, if it says so.
+            /// Returns the target, if the fault has one.
             pub fn target(&self) -> Option<Target> {
                 let fields: &[&dyn Any] = match self {
                     $(Self::$name $({ $($field,)* })? => &[$($($field,)*)?],)*
@@ -160,7 +160,7 @@ macro_rules! faults {
                 fields.iter().find_map(|field| field.downcast_ref()).copied()
             }
 
-            /// Why the simulation does not make it.
+            /// Returns the reason why simulation does not support the fault.
             pub fn not_simulated(&self) -> &'static str {
                 match self {
                     $($(Self::$name { .. } => $why,)?)*
@@ -169,12 +169,12 @@ macro_rules! faults {
             }
         }
 
-        /// The faults that plans for real processes are drawn from, with how likely each is to be in a plan, in percent.
+        /// The faults for real processes, each with the percentage of plans that include it.
         pub const REAL: &[(u32, Draw)] = &[
             $($(($likely, draw!($name, $members, $hold_ms $(, $c $made)?)),)?)*
         ];
 
-        /// The faults that simulated plans are drawn from, with the place of each among them.
+        /// The faults for simulation, each with its position in the generator's list.
         pub const SIMULATED: &[(usize, Draw)] = &[
             $($(($place, draw!($name, $sim_members, $sim_hold_ms $(, $sim_c $sim_made)?)),)*)*
         ];
@@ -194,7 +194,7 @@ macro_rules! draw {
             members: $members,
             hold_ms: $hold_ms,
             make: |$c| {
-                // One after the other: a field may depend on those before it.
+                // In order, because a field may depend on earlier ones.
                 $(let $field = $value;)*
                 Fault::$name { $($field),* }
             },
@@ -203,45 +203,45 @@ macro_rules! draw {
 }
 
 faults! {
-    /// Nothing gets between the target and the other members.
+    /// Partitions the target from the other members.
     Isolate { target: Target } in Cut {
         real(60, 3, 800..=6000) |c| { target: minority_target(c) }
         simulated(0, 3, 500..=5000) |c| { target: minority_target(c) }
     }
-    /// The target hears nothing from other members, or is not heard by them.
+    /// Drops the target's peer traffic in one direction.
     OneWay {
         target: Target,
-        /// Whether it is the target that hears nothing.
+        /// Whether inbound traffic is dropped, instead of outbound.
         inbound: bool,
     } in Cut {
         real(40, 3, 800..=5000) |c| { target: minority_target(c), inbound: c.random() }
         simulated(1, 3, 500..=5000) |c| { target: minority_target(c), inbound: c.random() }
     }
-    /// Nobody gets through to the target's peer address; the connections that it makes itself go on.
+    /// Blocks inbound connections to the target's peer address. Its outbound connections keep working.
     AnswersNobody { target: Target } in Cut {
         real(20, 3, 800..=5000) |c| { target: minority_target(c) }
         not_simulated("a simulated link is cut for all its connections")
     }
-    /// The target and one other do not see each other; everybody else sees both.
+    /// Cuts the link between the target and one other member.
     CutLink { target: Target } in Cut {
         real(20, 3, 800..=5000) |c| { target: minority_target(c) }
     }
-    /// Two halves that see each other only through one member.
+    /// Splits the cluster into two halves that are connected only through one member.
     Bridge in Cut {
         real(25, 3, 800..=5000)
         simulated(2, 3, 500..=5000)
     }
-    /// Every member sees a majority, and no two see the same one. Needs five members.
+    /// Every member reaches a different majority. Needs five members.
     Ring in Cut {
         real(25, 5, 800..=5000)
         simulated(3, 5, 500..=5000)
     }
-    /// Clients do not get through to the target.
+    /// Partitions the target from the clients.
     CutClients { target: Target } in Cut {
         real(20, 1, 500..=4000) |c| { target: any_target(c, 8) }
         simulated(4, 1, 300..=3000) |c| { target: any_target(c, 6) }
     }
-    /// The target is isolated and joined again, over and over.
+    /// Repeatedly isolates and reconnects the target.
     Flap {
         target: Target,
         /// How long each state lasts, in milliseconds.
@@ -250,46 +250,46 @@ faults! {
         real(30, 3, 1500..=5000) |c| { target: minority_target(c), period_ms: c.random_range(100..500) }
         simulated(5, 3, 1000..=5000) |c| { target: minority_target(c), period_ms: c.random_range(20..800) }
     }
-    /// Members are cut off one by one, and joined again in another order.
+    /// Isolates members one by one, and reconnects them in a different order.
     Swizzle in Cut {
         real(25, 3, 1500..=5000)
         simulated(6, 3, 1000..=5000)
     }
-    /// Every packet between members takes longer.
+    /// Delays all peer packets.
     Delay {
-        /// By this many milliseconds …
+        /// Mean delay in milliseconds.
         ms: u64,
-        /// … more or less this many, which also changes their order.
+        /// Maximum deviation from the mean, which also reorders packets.
         jitter_ms: u64,
     } in Link {
         real(30, 3, 1500..=5000) |c| { ms: c.random_range(5..150), jitter_ms: ms / 2 }
         simulated(7, 3, 500..=5000) |c| { ms: c.random_range(5..200), jitter_ms: c.random_range(0..=ms) }
     }
-    /// Packets between members overtake each other.
+    /// Reorders peer packets.
     Reorder {
-        /// Each is held for up to this many milliseconds.
+        /// Maximum delay in milliseconds.
         ms: u64,
     } in Link {
         real(20, 3, 1500..=5000) |c| { ms: c.random_range(40..150) }
         not_simulated("TCP hides it; see messages")
     }
-    /// Packets between members get lost.
+    /// Drops peer packets.
     Loss {
-        /// How many of a hundred.
+        /// Loss rate.
         percent: u32,
     } in Link {
         real(30, 3, 1500..=5000) |c| { percent: c.random_range(2..35) }
         simulated(8, 3, 500..=5000) |c| { percent: c.random_range(1..30) }
     }
-    /// Packets between members come twice.
+    /// Duplicates peer packets.
     Duplicate {
-        /// How many of a hundred.
+        /// Duplication rate.
         percent: u32,
     } in Link {
         real(20, 3, 1500..=5000) |c| { percent: c.random_range(10..60) }
         not_simulated("TCP hides it; see messages")
     }
-    /// The target's link is slow.
+    /// Limits the target's bandwidth.
     SlowLink {
         target: Target,
         /// Kilobits per second.
@@ -308,16 +308,16 @@ faults! {
         real(60, 1, 100..=4000) |c| { target: any_target(c, 8) }
         simulated(13, 1, 50..=3000) |c| { target: any_target(c, 6) }
     }
-    /// SIGKILL while it starts, over and over.
+    /// Repeated SIGKILL during start-up.
     KillInStartUp { target: Target } in Process {
         real(20, 1, 1500..=4000) |c| { target: minority_target(c) }
         simulated(17, 1, 500..=3000) |c| { target: minority_target(c) }
     }
-    /// SIGKILL and start, over and over.
+    /// Repeated SIGKILL and restart.
     KillLoop {
-        /// Who, drawn anew each time.
+        /// Resolved again in each round.
         target: Target,
-        /// How long it may run, in milliseconds.
+        /// Time between kills, in milliseconds.
         period_ms: u64,
     } in Process {
         real(20, 1, 2500..=6000) |c| { target: minority_target(c), period_ms: c.random_range(200..1500) }
@@ -333,28 +333,28 @@ faults! {
         real(50, 1, 300..=6000) |c| { target: any_target(c, 8) }
         simulated(19, 1, 50..=6000) |c| { target: any_target(c, 6) }
     }
-    /// The target gets little of a processor.
+    /// Limits the target's CPU time.
     Cpu {
         target: Target,
-        /// Of one core.
+        /// Percentage of one core.
         percent: u32,
     } in Resource {
         real(15, 3, 1500..=4000) |c| { target: minority_target(c), percent: c.random_range(1..8) }
         not_simulated("the simulation has no such limits")
     }
-    /// The target gets no more memory than it has and a little.
+    /// Limits the target's memory to slightly more than it uses.
     Memory {
         target: Target,
-        /// The little, in mebibytes.
+        /// Headroom in MiB.
         spare_mib: u64,
     } in Resource {
         real(10, 1, 1500..=4000) |c| { target: minority_target(c), spare_mib: c.random_range(1..32) }
         not_simulated("the simulation has no such limits")
     }
-    /// The target can open few more descriptors.
+    /// Limits the target's file descriptors to slightly more than it uses.
     Descriptors {
         target: Target,
-        /// How many.
+        /// Headroom in descriptors.
         spare: u64,
     } in Resource {
         real(10, 1, 1500..=4000) |c| { target: minority_target(c), spare: c.random_range(0..8) }
@@ -363,42 +363,42 @@ faults! {
     /// Clients connect to the target and leave their connections open, idle.
     LeakConnections {
         target: Target,
-        /// So many.
+        /// Number of connections.
         count: u64,
     } in Resource {
         real(10, 1, 1500..=4000) |c| { target: minority_target(c), count: c.random_range(100..1000) }
         not_simulated("the simulation has no such limits")
     }
-    /// The target's clock of the day jumps.
+    /// Steps the target's wall clock.
     ClockJump {
         target: Target,
-        /// By this many seconds.
+        /// Offset in seconds.
         seconds: i64,
     } in Clock {
         real(25, 1, 1500..=5000) |c| { target: any_target(c, 8), seconds: any(c, [-3600, -300, 300, 3600]) }
         not_simulated("a simulated member never asks for the time of day")
     }
-    /// The target's clock of the day jumps to and fro.
+    /// Steps the target's wall clock back and forth.
     ClockStrobe {
         target: Target,
-        /// By this many milliseconds.
+        /// Offset in milliseconds.
         ms: i64,
-        /// How long it stays, in milliseconds.
+        /// Time between steps, in milliseconds.
         period_ms: u64,
     } in Clock {
         real(15, 1, 1500..=5000) |c| { target: any_target(c, 8), ms: 4000, period_ms: c.random_range(50..200) }
         not_simulated("a simulated member never asks for the time of day")
     }
-    /// The target's clock of the day goes faster or slower.
+    /// Changes the rate of the target's wall clock.
     ClockRate {
         target: Target,
-        /// Of what is right.
+        /// Percentage of the true rate.
         percent: u32,
     } in Clock {
         real(15, 1, 2000..=6000) |c| { target: minority_target(c), percent: any(c, [50, 80, 150, 300]) }
         not_simulated("a simulated member never asks for the time of day")
     }
-    /// The power fails: what was not synced is lost. Started again when healed.
+    /// Power failure, which loses unsynced data. The target restarts when healed.
     PowerCut { target: Target } in Disk {
         real(50, 1, 200..=3000) |c| { target: any_target(c, 8) }
         simulated(14, 1, 50..=3000) |c| { target: any_target(c, 6) }
@@ -409,33 +409,33 @@ faults! {
         real(20, 1, 1000..=4000) |c| { target: minority_target(c) }
         simulated(25, 1, 500..=3000) |c| { target: minority_target(c) }
     }
-    /// The disk is slow: every sync takes longer.
+    /// Delays every fsync.
     DiskSlow {
         target: Target,
-        /// By this many milliseconds.
+        /// Delay in milliseconds.
         ms: u64,
     } in Disk {
         real(25, 1, 1500..=5000) |c| { target: minority_target(c), ms: c.random_range(20..400) }
         simulated(21, 1, 500..=4000) |c| { target: any_target(c, 6), ms: c.random_range(5..500) }
     }
-    /// Every sync of every member takes longer, and the target is killed meanwhile; started again when healed.
+    /// Delays every fsync on all members, and kills the target meanwhile. The target restarts when healed.
     KillAmidSlowSyncs {
         target: Target,
-        /// By this many milliseconds.
+        /// Delay in milliseconds.
         ms: u64,
     } in Disk {
         real(15, 3, 1500..=5000) |c| { target: minority_target(c), ms: c.random_range(20..400) }
         not_simulated("here this is two faults at the same time")
     }
-    /// The disk does not answer until healed.
+    /// The disk hangs until healed.
     DiskHang { target: Target } in Disk {
         real(25, 1, 800..=6000) |c| { target: minority_target(c) }
         simulated(22, 1, 300..=6000) |c| { target: minority_target(c) }
     }
-    /// A sync fails, once.
+    /// One fsync fails.
     SyncError {
         target: Target,
-        /// Which one, counted from 1.
+        /// Number of the failing fsync, counted from 1.
         when: u64,
     } in Disk {
         real(20, 1, 500..=2500) |c| { target: single_target(c), when: c.random_range(1..20) }
@@ -444,7 +444,7 @@ faults! {
     /// A write to a file fails, once.
     WriteError {
         target: Target,
-        /// Which one, counted from 1.
+        /// Number of the failing write, counted from 1.
         when: u64,
     } in Disk {
         real(15, 1, 500..=2500) |c| { target: single_target(c), when: c.random_range(1..20) }
@@ -462,66 +462,66 @@ faults! {
     /// Bits of a file flip while the target is down.
     FlipBits {
         target: Target,
-        /// Where.
+        /// Kind of file.
         file: FileKind,
-        /// How many.
+        /// Number of bits.
         bits: u32,
     } in Corruption {
         real(20, 3, 500..=3000) |c| { target: single_target(c), file: file(c), bits: c.random_range(1..20) }
         not_simulated("files are damaged in real mode")
     }
-    /// A file loses its end while the target is down.
+    /// A file is truncated while the target is down.
     Truncate {
         target: Target,
-        /// Which.
+        /// Kind of file.
         file: FileKind,
     } in Corruption {
         real(15, 3, 500..=3000) |c| { target: single_target(c), file: file(c) }
         not_simulated("files are damaged in real mode")
     }
-    /// Two files of a kind change places while the target is down.
+    /// Two files of one kind are swapped while the target is down.
     SwapFiles {
         target: Target,
-        /// Which.
+        /// Kind of file.
         file: FileKind,
     } in Corruption {
         real(10, 3, 500..=3000) |c| { target: single_target(c), file: file(c) }
         not_simulated("files are damaged in real mode")
     }
-    /// The data directory goes back to what it was when this fault was installed, while the target is down.
+    /// While the target is down, its data directory is replaced with a copy from the start of the fault.
     RollBack { target: Target } in Corruption {
         real(15, 3, 1500..=4000) |c| { target: single_target(c) }
         not_simulated("files are damaged in real mode")
     }
-    /// Something happens whenever the target's code comes to a point. Needs a build with fault points.
+    /// Arms a failpoint in the target. Needs a build with the `chaos` feature.
     Point {
         target: Target,
-        /// The point's name.
+        /// The failpoint's name.
         point: String,
-        /// What happens there.
+        /// The action at the failpoint.
         action: PointAction,
     } in Code {
         simulated(26, 1, 300..=3000) |c| { target: any_target(c, 6), point: point(c), action: point_action(c) }
     }
-    /// History is compacted.
+    /// Compacts the MVCC store.
     Compact {
-        /// This many revisions behind the newest.
+        /// Number of revisions to keep.
         behind: i64,
     } in Upkeep {
         real(30, 1, 0..=100) |c| { behind: c.random_range(0..50) }
         simulated(27, 1, 0..=50) |c| { behind: c.random_range(0..100) }
     }
-    /// The target gives space back.
+    /// Defragments the target.
     Defragment { target: Target } in Upkeep {
         real(20, 1, 0..=100) |c| { target: any_target(c, 8) }
         simulated(28, 1, 0..=50) |c| { target: any_target(c, 6) }
     }
-    /// Leadership moves.
+    /// Transfers Raft leadership.
     MoveLeader in Upkeep {
         real(30, 3, 0..=100)
         simulated(29, 3, 0..=50)
     }
-    /// Leadership is to move to a member that was just killed; that is started again when healed.
+    /// Transfers leadership to a member that was just killed. That member restarts when healed.
     MoveLeaderToDead in Upkeep {
         real(15, 3, 100..=2000)
         not_simulated("here this is two faults at the same time")
@@ -535,16 +535,15 @@ faults! {
     LoseState { target: Target } in Corruption {
         simulated(20, 3, 50..=2000) |c| { target: minority_target(c) }
     }
-    /// What no tool of the kernel can do to the messages between members: in simulation only. Each is a chance of a
-    /// thousand, of every message.
+    /// Faults of single peer messages, in simulation only. Each field is a probability per message, in thousandths.
     Messages {
-        /// The stream it is on breaks before it arrives.
+        /// The message's stream breaks before delivery.
         broken: u32,
-        /// It arrives up to two seconds later than others of its stream.
+        /// The message arrives up to two seconds later than others on its stream.
         late: u32,
-        /// It arrives twice, if the protocol has to bear that.
+        /// The message is duplicated, if the protocol must tolerate that.
         twice: u32,
-        /// One from much earlier arrives again before it.
+        /// A much older message is replayed before it.
         replayed: u32,
     } in Link {
         simulated(11, 3, 1000..=6000) |c| {
@@ -573,7 +572,7 @@ faults! {
 }
 
 impl Fault {
-    /// The word for its kind in histories and reports: its name in the plan's file.
+    /// Returns the fault's name in plans, histories and reports.
     pub fn kind(&self) -> String {
         match serde_json::to_value(self) {
             Ok(serde_json::Value::String(name)) => name,
@@ -584,24 +583,24 @@ impl Fault {
         }
     }
 
-    /// Whether a cluster of so many members has somebody whom it is about.
+    /// Returns whether the target exists in a cluster of `members`.
     pub fn has_target_in(&self, members: u64) -> bool {
         members > 1 || !matches!(self.target(), Some(Target::Follower | Target::Minority))
     }
 }
 
-/// One of these.
+/// Returns a random element.
 fn any<T: Copy, const N: usize>(rng: &mut SmallRng, choices: [T; N]) -> T {
     *choices.choose(rng).unwrap_or(&choices[0])
 }
 
-/// Somebody, more often the leader than chance would have it.
+/// Returns a target that leaves a quorum, with a bias towards the leader.
 pub fn minority_target(rng: &mut SmallRng) -> Target {
     use Target::{Any, Follower, Leader, Minority};
     any(rng, [Leader, Leader, Follower, Any, Minority])
 }
 
-/// The same, or, in two cases of so many, so many that nothing can be agreed on.
+/// Like [`minority_target`], but two out of `cases` targets cause a loss of quorum.
 fn any_target(rng: &mut SmallRng, cases: i32) -> Target {
     match rng.random_range(0..cases) {
         0 => Target::All,
@@ -610,7 +609,7 @@ fn any_target(rng: &mut SmallRng, cases: i32) -> Target {
     }
 }
 
-/// One member, whose data may be damaged without anything being lost.
+/// Returns a single member, whose data can be corrupted without data loss.
 fn single_target(rng: &mut SmallRng) -> Target {
     any(rng, [Target::Leader, Target::Follower, Target::Any])
 }
@@ -619,7 +618,7 @@ fn file(rng: &mut SmallRng) -> FileKind {
     any(rng, [FileKind::Log, FileKind::State, FileKind::Meta])
 }
 
-/// Points of the code at which it is worth to crash or to stall, by their names in the server.
+/// Names of the server's failpoints that plans target.
 pub const POINTS: &[&str] = &[
     "log.before_write",
     "log.before_sync",
@@ -657,7 +656,7 @@ pub const POINTS: &[&str] = &[
     "forward.receive",
 ];
 
-/// What happens there: mostly a crash.
+/// Returns a random action, usually a crash.
 pub fn point_action(rng: &mut SmallRng) -> PointAction {
     match rng.random_range(0..4) {
         0 => PointAction::Stall(rng.random_range(10..1500)),

@@ -10,32 +10,32 @@ use crate::plan::{
 use crate::seed;
 use crate::workload::members::NO_STRICT_RECONFIG;
 
-/// A planted bug and what must catch it.
+/// A mutant, the scenario that exposes it, and the checkers that must catch it.
 #[derive(Debug, Clone, Copy)]
 pub struct Trial {
-    /// The bug, by the name under which the server knows it.
+    /// The mutant's name in the server.
     pub mutant: &'static str,
-    /// Members of the cluster.
+    /// Cluster size.
     members: u64,
-    /// What brings it to light.
+    /// Workloads that expose the mutant.
     workloads: &'static [Workload],
     faults: fn() -> Vec<PlannedFault>,
-    /// The checkers that may find it; one is enough.
+    /// Checkers, one of which must report a violation.
     pub checkers: &'static [&'static str],
-    /// How many runs it may take.
+    /// Maximum number of runs.
     pub runs: u64,
     /// The run that catches the mutant with seed 1, if a run with reduced load does not. A stale value only costs time.
     pub first_run: Option<u64>,
-    /// Where it is tried. A simulated cluster does in a second what takes luck on real ones.
+    /// Mutants that depend on rare timing run in simulation.
     pub mode: Mode,
 }
 
-/// Where a run is made.
+/// The environment of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// With real processes.
+    /// Real processes.
     Real,
-    /// In simulation.
+    /// Deterministic simulation.
     Simulation,
 }
 
@@ -46,7 +46,7 @@ use Workload::{
 const LEADER: Target = Target::Leader;
 const FOLLOWER: Target = Target::Follower;
 const ALL: Target = Target::All;
-/// When the first fault is made, and the pause after each: milliseconds.
+/// Start of the first fault, in milliseconds.
 const FIRST_MS: u64 = 2500;
 const GAP_MS: u64 = 1200;
 
@@ -58,12 +58,12 @@ fn point(target: Target, point: &str, action: PointAction) -> Fault {
     }
 }
 
-/// Faults one after another, each held for so many milliseconds.
+/// Schedules faults back to back. Each is paired with its duration in milliseconds.
 fn sequential(faults: Vec<(u64, Fault)>) -> Vec<PlannedFault> {
     plan::sequential(FIRST_MS, GAP_MS, faults)
 }
 
-/// The same, while others are held from the beginning to the end.
+/// Like [`sequential`], with the faults of `all_the_time` in force throughout.
 fn sequential_during(all_the_time: Vec<Fault>, faults: Vec<(u64, Fault)>) -> Vec<PlannedFault> {
     let mut planned = sequential(faults);
     let end_ms = planned.iter().map(|p| p.at_ms + p.hold_ms).max();
@@ -202,7 +202,7 @@ trials! {
 }
 
 impl Trial {
-    /// The plan of its run number `run`.
+    /// Returns the plan of run number `run`.
     pub fn plan(&self, seed: u64, run: u64) -> Plan {
         let faults = (self.faults)();
         let end_ms = faults.iter().map(|p| p.at_ms + p.hold_ms + GAP_MS).max();
@@ -232,7 +232,7 @@ impl Trial {
         campaign::with_gates(plan)
     }
 
-    /// What is left of one of its plans without the bug.
+    /// Returns the control: the same plan without the mutant.
     pub fn without(mut plan: Plan) -> Plan {
         plan.name.push_str(" without it");
         plan.server.mutant = None;

@@ -5,30 +5,30 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::fault::{Fault, FileKind, PointAction, Target};
 
-/// A run: a cluster, load on it, faults on a schedule, and what must have happened for the verdict to mean anything.
+/// Everything needed to repeat a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Plan {
-    /// What it is for, in a few words.
+    /// Name in reports.
     pub name: String,
-    /// Where every draw of the run comes from.
+    /// Seed of all random choices in the run.
     pub seed: u64,
-    /// Members of the cluster: 1, 3 or 5.
+    /// Cluster size: 1, 3 or 5.
     pub members: u64,
-    /// How the servers are set up.
+    /// Server configuration.
     pub server: Server,
-    /// How long load and faults go on, in milliseconds; healing and final reads come after it.
+    /// Duration of workloads and faults in milliseconds, excluding healing and the final reads.
     pub duration_ms: u64,
-    /// The load.
+    /// Workloads, which run concurrently.
     pub workloads: Vec<Load>,
-    /// The faults.
+    /// Fault schedule.
     pub faults: Vec<PlannedFault>,
-    /// What has to have been seen, or the run proves nothing and is inconclusive.
+    /// Minimum coverage, without which the run is inconclusive.
     pub gates: Vec<Gate>,
 }
 
 impl Plan {
-    /// Whether clients have to say who they are: always where it is about what they may do.
+    /// Returns whether authentication is enabled. The roles workload requires it.
     pub fn has_users(&self) -> bool {
         self.server.users || self.has(Workload::Roles)
     }
@@ -52,7 +52,7 @@ impl Plan {
     }
 }
 
-/// How the servers of a run are set up.
+/// Configuration of all members of a run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Server {
@@ -62,45 +62,45 @@ pub struct Server {
     pub election_ms: u64,
     /// `--snapshot-count`: entries between snapshots. Small, so that snapshots are taken and sent.
     pub snapshot_count: u64,
-    /// Where the data directories are.
+    /// Filesystem of the data directories.
     pub disk: DiskKind,
-    /// Further flags of every member.
+    /// Additional flags for every member.
     pub flags: Vec<String>,
-    /// Whether clients have to say who they are.
+    /// Whether authentication is enabled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub users: bool,
-    /// Whether members and clients speak TLS, and each shows a certificate. Only real ones do.
+    /// Whether members and clients use mutual TLS. Simulation ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
-    /// How many files a member may have open, connections among them; what the host allows if it says nothing.
+    /// File descriptor limit of each member. Defaults to the host's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_files: Option<u64>,
-    /// Planted bug of a build made for it, by its name; none in a run that judges a server.
+    /// Name of the mutant to activate, in a build with the `chaos` feature.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mutant: Option<String>,
 }
 
-/// What a member's data directory lies on.
+/// Filesystem of a member's data directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiskKind {
-    /// A directory of the host.
+    /// A directory on the host's filesystem.
     Directory,
-    /// A loop-mounted ext4 of its own.
+    /// A private ext4 on a loop device.
     Ext4,
-    /// A loop-mounted XFS of its own.
+    /// A private XFS on a loop device.
     Xfs,
 }
 
-/// A workload and how many clients it has.
+/// A workload and its intensity.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Load {
-    /// Which.
+    /// The workload.
     pub workload: Workload,
-    /// How many clients.
+    /// Number of concurrent clients.
     pub clients: u32,
-    /// The longest pause of a client between two operations, in milliseconds; each pause is drawn.
+    /// Maximum random pause between a client's operations, in milliseconds.
     pub pause_ms: u64,
 }
 
@@ -112,31 +112,31 @@ pub enum Workload {
     Register,
     /// Transactions that append to lists and read them.
     Append,
-    /// Watches of every kind, cut and resumed.
+    /// Watches with all options, interrupted and resumed.
     Watch,
-    /// Leases granted, renewed, left alone, revoked.
+    /// Leases that are granted, renewed, revoked or left to expire.
     Lease,
     /// Locks by the lock service and by keys, with fenced and unfenced writes.
     Lock,
     /// Elections.
     Election,
-    /// Queues of jobs.
+    /// Job queues.
     Queue,
     /// Barriers and double barriers.
     Barrier,
-    /// Compaction, defragmentation, hashes, leader moves.
+    /// Compaction, defragmentation, hash comparison and leader transfer.
     Maintenance,
-    /// More than the cluster can take.
+    /// Oversized requests and more load than the cluster can serve.
     Overload,
-    /// Small calls of each kind through every member, begun at a steady pace: they show when it is served.
+    /// Small requests to every member at a fixed rate, which measure availability.
     Pulse,
-    /// Rights given and taken while users go on.
+    /// Permissions granted and revoked under load.
     Roles,
-    /// Members removed, added, promoted and moved.
+    /// Membership changes: members are removed, added, promoted and given new peer URLs.
     Members,
-    /// The recipes of `baton-recipes`: permits, locks, leaderships, counters, jobs.
+    /// The recipes of `baton-recipes`: semaphores, locks, elections, counters and job queues.
     Recipes,
-    /// The same in wrong ways, which the checkers have to find.
+    /// Deliberate misuse of the recipes, which the checkers must detect.
     RecipesMisused,
     /// Transactions of 1 MiB, reads of old values, and compactions that make the server rewrite its store.
     Bulk,
@@ -144,7 +144,7 @@ pub enum Workload {
     Neighbour,
 }
 
-/// A fault and when it is made.
+/// A scheduled fault.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PlannedFault {
@@ -152,12 +152,11 @@ pub struct PlannedFault {
     pub at_ms: u64,
     /// Milliseconds until it is healed.
     pub hold_ms: u64,
-    /// What it is.
+    /// The fault.
     pub fault: Fault,
 }
 
-/// Faults one after another: the first at `first_ms`, each other so long after the end of the one before. A fault comes with
-/// the milliseconds for which it is held.
+/// Schedules faults back to back from `first_ms` on, `gap_ms` apart. Each fault is paired with its duration in milliseconds.
 pub fn sequential(
     first_ms: u64,
     gap_ms: u64,
@@ -176,18 +175,18 @@ pub fn sequential(
     planned
 }
 
-/// A fact that has to have been counted often enough.
+/// A coverage requirement: the minimum count of a fact.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Gate {
     /// The checker and its fact, such as `leaders/changes`.
     pub fact: String,
-    /// The smallest count with which the verdict means something.
+    /// The minimum count.
     pub at_least: u64,
 }
 
 impl Gate {
-    /// A gate.
+    /// Creates a gate.
     pub fn new(fact: &str, at_least: u64) -> Self {
         Self {
             fact: fact.to_owned(),

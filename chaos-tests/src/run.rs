@@ -10,40 +10,40 @@ use serde::{Deserialize, Serialize};
 use crate::history::{History, Member};
 use crate::plan::Plan;
 
-/// How a run was made: what its plan does not say, and a replay or a reader of its logs has to know.
+/// Metadata that a replay or a report needs in addition to the plan.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RunMode {
-    /// With real processes.
+    /// Real processes.
     Real {
-        /// The program of the members.
+        /// Path of the server executable.
         server: PathBuf,
-        /// What it says of its version.
+        /// Output of `--version`.
         version: String,
-        /// When the clock of the history stood at zero, in microseconds since 1970: places lines of logs in time.
+        /// Unix time of the history's time zero, in microseconds. Used to correlate server logs.
         began_unix_us: u64,
     },
-    /// In simulation: the plan's seed makes it again.
+    /// Simulation, which the plan's seed reproduces.
     Simulated,
 }
 
 impl RunMode {
-    /// Writes it into the directory of a run.
+    /// Writes `run.json` into a run's directory.
     pub fn save(&self, directory: &Path) -> io::Result<()> {
         write_json(&directory.join("run.json"), self)
     }
 }
 
-/// A run as it lies in its directory.
+/// A run that was loaded from its directory.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Run {
-    /// Where it lies.
+    /// The run's directory.
     pub directory: PathBuf,
-    /// What it was to do.
+    /// The plan.
     pub plan: Plan,
-    /// How it was made.
+    /// The run's metadata.
     pub made: RunMode,
-    /// What was seen.
+    /// The recorded history.
     pub history: History,
 }
 
@@ -67,13 +67,13 @@ impl Run {
         })
     }
 
-    /// The log of a member.
+    /// Returns the path of a member's server log.
     pub fn log(&self, member: Member) -> PathBuf {
         self.directory.join(format!("members/m{member}/log"))
     }
 }
 
-/// The plan of the run in a directory.
+/// Reads the plan from a run's directory.
 pub fn plan_of(directory: &Path) -> io::Result<Plan> {
     let plan = directory.join("plan.json");
     if !plan.exists() {
@@ -86,7 +86,7 @@ pub fn plan_of(directory: &Path) -> io::Result<Plan> {
     read_json(&plan)
 }
 
-/// Removes what a run left in its directory but the plan: nothing of it may be taken for a part of the next.
+/// Removes all files of a run except the plan, so that they are not mistaken for those of the next run.
 pub fn clear(directory: &Path) -> io::Result<()> {
     let files = [
         "history.jsonl",
@@ -118,13 +118,13 @@ fn named(path: &Path, error: io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
-/// Reads a file of JSON.
+/// Reads a JSON file.
 pub fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
     let text = fs::read_to_string(path).map_err(|error| named(path, error))?;
     serde_json::from_str(&text).map_err(|error| named(path, error.into()))
 }
 
-/// Writes a file of JSON, laid out for people.
+/// Writes a pretty-printed JSON file.
 pub fn write_json(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let mut text = serde_json::to_string_pretty(value)?;
     text.push('\n');

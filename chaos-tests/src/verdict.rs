@@ -8,25 +8,25 @@ use serde::{Deserialize, Serialize};
 use crate::plan::Gate;
 use crate::units::Nanos;
 
-/// What a checker found.
+/// The result of one checker.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Judgement {
-    /// The checker.
+    /// The checker's name.
     pub checker: String,
-    /// The promise it judges, in the words of the documentation.
+    /// The guarantee that it checks, as documented.
     pub promise: String,
     /// How many facts of each kind it examined.
     pub facts: BTreeMap<String, u64>,
-    /// Where the promise was broken.
+    /// Violations of the guarantee.
     pub violations: Vec<Violation>,
-    /// Why it cannot say more: a budget ran out, a history is not whole.
+    /// Reasons why the checker could not decide, such as an exhausted budget or an incomplete history.
     pub inconclusive: Vec<String>,
-    /// What shows the harness itself at fault.
+    /// Evidence of a bug or failure in the harness.
     pub harness_errors: Vec<String>,
 }
 
 impl Judgement {
-    /// Nothing examined yet.
+    /// Creates an empty result.
     pub fn new(checker: &str, promise: &str) -> Self {
         Self {
             checker: checker.to_owned(),
@@ -35,35 +35,35 @@ impl Judgement {
         }
     }
 
-    /// Counts facts.
+    /// Adds `how_many` to the count of `fact`.
     pub fn count(&mut self, fact: &str, how_many: usize) {
         let how_many = u64::try_from(how_many).unwrap_or(u64::MAX);
         *self.facts.entry(fact.to_owned()).or_default() += how_many;
     }
 
-    /// Says that the promise was broken.
+    /// Records a violation.
     pub fn violated(&mut self, violation: Violation) {
         self.violations.push(violation);
     }
 }
 
-/// A place where a promise was broken.
+/// A violation of a guarantee, with its evidence.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Violation {
     /// What happened, in a sentence that names the keys, revisions and members.
     pub what: String,
-    /// The operations that show it, by id.
+    /// IDs of the operations involved.
     pub operations: Vec<u64>,
-    /// The watchers that show it.
+    /// The watchers involved.
     pub watchers: Vec<u32>,
-    /// The revision it is about, if it is about one.
+    /// The revision involved, if any.
     pub revision: Option<i64>,
-    /// When it showed.
+    /// When the violation was observed.
     pub at: Option<Nanos>,
 }
 
 impl Violation {
-    /// A violation with nothing but its sentence.
+    /// Creates a violation without evidence.
     pub fn new(what: impl Into<String>) -> Self {
         Self {
             what: what.into(),
@@ -71,28 +71,28 @@ impl Violation {
         }
     }
 
-    /// Shown by these operations.
+    /// Adds operations as evidence.
     #[must_use]
     pub fn by(mut self, operations: impl IntoIterator<Item = u64>) -> Self {
         self.operations.extend(operations);
         self
     }
 
-    /// Shown by this watcher.
+    /// Adds a watcher as evidence.
     #[must_use]
     pub fn seen_by(mut self, watcher: u32) -> Self {
         self.watchers.push(watcher);
         self
     }
 
-    /// About this revision.
+    /// Sets the revision.
     #[must_use]
     pub fn at_revision(mut self, revision: i64) -> Self {
         self.revision = Some(revision);
         self
     }
 
-    /// Shown at this time.
+    /// Sets the time.
     #[must_use]
     pub fn at(mut self, at: Nanos) -> Self {
         self.at = Some(at);
@@ -100,22 +100,22 @@ impl Violation {
     }
 }
 
-/// What a run proves. The order is that of precedence: the harness at fault outweighs everything.
+/// The outcome of a run, in ascending order of precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// Every promise held, and enough was examined to say so.
+    /// All guarantees held, and coverage was sufficient.
     Valid,
-    /// Nothing was broken, but too little was seen.
+    /// No violation was found, but coverage was insufficient.
     Inconclusive,
-    /// A promise was broken.
+    /// A guarantee was violated.
     Invalid,
-    /// The harness failed or contradicts itself; nothing it says about the server counts.
+    /// The harness failed or its checkers contradict each other, so its findings cannot be trusted.
     HarnessError,
 }
 
 impl Outcome {
-    /// The exit code that tells it: 0 only for a valid run.
+    /// Returns the process exit code, which is 0 only for a valid run.
     pub fn exit_code(self) -> u8 {
         match self {
             Self::Valid => 0,
@@ -146,16 +146,16 @@ fn counted(judgements: &[Judgement], fact: &str) -> u64 {
 /// The verdict of a run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Verdict {
-    /// The verdict.
+    /// The overall outcome.
     pub outcome: Outcome,
-    /// What each checker found.
+    /// The result of each checker.
     pub judgements: Vec<Judgement>,
-    /// Gates that were missed: the gate and what was counted.
+    /// Missed gates, each with the actual count.
     pub missed: Vec<(Gate, u64)>,
 }
 
 impl Verdict {
-    /// Weighs what the checkers found.
+    /// Combines the checkers' results and evaluates the gates.
     pub fn of(judgements: Vec<Judgement>, gates: &[Gate]) -> Self {
         let missed: Vec<(Gate, u64)> = gates
             .iter()
@@ -179,12 +179,12 @@ impl Verdict {
         }
     }
 
-    /// How many facts of this kind, named as in a gate, the checkers examined.
+    /// Returns the count of `fact`, which is named as in a gate.
     pub fn counted(&self, fact: &str) -> u64 {
         counted(&self.judgements, fact)
     }
 
-    /// What a reader has to know first of a verdict that is not valid.
+    /// Returns the main reason why the run is not valid.
     pub fn first(&self) -> Option<String> {
         let in_any = |found: fn(&Judgement) -> Option<&String>| {
             let mut found = self

@@ -10,7 +10,7 @@ use rcgen::{
 };
 use tempfile::TempDir;
 
-/// An authority and everything it certified. Dropping it removes the files.
+/// A CA and the certificates that it issued. Dropping it removes the files.
 #[derive(Debug)]
 pub struct Authority {
     issuer: CertifiedIssuer<'static, KeyPair>,
@@ -18,7 +18,7 @@ pub struct Authority {
     directory: TempDir,
 }
 
-/// Where a certificate and its key are.
+/// Paths of a certificate and its key.
 #[derive(Clone, Debug)]
 pub struct Identity {
     /// The certificate, in PEM.
@@ -29,7 +29,7 @@ pub struct Identity {
 }
 
 impl Authority {
-    /// One that nobody knows yet.
+    /// Creates a self-signed CA.
     ///
     /// # Errors
     /// If its files cannot be written.
@@ -48,25 +48,25 @@ impl Authority {
         })
     }
 
-    /// Its own certificate.
+    /// Path of the CA certificate.
     pub fn certificate(&self) -> PathBuf {
         self.directory.path().join("ca.pem")
     }
 
-    /// Where it keeps its files. Others may be put there, too.
+    /// The CA's temporary directory, which tests may also use.
     pub fn directory(&self) -> &Path {
         self.directory.path()
     }
 
-    /// Certifies somebody for `hosts`, names or addresses.
+    /// Issues a certificate for `hosts`, which are DNS names or IP addresses.
     ///
     /// # Errors
-    /// If a host is none, or the files cannot be written.
+    /// If a host is invalid or the files cannot be written.
     pub fn certify(&self, common_name: &str, hosts: &[&str]) -> Result<Identity> {
         self.certify_until(common_name, hosts, 4000)
     }
 
-    /// The same up to the begin of a year.
+    /// Issues a certificate that expires on 1 January of `year`.
     ///
     /// # Errors
     /// As for [`Authority::certify`].
@@ -92,10 +92,10 @@ impl Authority {
         Ok(identity)
     }
 
-    /// A list, in DER, that revokes `identities`.
+    /// Writes a DER-encoded CRL that revokes `identities`, and returns its path.
     ///
     /// # Errors
-    /// If its file cannot be written.
+    /// If the file cannot be written.
     pub fn revoke(&self, identities: &[&Identity]) -> Result<PathBuf> {
         let revoked = identities.iter().map(|identity| RevokedCertParams {
             serial_number: identity.serial.into(),

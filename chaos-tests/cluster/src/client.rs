@@ -14,7 +14,7 @@ use pb::watch_client::WatchClient;
 use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
-/// Generated stubs over one lazily dialled connection; answers of any size are accepted.
+/// gRPC stubs that share one lazy connection and accept responses of any size.
 #[derive(Debug, Clone)]
 pub struct Client {
     channel: Channel,
@@ -24,10 +24,10 @@ pub struct Client {
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Client {
-    /// A client of the member at `url`; dials at the first call, and again after a failure.
+    /// Creates a client that connects to `url` at the first call, and again after a failure.
     ///
     /// # Panics
-    /// If `url` is not a URL.
+    /// If `url` is invalid.
     pub fn new(url: &str) -> Self {
         let endpoint = Endpoint::from_shared(url.to_owned())
             .expect("a URL")
@@ -37,7 +37,7 @@ impl Client {
         }
     }
 
-    /// The connection, for any call.
+    /// The underlying channel.
     pub fn channel(&self) -> Channel {
         self.channel.clone()
     }
@@ -92,7 +92,7 @@ impl Client {
         Ok(revision_of(answer.into_inner().header))
     }
 
-    /// A linearizable look at the store's revision.
+    /// Returns the current revision by a linearizable read.
     ///
     /// # Errors
     /// As for [`Client::put`].
@@ -107,7 +107,7 @@ impl Client {
         Ok(revision_of(answer.into_inner().header))
     }
 
-    /// Discards history before `revision`.
+    /// Compacts the MVCC store at `revision`.
     ///
     /// # Errors
     /// As for [`Client::put`].
@@ -121,7 +121,7 @@ impl Client {
         .map(drop)
     }
 
-    /// The member's view of itself and its cluster.
+    /// Returns the member's status.
     ///
     /// # Errors
     /// As for [`Client::put`].
@@ -132,10 +132,10 @@ impl Client {
             .into_inner())
     }
 
-    /// Hash of the history up to `revision`, 0 for all of it.
+    /// Returns the hash of the MVCC store up to `revision` (0 for the latest), without a timeout.
     ///
     /// # Errors
-    /// As for [`Client::put`], though hashing may take a minute.
+    /// The server's error.
     pub async fn hash_kv(&self, revision: i64) -> Result<pb::HashKvResponse, Status> {
         Ok(self
             .maintenance()

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use tokio::net::UdpSocket;
 use tokio::task::JoinHandle;
 
-/// Answers until it is dropped.
+/// A DNS server that runs until it is dropped.
 #[derive(Debug)]
 pub struct Dns {
     address: SocketAddr,
@@ -15,10 +15,10 @@ pub struct Dns {
 }
 
 impl Dns {
-    /// With the records of each name, as host and port.
+    /// Starts a server with the given SRV targets (host and port) for each name.
     ///
     /// # Errors
-    /// No port can be had.
+    /// If no UDP port can be bound.
     pub async fn start<const N: usize>(records: [(&str, Vec<(&str, u16)>); N]) -> io::Result<Self> {
         let socket = UdpSocket::bind("127.0.0.1:0").await?;
         let records = records.map(|(name, targets)| {
@@ -43,7 +43,7 @@ impl Dns {
         Ok(Self { address, task })
     }
 
-    /// Where it is asked.
+    /// The server's UDP address.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
@@ -55,7 +55,7 @@ impl Drop for Dns {
     }
 }
 
-/// A name as DNS has it: each part with its length before it.
+/// Encodes a name as length-prefixed labels.
 fn encode(name: &str) -> Vec<u8> {
     let parts = name.split('.').filter(|part| !part.is_empty());
     let parts = parts.flat_map(|part| {
@@ -68,7 +68,7 @@ fn encode(name: &str) -> Vec<u8> {
 fn answer(query: &[u8], records: &BTreeMap<Vec<u8>, Vec<Vec<u8>>>) -> Option<Vec<u8>> {
     const HEADER: usize = 12;
     let name_end = HEADER + query.get(HEADER..)?.iter().position(|byte| *byte == 0)? + 1;
-    // Type and class stand behind the name.
+    // Type and class follow the name.
     let question = query.get(HEADER..name_end + 4)?;
     let found = records.get(&query[HEADER..name_end]);
     let no_such_name = if found.is_none() { 3 } else { 0 };
@@ -89,7 +89,7 @@ fn answer(query: &[u8], records: &BTreeMap<Vec<u8>, Vec<Vec<u8>>>) -> Option<Vec
     ]);
     answer.extend(question);
     for data in found {
-        // The name of the question, SRV, IN, a minute.
+        // A pointer to the question's name, type SRV, class IN, TTL 60 s.
         answer.extend([0xc0, 12, 0, 33, 0, 1, 0, 0, 0, 60]);
         answer.extend(u16::try_from(data.len()).ok()?.to_be_bytes());
         answer.extend(data);

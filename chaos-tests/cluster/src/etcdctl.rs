@@ -27,10 +27,10 @@ impl Etcdctl {
         })
     }
 
-    /// Runs a command to its end and returns its standard output.
+    /// Runs a command and returns its standard output.
     ///
     /// # Errors
-    /// If it cannot be run, or fails; the error carries what it printed.
+    /// If it cannot be started or fails. The error includes its output.
     pub async fn run(&self, arguments: &[&str]) -> Result<String> {
         let output = Command::new(&self.path)
             .env("ETCDCTL_API", "3")

@@ -4,10 +4,10 @@ use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-/// What parsers look at: the ends of numbers, and what separates or quotes.
+/// Bytes that matter to parsers: numeric extremes, separators and quotes.
 const BYTES: &[u8] = b"\0\x01\x7f\x80\xff 09-+.,:;=/@%\"'\\[](){}\n";
 
-/// Each of `samples`, and then `count` that are made from them.
+/// Yields the `samples`, then `count` mutations of them.
 pub fn inputs(samples: &[&[u8]], count: usize) -> impl Iterator<Item = Vec<u8>> + use<> {
     let mut random = SmallRng::seed_from_u64(7);
     let whole: Vec<_> = samples.iter().map(|sample| sample.to_vec()).collect();
@@ -18,7 +18,7 @@ pub fn inputs(samples: &[&[u8]], count: usize) -> impl Iterator<Item = Vec<u8>> 
     whole.into_iter().chain(made.take(count))
 }
 
-/// The same as text.
+/// Like [`inputs`], for strings.
 pub fn texts(samples: &[&str], count: usize) -> impl Iterator<Item = String> + use<> {
     let samples: Vec<_> = samples.iter().map(|sample| sample.as_bytes()).collect();
     inputs(&samples, count).map(|input| String::from_utf8_lossy(&input).into_owned())

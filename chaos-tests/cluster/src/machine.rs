@@ -2,7 +2,7 @@
 
 use std::fs;
 
-/// The machine in a few words, for figures that depend on it.
+/// Returns the host's CPU model, core count and memory size.
 pub fn describe() -> String {
     let value = |file: &str, name: &str| {
         let text = fs::read_to_string(file).unwrap_or_default();

@@ -20,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for one attempt of a polled request. A member may hold a request while it has no leader or is paused.
 const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A server executable and the flags every member of a cluster is given beside its own addresses.
+/// A server executable and the flags that all members share.
 #[derive(Debug, Clone)]
 pub struct Program {
     path: PathBuf,
@@ -29,7 +29,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// The program at `path`, which takes etcd's flags.
+    /// Uses the executable at `path`, which must accept etcd's flags.
     pub fn new(path: impl Into<PathBuf>) -> Self {
         Self {
             path: path.into(),
@@ -38,10 +38,10 @@ impl Program {
         }
     }
 
-    /// The batond that was built beside the running test, or `$BATON_BATOND`.
+    /// Uses `$BATON_BATOND`, or else the `batond` in the target directory of the running test.
     ///
     /// # Panics
-    /// If there is none.
+    /// If that file does not exist.
     pub fn built_baton() -> Self {
         let test = std::env::current_exe().expect("the test has a path");
         let beside = test.ancestors().nth(2).expect("it lies in target/*/deps");
@@ -84,7 +84,7 @@ impl Program {
         self
     }
 
-    /// Where the executable is.
+    /// Path of the executable.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -109,7 +109,7 @@ pub struct Member {
     client_port: u16,
     peer_port: u16,
     initial_cluster: String,
-    /// It is added to a cluster that runs.
+    /// Whether the member joins an existing cluster.
     joins: bool,
     child: Option<Child>,
     /// Length of the log file when the process was last started.
@@ -122,37 +122,37 @@ impl Member {
         &self.name
     }
 
-    /// `host:port` of its client listener.
+    /// `host:port` of the client listener.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.client_port)
     }
 
-    /// URL of its client listener.
+    /// URL of the client listener.
     pub fn url(&self) -> String {
         format!("http://{}", self.address())
     }
 
-    /// The URL peers dial.
+    /// URL of the peer listener.
     pub fn peer_url(&self) -> String {
         format!("http://127.0.0.1:{}", self.peer_port)
     }
 
-    /// The port peers dial.
+    /// Port of the peer listener.
     pub fn peer_port(&self) -> u16 {
         self.peer_port
     }
 
-    /// Its `--data-dir`.
+    /// The member's `--data-dir`.
     pub fn data_directory(&self) -> PathBuf {
         self.directory.join(format!("{}.data", self.name))
     }
 
-    /// The file that collects its standard output and error over all its starts.
+    /// The server log: standard output and error of all starts.
     pub fn log_file(&self) -> PathBuf {
         self.directory.join(format!("{}.log", self.name))
     }
 
-    /// The last lines it logged, for failure messages.
+    /// The last lines of the server log, for failure messages.
     pub fn log_tail(&self) -> String {
         let text = std::fs::read(self.log_file()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
@@ -160,7 +160,7 @@ impl Member {
         lines[lines.len().saturating_sub(60)..].join("\n")
     }
 
-    /// Its flags as they would be typed.
+    /// The member's command-line flags.
     pub fn arguments(&self) -> Vec<String> {
         let client = self.url();
         let peer = self.peer_url();
@@ -182,7 +182,7 @@ impl Member {
         arguments
     }
 
-    /// Flags by which it speaks TLS alone, with clients and members, and only with those whom `authorities` vouch for.
+    /// Flags that require mutual TLS from clients and peers, trusting the CAs in `authorities`.
     pub fn mutual_tls(&self, identity: &Identity, authorities: &Path) -> Vec<String> {
         let client = format!("https://{}", self.address());
         let peer = format!("https://127.0.0.1:{}", self.peer_port);
@@ -210,7 +210,7 @@ impl Member {
         self.command_with(&[])
     }
 
-    /// The same with some flags, such as `--name=other`, in place of or beside its own.
+    /// Like [`Member::command`], with `flags` such as `--name=other` added or overriding the member's own.
     pub fn command_with(&self, flags: &[String]) -> Command {
         let name = |flag: &str| flag.split('=').next().map(str::to_owned);
         let mut command = match self.program.launcher.split_first() {
@@ -238,7 +238,7 @@ impl Member {
         self.start_with(&[])
     }
 
-    /// The same with some flags in place of or beside its own.
+    /// Like [`Member::start`], with `flags` added or overriding the member's own.
     ///
     /// # Errors
     /// As for [`Member::start`].
@@ -259,7 +259,7 @@ impl Member {
         Ok(())
     }
 
-    /// Whether the process has been started and has not ended by itself.
+    /// Whether the process was started and has not exited.
     pub fn is_running(&mut self) -> bool {
         self.child
             .as_mut()
@@ -271,10 +271,10 @@ impl Member {
         String::from_utf8_lossy(log.get(self.log_start..).unwrap_or_default()).contains(message)
     }
 
-    /// Waits until the current process logs that it serves clients. For servers that do not accept [`Member::client`].
+    /// Waits until the current process logs that it is ready. Use this for servers that reject [`Member::client`].
     ///
     /// # Errors
-    /// If it ends, or does not say so within a minute.
+    /// If the process exits or is not ready within a minute.
     pub async fn serves(&mut self) -> Result<()> {
         let started = Instant::now();
         while !self.logged_since_start("ready to serve client requests") {
@@ -301,11 +301,11 @@ impl Member {
             .child
             .as_ref()
             .and_then(|child| Pid::from_raw(child.id().cast_signed()));
-        // The process may have ended by itself; a test notices that by what it answers.
+        // The process may have exited, which the test notices at its next request.
         let _ = pid.map(|pid| kill_process(pid, signal));
     }
 
-    /// SIGKILL, and waits until the kernel has taken the process away.
+    /// Sends SIGKILL and reaps the process.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             let _ = child.kill();
@@ -313,7 +313,7 @@ impl Member {
         }
     }
 
-    /// Waits until the process ends by itself.
+    /// Waits for the process to exit.
     ///
     /// # Errors
     /// If it is still running after `limit`.
@@ -338,10 +338,10 @@ impl Member {
         }
     }
 
-    /// SIGTERM, and waits until the process has left.
+    /// Sends SIGTERM and waits for the process to exit.
     ///
     /// # Errors
-    /// If it does not leave within a minute.
+    /// If it is still running after a minute.
     pub async fn terminate(&mut self) -> Result<ExitStatus> {
         self.signal(Signal::TERM);
         self.ended(TIMEOUT).await
@@ -368,10 +368,10 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Lays out `count` members without starting them.
+    /// Configures `count` members without starting them.
     ///
     /// # Errors
-    /// If no temporary directory can be made.
+    /// If no temporary directory can be created.
     pub fn new(program: &Program, count: usize) -> Result<Self> {
         let directory = tempfile::Builder::new()
             .prefix("baton-cluster-")
@@ -401,7 +401,7 @@ impl Cluster {
         Ok(Self { members, directory })
     }
 
-    /// Lays out another member, which is to be added to the running cluster before it is started.
+    /// Configures another member, which the caller must add to the running cluster before starting it.
     pub fn another(&mut self) -> &mut Member {
         let name = format!("m{}", self.members.len());
         let (client_port, peer_port) = (free_port(), free_port());
@@ -480,7 +480,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// Index of the member that the running members call leader, once they agree.
+    /// Returns the index of the leader, once the running members agree on one.
     ///
     /// # Errors
     /// If they do not agree within a minute.
@@ -517,7 +517,7 @@ impl Cluster {
     }
 }
 
-/// The pause between two looks at a process that has no way to tell us.
+/// Sleeps for one polling interval.
 pub async fn poll_again() {
     tokio::time::sleep(Duration::from_millis(10)).await;
 }

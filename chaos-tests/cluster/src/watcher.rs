@@ -8,7 +8,7 @@ use tonic::Streaming;
 
 use crate::client::Client;
 
-/// An open watch stream: what to send on and what to receive from. Dropping the first half-closes the stream.
+/// An open watch stream. Dropping `requests` half-closes it.
 #[derive(Debug)]
 pub struct Stream {
     /// Requests to the server.

@@ -19,20 +19,19 @@ use crate::coverage;
 use crate::episode::{self, Episode};
 use crate::generate;
 
-/// What came of a seed.
+/// The result of one seed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct SeedResult {
     /// The seed.
     pub seed: u64,
-    /// What it proves, and what it amounts to.
+    /// The verdict and totals.
     #[serde(flatten)]
     pub summary: Summary,
-    /// What happened to messages.
+    /// Counts of peer messages by outcome.
     pub messages: BTreeMap<String, u64>,
 }
 
 impl SeedResult {
-    /// What came of this run.
     fn of(episode: &Episode) -> Self {
         let messages = episode.messages;
         let messages = [
@@ -54,7 +53,7 @@ impl SeedResult {
         }
     }
 
-    /// A seed that came to no verdict.
+    /// Returns the result of a seed that produced no verdict.
     fn failed(seed: u64, why: String) -> Self {
         Self {
             seed,
@@ -63,12 +62,12 @@ impl SeedResult {
         }
     }
 
-    /// What it proves.
+    /// Returns the outcome.
     pub fn outcome(&self) -> Outcome {
         self.summary.verdict.outcome
     }
 
-    /// The first things that are wrong, by checker.
+    /// Returns the first few findings of each checker, and the missed gates.
     pub fn wrong(&self) -> Vec<String> {
         const OF_EACH: usize = 3;
         let verdict = &self.summary.verdict;
@@ -94,22 +93,22 @@ impl SeedResult {
     }
 }
 
-/// How a plan is run.
+/// Options for running a plan.
 #[derive(Debug, Clone)]
 pub struct RunOptions {
-    /// Twice, and both have to do the same.
+    /// Run the plan twice and require identical histories.
     pub twice: bool,
-    /// Keep its directory even if it is valid.
+    /// Keep the directory of a valid run too.
     pub keep: bool,
-    /// Where directories go.
+    /// The output directory.
     pub out: PathBuf,
 }
 
 impl RunOptions {
-    /// Runs a plan, in the directory `name` if it is kept.
+    /// Runs a plan, and saves it in the subdirectory `name` if it is to be kept.
     ///
     /// # Errors
-    /// It cannot be run, its directory not be written, or it does not do the same twice.
+    /// If the run fails, cannot be saved, or is not deterministic.
     pub fn run(&self, plan: &Plan, name: &str) -> Result<SeedResult> {
         let episode = episode::run(plan)?;
         let directory = self.out.join(name);
@@ -137,19 +136,19 @@ pub fn name(seed: u64) -> String {
     format!("sim-{seed}")
 }
 
-/// Which seeds.
+/// An arithmetic sequence of seeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Seeds {
-    /// The first.
+    /// The first seed.
     pub from: u64,
-    /// How many.
+    /// Number of seeds.
     pub count: u64,
-    /// The distance between two.
+    /// Difference between successive seeds.
     pub stride: u64,
 }
 
 impl Seeds {
-    /// Runs them one after the other, and tells what came of each.
+    /// Runs the seeds in order and passes each result to `tell`.
     pub fn work(
         &self,
         options: &RunOptions,
@@ -163,7 +162,7 @@ impl Seeds {
         Ok(())
     }
 
-    /// Those for each of `jobs` processes.
+    /// Splits the seeds among `jobs` workers.
     fn shares(&self, jobs: u64) -> Vec<Self> {
         let jobs = jobs.clamp(1, self.count.max(1));
         let share = |job| Self {
@@ -180,19 +179,19 @@ impl Seeds {
     }
 }
 
-/// How seeds are shared by processes.
+/// Configuration of the worker processes.
 #[derive(Debug, Clone, Copy)]
 pub struct WorkerPool {
-    /// How many processes there are at a time.
+    /// Number of concurrent workers.
     pub jobs: u64,
-    /// How long one may be silent before it is killed: longer than any seed takes.
+    /// A worker that reports nothing for this long is killed. Must exceed the duration of any seed.
     pub limit: Duration,
-    /// How often to tell of progress though nothing came.
+    /// Interval of progress reports while no result arrives.
     pub tick: Duration,
 }
 
 impl WorkerPool {
-    /// Runs seeds in processes that `worker` makes for a share. `tell` hears of each seed, and now and then of none.
+    /// Runs the seeds in processes that `worker` configures. Calls `tell` with each result, and with `None` at each tick.
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
     pub fn share(
         &self,
@@ -236,7 +235,7 @@ impl WorkerPool {
     }
 }
 
-/// Has a share run to its end, in as many processes as that takes.
+/// Runs a share of the seeds, replacing the worker whenever it fails.
 fn supervise(
     mut share: Seeds,
     limit: Duration,
@@ -255,7 +254,7 @@ fn supervise(
             match told.recv_timeout(limit) {
                 Ok(line) => {
                     share.take_first();
-                    // Nobody waits for it any more if that fails.
+                    // A send fails only if the receiver is gone.
                     let _ = sender.send(line);
                 }
                 Err(RecvTimeoutError::Timeout) => break true,
@@ -270,7 +269,7 @@ fn supervise(
             let why = if hangs {
                 format!("it did not end within {} s", limit.as_secs())
             } else {
-                // A panic ends the process where the build has it so.
+                // A panic aborts the process in some build profiles.
                 let last = stderr_tail.join().unwrap_or_default();
                 format!("its process ended: {status}; the last it said: {last}")
             };
@@ -281,7 +280,7 @@ fn supervise(
     Ok(())
 }
 
-/// What a process tells. It ends with the process.
+/// Returns a channel of the worker's results, which closes when the worker exits.
 #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
 fn read_results(output: ChildStdout) -> Receiver<SeedResult> {
     let (sender, lines) = mpsc::channel();
@@ -297,14 +296,14 @@ fn read_results(output: ChildStdout) -> Receiver<SeedResult> {
     lines
 }
 
-/// Passes on what a process complains of, and gives the last lines of it in the end.
+/// Forwards a worker's standard error. The thread returns the last lines.
 #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
 fn forward_stderr(errors: ChildStderr) -> JoinHandle<String> {
     const KEPT: usize = 3;
     thread::spawn(move || {
         let mut last = VecDeque::new();
         for line in BufReader::new(errors).lines().map_while(Result::ok) {
-            // Nothing that anybody hears is nothing to fail for.
+            // A closed standard error is not a failure.
             let _ = writeln!(stderr(), "{line}");
             last.push_back(line);
             last.drain(..last.len().saturating_sub(KEPT));
@@ -313,12 +312,12 @@ fn forward_stderr(errors: ChildStderr) -> JoinHandle<String> {
     })
 }
 
-/// What came of all seeds so far.
+/// Aggregate results of the seeds so far.
 #[derive(Debug, Serialize)]
 pub struct Total {
-    /// The runs, and their numbers together.
+    /// The runs and their totals.
     pub campaign: Campaign,
-    /// What happened to messages.
+    /// Counts of peer messages by outcome.
     pub messages: BTreeMap<String, u64>,
     #[serde(skip)]
     began: Instant,
@@ -345,14 +344,14 @@ impl Total {
         }
     }
 
-    /// Time since the first.
+    /// Returns the time since the campaign began.
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
     pub fn elapsed(&self) -> Duration {
         self.began.elapsed()
     }
 }
 
-/// A line for a pipe.
+/// Writes a result as one line of JSON.
 pub fn print(line: &SeedResult, to: &mut impl Write) -> Result<()> {
     serde_json::to_writer(&mut *to, line)?;
     to.write_all(b"\n")?;
@@ -373,7 +372,7 @@ mod tests {
         stride: 1,
     };
 
-    /// A process that tells of its seeds one after another, and does `at` when it comes to seed 12.
+    /// A fake worker that reports its seeds in order, and runs the shell command `at` before seed 12.
     fn worker(share: &Seeds, at: &str) -> Command {
         let lines = (0..share.count).map(|number| {
             let seed = share.from + number * share.stride;
@@ -388,7 +387,7 @@ mod tests {
         command
     }
 
-    /// What comes of seeds where a process does `at` when it comes to seed 12.
+    /// Returns the results that are not valid when a worker runs `at` before seed 12.
     fn shared(jobs: u64, at: &str, timeout_s: u64) -> Vec<(u64, Outcome, Vec<String>)> {
         let pool = WorkerPool {
             jobs,

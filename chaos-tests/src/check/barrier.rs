@@ -16,10 +16,10 @@ use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::barrier::{DOUBLES, GATES, PASSED};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "barrier";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "Nobody passes a barrier that is up, enters a double barrier before all have come, or leaves it \
                        before all have left.";
 

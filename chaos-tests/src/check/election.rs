@@ -24,10 +24,10 @@ use crate::history::{Answer, History, Observed, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::election::LINES;
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "election";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "At most one leader per token, tokens grow, and what a deposed leader proclaims is refused; observers \
                        see every leader that is not compacted in order, once, and none that never was.";
 

@@ -21,10 +21,10 @@ use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::{election, lock};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "exclusion";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "At most one holder per fencing token, tokens grow, and a fenced write with an old token fails. The \
                        holder learns of the loss before another can hold, as far as clocks run at a bounded rate.";
 

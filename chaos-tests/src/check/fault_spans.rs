@@ -4,31 +4,31 @@ use std::collections::BTreeMap;
 
 use crate::history::{History, Member, Nanos, Phase};
 
-/// The life of one fault of the plan.
+/// The timeline of one fault.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FaultSpan {
     /// Its kind, such as `isolate`.
     pub kind: String,
-    /// The members it is about, as far as is known.
+    /// The affected members, as far as known.
     pub members: Vec<Member>,
-    /// When it was about to be made.
+    /// Start of the injection.
     pub from: Nanos,
-    /// When it had taken hold, by proof.
+    /// When its effect was proved.
     pub proved: Option<Nanos>,
-    /// When its end began.
+    /// Start of the healing.
     pub healing: Option<Nanos>,
-    /// When it was gone, by proof; for one that could not be made, when that was known.
+    /// When it was proved healed, or when it was skipped.
     pub gone: Option<Nanos>,
-    /// It was not made: it cannot be here, or there was no occasion.
+    /// Why the fault was not injected.
     pub skipped: Option<String>,
-    /// Nothing showed that it took hold.
+    /// Why its effect was not proved.
     pub unproved: Option<String>,
-    /// The harness does not know whether it was made or is gone.
+    /// The harness error that leaves its state unknown.
     pub failed: Option<String>,
 }
 
 impl FaultSpan {
-    /// Whether it may have been there at some time from `from` to `to`.
+    /// Returns whether the fault may have been in force between `from` and `to`.
     pub fn overlaps(&self, from: Nanos, to: Nanos) -> bool {
         self.skipped.is_none() && self.from <= to && self.gone.is_none_or(|gone| from <= gone)
     }
@@ -84,7 +84,7 @@ pub fn end(history: &History) -> Nanos {
     all.max().unwrap_or_default()
 }
 
-/// Whether the harness itself did not run at some time from `from` to `to`.
+/// Returns whether the harness stalled between `from` and `to`.
 pub fn stalled(history: &History, from: Nanos, to: Nanos) -> bool {
     let mut stalls = history.stalls.iter();
     stalls.any(|(at, nanos)| at.saturating_sub(*nanos) <= to && from <= *at)

@@ -8,16 +8,16 @@ use crate::history::{FaultStep, History, Phase};
 use crate::plan::Plan;
 use crate::verdict::Judgement;
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "faults";
 
-/// What it says.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "Every fault of the run shows that it took hold, and that it is gone.";
 
-/// What is said of a member that does not start on what was done to its files.
+/// Text in the proof of a fault whose member refuses to start on corrupted files.
 pub const REFUSED: &str = "it refuses to start";
 
-/// Judges it. Facts: `made`, `proved`, `skipped`, `without occasion`, and for each kind `<kind> proved` and `<kind> refused`.
+/// Judges a history. Facts: `made`, `proved`, `skipped`, `without occasion`, and for each kind `<kind> proved` and `<kind> refused`.
 pub fn judge(history: &History, plan: &Plan) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let mut faults: BTreeMap<usize, Vec<&FaultStep>> = BTreeMap::new();

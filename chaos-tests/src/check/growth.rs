@@ -11,10 +11,10 @@ use serde::{Deserialize, Serialize};
 use crate::history::{History, Member, MemberEvent, Nanos, Usage, nanos};
 use crate::verdict::{Judgement, Violation};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "growth";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "Memory, descriptors, threads and disk stay bounded while the load does.";
 
 /// The shortest life that is judged, from when it was warm.
@@ -101,7 +101,7 @@ pub fn of(history: &History) -> Vec<Growth> {
     growth.into_values().collect()
 }
 
-/// Judges it. Facts: `looks`, `long lives`.
+/// Judges a history. Facts: `looks`, `long lives`.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     for life in lives(history) {

@@ -9,14 +9,14 @@ use crate::history::{Answer, History, Member, MemberEvent, Nanos, Request};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "hashes";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str =
     "Revisions are unique, grow by one per changing request, and are the same on every member.";
 
-/// Judges it. Facts: `state hashes`, `indexes compared`, `HashKV` and `revisions compared`, both
+/// Judges a history. Facts: `state hashes`, `indexes compared`, `HashKV` and `revisions compared`, both
 /// also `under load`, `alarms read`.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);

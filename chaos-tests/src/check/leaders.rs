@@ -10,10 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::history::{Answer, History, Member, MemberEvent, Nanos};
 use crate::verdict::{Judgement, Violation};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "leaders";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "Reads and transactions are linearizable by default: there is at most one leader in a term, and no \
      member goes back in its term, in what it knows to be committed or in what it has applied while it runs.";
 
@@ -31,7 +31,7 @@ struct StatusReport {
     applied: u64,
 }
 
-/// Judges it. Facts: `statuses`, `terms`, `changes` (of leader), `members that led`.
+/// Judges a history. Facts: `statuses`, `terms`, `changes` (of leader), `members that led`.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let mut said = said(history);

@@ -17,23 +17,23 @@ use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
 use crate::workload::witness::WITNESS;
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "liveness";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str =
     "A cluster that nothing stands in the way of has one leader, and every member serves.";
 
-/// How long a member may take to answer after the last fault is gone.
+/// Time within which a member must respond after the last fault is healed.
 pub(super) const RECOVERY_TIMEOUT: Nanos = 30_000_000_000;
 
-/// Who is asked no more often than this in that time may have been asked at bad moments alone.
+/// A member counts as unresponsive only after more than this many failed calls.
 const ATTEMPTS_MIN: usize = 10;
 
-/// Whether anybody is served during a fault can be asked of those that are there for so long.
+/// Shorter faults are ignored when counting those during which clients were served.
 const FAULT_DURATION_MIN: Nanos = 1_000_000_000;
 
-/// Judges it for clusters of `members`. Facts: `members that answered again`, `members that name a leader in the end`,
+/// Judges the history of a cluster of `members`. Facts: `members that answered again`, `members that name a leader in the end`,
 /// `witnesses that saw the end`, `faults that left a quorum`, `faults that left a quorum and were served through`.
 pub fn judge(history: &History, members: u64) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
@@ -44,7 +44,7 @@ pub fn judge(history: &History, members: u64) -> Judgement {
         .iter()
         .filter(|op| op.workload == FINAL)
         .collect();
-    // Who was asked in the end: in some runs a minority stays dead on purpose.
+    // Only the members that got a final write count, because some runs leave a minority down.
     let writes = closing
         .iter()
         .filter(|op| matches!(op.request, Request::Put(_)));
@@ -73,7 +73,7 @@ pub fn judge(history: &History, members: u64) -> Judgement {
     judgement
 }
 
-/// How many of the faults that left a quorum, and were there for a while, kept the cluster from answering anything.
+/// Counts the faults that left a quorum, and those among them during which a quorum operation succeeded.
 fn through_faults(history: &History, members: u64, judgement: &mut Judgement) {
     for life in fault_spans(history).into_values() {
         let (Some(proved), Some(healing)) = (life.proved, life.healing) else {
@@ -93,7 +93,7 @@ fn through_faults(history: &History, members: u64, judgement: &mut Judgement) {
     }
 }
 
-/// A member that hangs is found even if a later fault starts it again.
+/// Detects a hung member even if a later fault restarts it.
 fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
     let made = fault_spans(history).into_values();
     let made = made.filter(|life| life.skipped.is_none());
@@ -101,14 +101,14 @@ fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
     let away = members::absences(history).into_iter();
     let away = away.map(|(member, from, to)| (vec![member], from, to));
     let stalls = history.stalls.iter();
-    // Whom they hit, which is everybody where nobody is named.
+    // The affected members and the time span. An empty list means all members.
     let troubles: Vec<(Vec<Member>, Nanos, Nanos)> = made
         .map(|life| (life.members, life.from, life.gone.unwrap_or(Nanos::MAX)))
         .chain(down)
         .chain(away)
         .chain(stalls.map(|(at, nanos)| (Vec::new(), at.saturating_sub(*nanos), *at)))
         .collect();
-    // There are never more at once than at the beginning of one.
+    // The number of affected members peaks at the start of some fault.
     let leaves_a_quorum = |at: Nanos| {
         let then = troubles
             .iter()
@@ -163,7 +163,7 @@ fn answers_in_time(history: &History, member: Member, healed: Nanos, judgement: 
     };
     let from = first.max(healed);
     let answered = ops.iter().filter(|op| is_ok(op)).map(|op| op.returned);
-    // That it never does is for the checker of final reads to say.
+    // The final-read checker reports a member that never responds.
     let Some(answered) = answered.min() else {
         return;
     };
@@ -178,7 +178,7 @@ fn answers_in_time(history: &History, member: Member, healed: Nanos, judgement: 
     }
 }
 
-/// Whether members say the same in the end.
+/// Checks that the members' final statuses agree.
 fn agree(closing: &[&Operation], asked: &BTreeSet<Member>, last: i64, judgement: &mut Judgement) {
     let mut statuses: BTreeMap<Member, &pb::StatusResponse> = BTreeMap::new();
     for op in closing {
@@ -262,7 +262,7 @@ mod tests {
                 put.outcome = Outcome::Unknown(Error::new(4, "no answer in time"));
                 Record::Operation(put)
             });
-            // The fault is about the first member.
+            // The fault affects member 1.
             let cut = [
                 fault("isolate", 5 * SECOND, Phase::Installing),
                 fault("isolate", 35 * SECOND, Phase::Healed("shown".into())),

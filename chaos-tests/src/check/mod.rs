@@ -48,7 +48,7 @@ use crate::history::History;
 use crate::plan::Plan;
 use crate::verdict::{Judgement, Verdict};
 
-/// What a run proves: what there is to judge about its history, what whoever made it found itself, and its gates.
+/// Returns the verdict of a run, from all checkers, the driver's own findings and the gates.
 pub fn verdict(history: &History, plan: &Plan) -> Verdict {
     let mut judgements = judge_all(history, plan);
     judgements.extend(history.judged.iter().cloned());
@@ -61,13 +61,13 @@ pub fn verdict(history: &History, plan: &Plan) -> Verdict {
     Verdict::of(judgements, &plan.gates)
 }
 
-/// Everything that there is to judge about a history.
+/// Runs all checkers.
 pub fn judge_all(history: &History, plan: &Plan) -> Vec<Judgement> {
     let others = OTHERS.iter().map(|(_, judge)| judge(history, plan));
     keys(history).into_iter().chain(others).collect()
 }
 
-/// What the checker of this name says of a history; `None` if there is no such checker.
+/// Runs the checker called `checker`, if there is one.
 pub fn judge(checker: &str, history: &History, plan: &Plan) -> Option<Judgement> {
     match OTHERS.iter().find(|(name, _)| *name == checker) {
         Some((_, judge)) => Some(judge(history, plan)),
@@ -80,7 +80,7 @@ pub fn judge(checker: &str, history: &History, plan: &Plan) -> Option<Judgement>
 
 type Judge = fn(&History, &Plan) -> Judgement;
 
-/// The checkers that judge alone, by their names.
+/// The independent checkers, by name.
 const OTHERS: &[(&str, Judge)] = &[
     (lease::CHECKER, |history, plan| {
         lease::judge(history, lease::Slack::of_election(election_timeout(plan)))
@@ -145,16 +145,16 @@ fn compacts_itself(plan: &Plan) -> bool {
     flags.any(|flag| flag.contains("auto-compaction"))
 }
 
-/// What there is to judge about keys: by revisions, and by none.
+/// Runs the key-value checkers: two that rely on revisions, and two that ignore them.
 fn keys(history: &History) -> Vec<Judgement> {
     let by_revision = [revisions::judge(history), real_time::judge(history)];
     let by_order = [linearizable::judge(history), append::judge(history)];
     compared(by_revision, by_order)
 }
 
-/// Where those that go by revisions find all well and one that does not look at revisions finds a fault, one of them is
-/// wrong, and nothing that they say of the server counts. The other way round proves nothing against anybody: revisions also
-/// tell what no value does, such as the order of two writes that nobody read in between.
+/// Cross-checks the key-value checkers. If only those that ignore revisions find a violation, some checker is wrong, which is a
+/// harness error. The reverse is no contradiction: revisions reveal more than values do, such as the order of two writes
+/// without a read in between.
 fn compared(by_revision: [Judgement; 2], mut by_order: [Judgement; 2]) -> Vec<Judgement> {
     let fine = |judged: &Judgement| judged.violations.is_empty() && judged.inconclusive.is_empty();
     if by_revision.iter().all(fine) {

@@ -14,10 +14,10 @@ use crate::history::{History, Member, MemberEvent, Nanos, Operation, Outcome, Re
 use crate::verdict::{Judgement, Violation};
 use crate::workload::overload::{LARGEST_VALUE, WORKLOAD};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "overload";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "Bad input is refused with the contract's error; no input stops a server.";
 
 /// `INVALID_ARGUMENT`, for what the store does not take, and `RESOURCE_EXHAUSTED`, for what gRPC does not.
@@ -33,7 +33,7 @@ const STABLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 /// For so long after a fault or a pause it may explain what happens.
 const AFTERMATH: Nanos = 5_000_000_000;
 
-/// Judges it. Facts: `taken`, `refused`, `without an answer`, `too large and refused`, `others served meanwhile`, `others
+/// Judges a history. Facts: `taken`, `refused`, `without an answer`, `too large and refused`, `others served meanwhile`, `others
 /// under load alone`, `looks at leaders under load alone`.
 ///
 /// Leaders only where the election timeout is long enough.

@@ -3,13 +3,13 @@
 use crate::history::{History, MemberEvent};
 use crate::verdict::{Judgement, Violation};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "processes";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "Bad input is refused with the contract's error; no input stops a server.";
 
-/// Judges it. Facts: `started`, `ended by a fault`.
+/// Judges a history. Facts: `started`, `ended by a fault`.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     for step in &history.members {

@@ -22,10 +22,10 @@ use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::queue::{CLAIMS, JOBS};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "queue";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str =
     "A queue hands each job to one worker at a time and keeps it until acknowledged.";
 

@@ -7,13 +7,13 @@ use super::known_revisions::KnownRevisions;
 use crate::history::{FaultStep, History, Member, MemberEvent, Nanos, Phase, Request};
 use crate::workload::neighbour;
 
-/// Bounds of the times of revisions, and the times of trouble.
+/// Bounds on commit times, and the periods of disturbance.
 #[derive(Debug)]
 pub struct Timing {
     known: KnownRevisions,
-    /// By revision: the latest call of a request that was carried out at it, or before it.
+    /// For each revision, the latest invocation of a request that executed at or before it.
     called: Vec<(i64, Nanos)>,
-    /// When faults, stalls and restarts were going on, and no leader may have been: apart from each other, in order.
+    /// Sorted, disjoint periods of faults, stalls, downtime and elections.
     troubles: Vec<(Nanos, Nanos)>,
     /// When a leader of a new term was first seen.
     reigns: Vec<Nanos>,
@@ -56,12 +56,12 @@ impl Timing {
         timing
     }
 
-    /// When `revision` was first known to be there; never, if nobody knew of it.
+    /// Returns when `revision` was first observed, or `Nanos::MAX` if it never was.
     pub fn known(&self, revision: i64) -> Nanos {
         self.known.made(revision)
     }
 
-    /// A time at which `revision` was not there yet; 0 if nothing tells one.
+    /// Returns a time at which `revision` did not exist yet, or 0 if none is known.
     pub fn not_before(&self, revision: i64) -> Nanos {
         let index = self
             .called
@@ -72,7 +72,7 @@ impl Timing {
         last.map_or(0, |(_, at)| *at)
     }
 
-    /// Since when nothing is wrong with the cluster at `at`; `None` if something is.
+    /// Returns the start of the undisturbed period that contains `at`, or `None` during a disturbance.
     pub fn calm_since(&self, at: Nanos) -> Option<Nanos> {
         let index = self.troubles.partition_point(|(from, _)| *from <= at);
         match index
@@ -85,7 +85,7 @@ impl Timing {
         }
     }
 
-    /// Until when nothing goes wrong after `at`, and requests show that time goes on.
+    /// Returns the start of the first disturbance after `at`, but no later than the last linearizable request.
     pub fn calm_until(&self, at: Nanos) -> Nanos {
         let index = self.troubles.partition_point(|(from, _)| *from <= at);
         let last = self.called.last().map_or(0, |(_, called)| *called);
@@ -93,7 +93,7 @@ impl Timing {
         next.map_or(last, |(from, _)| last.min(*from))
     }
 
-    /// Whether nothing was wrong from `from` to `to`.
+    /// Returns whether the period from `from` to `to` is undisturbed.
     pub fn is_calm(&self, from: Nanos, to: Nanos) -> bool {
         self.calm_since(to).is_some_and(|since| since <= from)
     }
@@ -119,19 +119,19 @@ fn called(history: &History) -> Vec<(i64, Nanos)> {
         latest = latest.max(*at);
         *at = latest;
     }
-    // Of the same revision, the last is the latest.
+    // Keep the last entry of each revision, which has the latest time.
     called.reverse();
     called.dedup_by_key(|(revision, _)| *revision);
     called.reverse();
     called
 }
 
-/// Whether the revision in the answer was the newest at some time after the call.
+/// Returns whether the response's revision was current at some time after the invocation.
 fn is_linearizable(request: &Request) -> bool {
     match request {
         Request::Put(_) | Request::DeleteRange(_) => true,
         Request::Range(range) => !range.serializable,
-        // One that only reads, and that serializably, need not be new.
+        // A transaction with serializable reads may be stale.
         Request::Txn(txn) => txn.success.iter().chain(&txn.failure).all(|op| {
             !matches!(
                 &op.request,
@@ -143,7 +143,7 @@ fn is_linearizable(request: &Request) -> bool {
     }
 }
 
-/// From when each fault began to be made until it was gone; for ever if it is not known to be.
+/// Returns the span of each fault, which is unbounded unless the fault is known to have ended.
 fn faults(steps: &[FaultStep]) -> Vec<(Nanos, Nanos)> {
     let mut faults: Vec<(usize, Nanos, Nanos)> = Vec::new();
     for step in steps {
@@ -160,7 +160,7 @@ fn faults(steps: &[FaultStep]) -> Vec<(Nanos, Nanos)> {
     faults.into_iter().map(|(_, from, to)| (from, to)).collect()
 }
 
-/// From when the process of a member ended until it was started again.
+/// Returns the periods from each exit of a member to its next start.
 pub(super) fn downtimes(history: &History) -> impl Iterator<Item = (Member, Nanos, Nanos)> {
     let steps = history.members.iter().enumerate();
     let ends = steps.filter(|(_, step)| matches!(step.event, MemberEvent::Ended { .. }));
@@ -173,7 +173,7 @@ pub(super) fn downtimes(history: &History) -> impl Iterator<Item = (Member, Nano
     })
 }
 
-/// Between which two looks a leader of a new term came up, but for the first.
+/// Returns, for each leader change, the times of the last status of the old leader and the first of the new one.
 fn leader_changes(history: &History) -> Vec<(Nanos, Nanos)> {
     let mut changes = Vec::new();
     let mut newest: Option<(u64, Nanos)> = None;

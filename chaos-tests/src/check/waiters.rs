@@ -21,10 +21,10 @@ use crate::workload::{election, lock};
 /// How soon is soon.
 const SOON: Duration = Duration::from_secs(5);
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "waiters";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "Waiters are served in create-revision order; a crashed or cancelled waiter leaves no key behind and \
                        wakes only its successor.";
 

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 pub use crate::units::{Member, Nanos};
 use crate::verdict::Judgement;
 
-/// One thing that happened.
+/// One line of a history.
 #[allow(
     clippy::large_enum_variant,
     reason = "nearly all records are operations"
@@ -31,80 +31,80 @@ use crate::verdict::Judgement;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Record {
-    /// A call and what came of it.
+    /// A call and its outcome.
     Operation(Operation),
-    /// A step of a watch.
+    /// A watch event.
     Watch(WatchStep),
-    /// A client believed that it held something.
+    /// A period in which a client believed that it held a lock, leadership or job.
     Hold(Hold),
-    /// A client used what it held, on a resource outside of the cluster.
+    /// A holder's write to an external resource.
     Effect(Effect),
-    /// An observer of an election was told something.
+    /// A notification to an election observer.
     Observed(Observed),
-    /// A client did something by a recipe.
+    /// An operation of a recipe.
     Deed(RecipeOp),
-    /// Somebody says who it is.
+    /// The user of a client or watcher.
     Caller(Caller),
-    /// A fault began, took hold, ended or could not be made.
+    /// A phase of a fault.
     Fault(FaultStep),
-    /// Something about a member, seen from outside.
+    /// An observation of a member.
     Member(MemberStep),
-    /// The harness itself did not run for this long: oracles of time cannot be trusted around it.
+    /// A stall of the harness, around which timing checks are unreliable.
     Stalled {
-        /// When it ran again.
+        /// End of the stall.
         at: Nanos,
-        /// For how long it had not.
+        /// Duration of the stall.
         nanos: Nanos,
     },
-    /// What whoever made the run found itself, which nothing else in a history shows. The last record of a run that came to
-    /// its end.
+    /// The findings of the driver of the run. This is the last record of a complete history.
     Judged(Judgement),
 }
 
-/// A call of one client to one member, without retries, and what came of it.
+/// One client's call to one member, without retries, and its outcome.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Operation {
     /// Unique in the run, in the order of calls.
     pub id: u64,
     /// The workload it belongs to.
     pub workload: String,
-    /// The client process. It has one operation at a time; after an unknown outcome it goes on under a new number.
+    /// The client process, which has one operation in flight at a time. After an indeterminate outcome, the client continues
+    /// under a new number.
     pub client: u32,
-    /// The member that was asked.
+    /// The member that was called.
     pub member: Member,
-    /// When it was called.
+    /// Invocation time.
     pub called: Nanos,
-    /// When it returned, or was given up.
+    /// Time of completion, timeout or cancellation.
     pub returned: Nanos,
-    /// What was asked.
+    /// The request.
     pub request: Request,
-    /// What came of it.
+    /// The outcome.
     pub outcome: Outcome,
 }
 
-/// What came of a call.
+/// The outcome of a call.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// It was done, and this is the answer.
+    /// The call succeeded with this response.
     Ok(Answer),
-    /// It was certainly not done and never will be.
+    /// The call definitely had no effect.
     Failed(Error),
-    /// It may have been done, may still be, or may never be.
+    /// Indeterminate: the call may have taken effect, may do so later, or never.
     Unknown(Error),
 }
 
 /// A gRPC status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Error {
-    /// The number of the code.
+    /// The numeric status code.
     pub code: i32,
-    /// Its text.
+    /// The status message.
     pub message: String,
 }
 
 impl Error {
-    /// An error.
+    /// Creates an error.
     pub fn new(code: i32, message: &str) -> Self {
         Self {
             code,
@@ -115,25 +115,25 @@ impl Error {
 
 macro_rules! calls {
     ($($(#[$doc:meta])* $name:ident($request:ty, $answer:ty),)*) => {
-        /// What can be asked of a member.
+        /// A request to a member.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         pub enum Request { $($(#[$doc])* $name($request),)* }
 
-        /// What it answers to the request of the same name.
+        /// The response to the [`Request`] variant of the same name.
         #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
         #[serde(rename_all = "snake_case")]
         pub enum Answer { $($(#[$doc])* $name($answer),)* }
 
         impl Request {
-            /// Its name.
+            /// Returns the variant's name.
             pub fn name(&self) -> &'static str {
                 match self { $(Self::$name(_) => stringify!($name),)* }
             }
         }
 
         impl Answer {
-            /// Its header; all zero where the server sent none.
+            /// Returns the response header, which is all zero if the server sent none.
             pub fn header(&self) -> pb::ResponseHeader {
                 match self { $(Self::$name(answer) => answer.header.unwrap_or_default(),)* }
             }
@@ -152,39 +152,39 @@ calls! {
     Put(pb::PutRequest, pb::PutResponse),
     /// Delete a range.
     DeleteRange(pb::DeleteRangeRequest, pb::DeleteRangeResponse),
-    /// Compare, then do.
+    /// Execute a transaction.
     Txn(pb::TxnRequest, pb::TxnResponse),
-    /// Forget old revisions.
+    /// Compact the MVCC store.
     Compact(pb::CompactionRequest, pb::CompactionResponse),
     /// Create a lease.
     LeaseGrant(pb::LeaseGrantRequest, pb::LeaseGrantResponse),
-    /// End a lease.
+    /// Revoke a lease.
     LeaseRevoke(pb::LeaseRevokeRequest, pb::LeaseRevokeResponse),
-    /// Renew a lease, once, on a stream of its own. A TTL of 0 in the answer: there is no such lease.
+    /// Renew a lease once, on a new stream. A TTL of 0 in the response means that the lease does not exist.
     LeaseKeepAlive(pb::LeaseKeepAliveRequest, pb::LeaseKeepAliveResponse),
-    /// Ask what is left of a lease.
+    /// Get the remaining TTL of a lease.
     LeaseTimeToLive(pb::LeaseTimeToLiveRequest, pb::LeaseTimeToLiveResponse),
     /// List leases.
     LeaseLeases(pb::LeaseLeasesRequest, pb::LeaseLeasesResponse),
-    /// Obtain a lock from the lock service.
+    /// Acquire a lock through the lock service.
     Lock(lock::LockRequest, lock::LockResponse),
-    /// Give it back.
+    /// Release a lock.
     Unlock(lock::UnlockRequest, lock::UnlockResponse),
-    /// Become leader by the election service.
+    /// Campaign through the election service.
     Campaign(election::CampaignRequest, election::CampaignResponse),
-    /// Say something as the leader.
+    /// Update the leader's value.
     Proclaim(election::ProclaimRequest, election::ProclaimResponse),
-    /// Ask who leads.
+    /// Get the leader of an election.
     Leader(election::LeaderRequest, election::LeaderResponse),
-    /// Stop leading.
+    /// Resign from an election.
     Resign(election::ResignRequest, election::ResignResponse),
-    /// A member's view of itself.
+    /// Get a member's status.
     Status(pb::StatusRequest, pb::StatusResponse),
-    /// Hash of the history.
+    /// Hash the MVCC store.
     HashKv(pb::HashKvRequest, pb::HashKvResponse),
-    /// Give space back.
+    /// Defragment the state store.
     Defragment(pb::DefragmentRequest, pb::DefragmentResponse),
-    /// Hand leadership over.
+    /// Transfer Raft leadership.
     MoveLeader(pb::MoveLeaderRequest, pb::MoveLeaderResponse),
     /// Read, raise or clear alarms.
     Alarm(pb::AlarmRequest, pb::AlarmResponse),
@@ -192,31 +192,31 @@ calls! {
     MemberList(pb::MemberListRequest, pb::MemberListResponse),
     /// Add a member, which is started afterwards.
     MemberAdd(pb::MemberAddRequest, pb::MemberAddResponse),
-    /// Remove a member for good.
+    /// Remove a member.
     MemberRemove(pb::MemberRemoveRequest, pb::MemberRemoveResponse),
-    /// Say where else a member is reached by others.
+    /// Change a member's peer URLs.
     MemberUpdate(pb::MemberUpdateRequest, pb::MemberUpdateResponse),
-    /// Give a learner its vote.
+    /// Promote a learner to a voter.
     MemberPromote(pb::MemberPromoteRequest, pb::MemberPromoteResponse),
-    /// Have clients say who they are.
+    /// Enable authentication.
     AuthEnable(pb::AuthEnableRequest, pb::AuthEnableResponse),
     /// Create a user.
     UserAdd(pb::AuthUserAddRequest, pb::AuthUserAddResponse),
     /// Remove a user.
     UserDelete(pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse),
-    /// Give a user another password, which ends its tokens.
+    /// Change a user's password, which invalidates the user's tokens.
     UserChangePassword(pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse),
-    /// Give a user a role.
+    /// Grant a role to a user.
     UserGrantRole(pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse),
-    /// Take a role from a user.
+    /// Revoke a role from a user.
     UserRevokeRole(pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse),
     /// Create a role.
     RoleAdd(pb::AuthRoleAddRequest, pb::AuthRoleAddResponse),
-    /// Remove a role, also from those who have it.
+    /// Delete a role, and revoke it from all users.
     RoleDelete(pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse),
-    /// Let those who have a role read or write keys.
+    /// Grant a permission to a role.
     RoleGrantPermission(pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse),
-    /// Let them no more.
+    /// Revoke a permission from a role.
     RoleRevokePermission(pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse),
 }
 
@@ -232,18 +232,18 @@ pub fn executed_ops<'a>(
     std::iter::zip(ops, &response.responses)
 }
 
-/// A step in the life of a watch.
+/// An event of a watch, as its client saw it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct WatchStep {
-    /// The workload it belongs to; `witness` for the watch of everything that each member has.
+    /// The workload it belongs to; `witness` for each member's watch of all keys.
     pub workload: String,
-    /// The watcher: one for all the streams on which a client goes on with the same watch.
+    /// The watcher's number, which stays the same when the watch is resumed on another stream.
     pub watcher: u32,
-    /// The member that was asked.
+    /// The member that serves the stream.
     pub member: Member,
-    /// When.
+    /// Time of the event.
     pub at: Nanos,
-    /// What happened.
+    /// The event.
     pub step: WatchEvent,
 }
 
@@ -251,19 +251,19 @@ pub struct WatchStep {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum WatchEvent {
-    /// The client asked for this, on a new stream or on one it had.
+    /// The client sent this create request, on a new or existing stream.
     Asked(pb::WatchCreateRequest),
-    /// The client asked how far the stream is.
+    /// The client requested a progress notification.
     ProgressAsked,
-    /// A message, as it came: fragments are not joined.
+    /// A response as received. Fragments are not reassembled.
     Received(pb::WatchResponse),
-    /// The client ended the watch.
+    /// The client cancelled the watch.
     Cancelled,
     /// The stream broke.
     Broken(Error),
 }
 
-/// A client believed that it alone held something, from when it was told so until it gave it up or could no longer be sure.
+/// A period in which a client believed that it was the exclusive holder, from the grant until it released or was in doubt.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Hold {
     /// The workload it belongs to.
@@ -272,15 +272,15 @@ pub struct Hold {
     pub client: u32,
     /// The lock, election or job.
     pub name: String,
-    /// The key that stands for the hold.
+    /// The holder's key.
     pub key: String,
     /// The fencing token: the key's create revision.
     pub token: i64,
-    /// The lease the key lives by.
+    /// The lease attached to the key.
     pub lease: i64,
-    /// When the client learned that it holds.
+    /// When the client received the grant.
     pub from: Nanos,
-    /// When it began to give it up, or its lease may have ended by its own reckoning.
+    /// When the client began to release, or when its lease may have expired by its own clock.
     pub until: Nanos,
     /// How it ended.
     pub end: HoldEnd,
@@ -290,15 +290,15 @@ pub struct Hold {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HoldEnd {
-    /// Given back by its holder.
+    /// The holder released it.
     Released,
-    /// The holder could not be sure of its lease any more.
+    /// The holder's lease may have expired.
     Lost,
     /// The run ended.
     Open,
 }
 
-/// A write to something outside of the cluster by a client that believed that it held a lock.
+/// A write to an external resource by a client that believed that it held a lock.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Effect {
     /// The workload it belongs to.
@@ -307,158 +307,158 @@ pub struct Effect {
     pub client: u32,
     /// The lock it held.
     pub name: String,
-    /// Its token.
+    /// The fencing token.
     pub token: i64,
-    /// When.
+    /// Time of the write.
     pub at: Nanos,
     /// Whether the resource checks tokens. One that does not is the control: it is expected to break under pauses.
     pub fenced: bool,
-    /// Whether the resource took the write.
+    /// Whether the resource accepted the write.
     pub accepted: bool,
-    /// What the client had read from the resource, and wrote one more than.
+    /// The value that the client had read. It wrote this value plus one.
     pub read: u64,
-    /// What the resource held when the write came.
+    /// The resource's value when the write arrived.
     pub found: u64,
 }
 
-/// What a client did by a recipe, as far as it knows.
+/// An operation of a recipe, as its client saw it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecipeOp {
     /// The client process.
     pub client: u32,
-    /// It called one of the server's own recipes, and not those of the crate.
+    /// Whether the client used the `baton.v1` service instead of `baton-recipes`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub by_call: bool,
-    /// What it is about: a lock, a semaphore, a job.
+    /// Name of the lock, semaphore, job or other object.
     pub name: String,
-    /// When it asked.
+    /// Invocation time.
     pub asked: Nanos,
-    /// When it was told; never, if it does not know what became of it.
+    /// Completion time; `Nanos::MAX` if the outcome is unknown.
     pub told: Nanos,
-    /// The last moment at which it was certain of what it held; of everything else, the same.
+    /// For a hold, the last time at which the client was sure of it. Otherwise the completion time.
     pub until: Nanos,
-    /// What.
+    /// The operation and its result.
     pub what: RecipeEvent,
 }
 
-/// What can be done by recipes.
+/// The kinds of recipe operation, with their results.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum RecipeEvent {
-    /// It held something.
+    /// The client held a lock, permit, leadership or job.
     Held {
-        /// With whom.
+        /// The mode of the hold.
         share: Share,
         /// The fencing token.
         token: i64,
     },
-    /// It waited for what nobody had.
+    /// The client kept waiting although there was no holder.
     Stuck,
-    /// These keys of its session were left after it had given everything back.
+    /// These keys of the client's session remained after it had released everything.
     Left(String),
-    /// It was told that it had asked for nonsense, or that an answer was.
+    /// The client's request, or a response to it, was rejected as invalid.
     Refused(String),
-    /// It changed what is guarded without the lock, and was refused.
+    /// A guarded write without the lock was rejected.
     TurnedAway,
-    /// It set the limit of a semaphore.
+    /// The client set the limit of a semaphore.
     Limit(u32),
-    /// It handed a leadership over, at this revision.
+    /// The client handed over a leadership at this revision.
     HandedOver(i64),
-    /// It added one to a counter, which then had this many; or may have added it.
+    /// The client incremented a counter to this value. `None` if the outcome is unknown.
     Added(Option<i64>),
-    /// It read a counter.
+    /// The client read this value from a counter.
     Counted(i64),
-    /// It was given an id.
+    /// The client was allocated this ID.
     Drew(i64),
-    /// It was told the result of work that is done once.
+    /// The client received this result of run-once work.
     Ran(String),
-    /// It arrived at a latch under this name, or may have.
+    /// The client arrived, or may have arrived, at a latch under this name.
     Arrived(String),
-    /// It was told how many are missing at a latch.
+    /// The client saw that a latch lacks this many arrivals.
     Missing(u32),
-    /// It was to start what was due at this time, in seconds.
+    /// The client was chosen to start the cron job due at this time, in seconds.
     Started(u64),
-    /// It was permitted so much of a rate.
+    /// A rate limiter granted this many permits.
     Permitted(u32),
-    /// It was there for others to find, with this value.
+    /// The client was registered with this value.
     There(String),
-    /// It had gone, and its value with it.
+    /// The client's registration with this value had ended.
     Gone(String),
-    /// It looked who is there, and found these names with their values.
+    /// The client listed these registrations and their values.
     Found(BTreeMap<String, String>),
-    /// It was there, and others did not find it for long.
+    /// The client was registered, but missing from listings for too long.
     Overlooked,
-    /// It gave a configuration this number. One below zero is bad.
+    /// The client set a configuration to this number. A negative number is invalid.
     Set(i64),
-    /// It used a configuration with these numbers, which are set together, as of a revision.
+    /// The client used a configuration.
     Used {
-        /// The one and the other.
+        /// Two fields that are always written together.
         numbers: (i64, i64),
-        /// Of the configuration.
+        /// Revision of the configuration.
         revision: i64,
     },
-    /// It pushed a job, perhaps of a group.
+    /// The client pushed a job, optionally in a group.
     Pushed(Option<String>),
-    /// It acknowledged a job.
+    /// The client acknowledged a job.
     Done,
-    /// A job failed for the last time.
+    /// The last attempt of a job failed.
     GaveUp,
-    /// A job was among the dead ones in the end.
+    /// A job was in the dead-letter queue at the end.
     Dead {
-        /// Its id in the queue.
+        /// The job's ID.
         id: String,
-        /// How often it was tried, as the queue has it.
+        /// Number of attempts according to the queue.
         attempts: u32,
     },
-    /// There were no more jobs.
+    /// The queue was empty.
     Drained,
 }
 
-/// With whom something is held.
+/// The mode of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Share {
-    /// With nobody.
+    /// Exclusive.
     Alone,
-    /// With others who read.
+    /// Shared with other readers.
     Read,
-    /// With as many as there are permits for, of which it has so many.
+    /// This many permits of a semaphore.
     Permits(u32),
 }
 
-/// What an observer of an election was told.
+/// A notification that an election observer received.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Observed {
     /// The workload it belongs to.
     pub workload: String,
-    /// The observer, by a number of its own for every time it began anew.
+    /// The observer, which gets a new number whenever it restarts.
     pub observer: u32,
-    /// The member that it asks.
+    /// The member that serves the stream.
     pub member: Member,
-    /// When.
+    /// Time of receipt.
     pub at: Nanos,
     /// The election.
     pub election: String,
-    /// The key of who leads.
+    /// The leader's key.
     pub key: String,
-    /// Its token: the key's create revision.
+    /// The leader's fencing token: the key's create revision.
     pub token: i64,
-    /// The revision of its value.
+    /// Revision of the leader's value.
     pub revision: i64,
-    /// What it proclaims.
+    /// The proclaimed value.
     pub value: String,
 }
 
-/// Somebody makes its calls, or has its watch, as a user.
+/// Associates a client or watcher with the user that it authenticates as.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Caller {
-    /// Who.
+    /// The client or watcher.
     pub who: CallerId,
     /// The user.
     pub user: String,
 }
 
-/// Who calls.
+/// Identifies a client or a watcher.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum CallerId {
@@ -468,55 +468,55 @@ pub enum CallerId {
     Watcher(u32),
 }
 
-/// A step in the life of a fault.
+/// A fault's entry into a phase.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct FaultStep {
-    /// Which fault of the plan, counted from 0.
+    /// Index of the fault in the plan.
     pub fault: usize,
     /// Its kind, such as `isolate`.
     pub kind: String,
-    /// The members it is about.
+    /// The affected members.
     pub members: Vec<Member>,
-    /// When.
+    /// Time of the transition.
     pub at: Nanos,
-    /// What happened.
+    /// The new phase.
     pub phase: Phase,
 }
 
-/// Where a fault is in its life.
+/// The phases of a fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Phase {
-    /// It is being made.
+    /// Injection has begun.
     Installing,
-    /// It has taken hold, and this shows it.
+    /// The fault took effect, with this evidence.
     Proved(String),
-    /// It was made, but nothing shows that it took hold.
+    /// The fault was injected, but no effect was observed.
     Unproved(String),
-    /// It is being taken back.
+    /// Healing has begun.
     Healing,
-    /// It is gone, and this shows it.
+    /// The fault is healed, with this evidence.
     Healed(String),
-    /// It cannot be made here, and this is why.
+    /// The host or cluster does not support the fault, for this reason.
     Skipped(String),
-    /// The run gave no occasion for it, and this is why.
+    /// The fault did not apply at its scheduled time, for this reason.
     Idle(String),
-    /// Whether it was made, or is gone, is not known: the harness failed.
+    /// The harness failed, and the fault may or may not be in force.
     Failed(String),
 }
 
-/// Something about a member, seen from outside.
+/// An external observation of a member.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MemberStep {
     /// The member.
     pub member: Member,
-    /// When.
+    /// Time of the observation.
     pub at: Nanos,
-    /// What happened.
+    /// The observation.
     pub event: MemberEvent,
 }
 
-/// What a member did.
+/// The kinds of observation of a member.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MemberEvent {
@@ -525,45 +525,45 @@ pub enum MemberEvent {
         /// Its process id; in simulation, the number of the start.
         pid: u32,
     },
-    /// It ended, by itself or not.
+    /// The process exited or was killed.
     Ended {
-        /// What the system says of its end.
+        /// The exit status.
         status: String,
         /// Whether a fault ended it.
         expected: bool,
     },
-    /// What it says of itself.
+    /// The member's reported status.
     Status {
-        /// Whether it believes that it leads.
+        /// Whether the member considers itself the leader.
         leads: bool,
-        /// Its term.
+        /// The Raft term.
         term: u64,
-        /// The last index it has applied.
+        /// The last applied index.
         applied_index: u64,
-        /// Its revision.
+        /// The current revision.
         revision: i64,
     },
-    /// The running hash of all it has applied, up to and including this index.
+    /// The running hash of all applied entries, up to and including this index.
     StateHash {
         /// The index.
         index: u64,
-        /// The term of the entry there.
+        /// The term of that entry.
         term: u64,
         /// The hash.
         hash: u64,
     },
-    /// It is about to be removed from the cluster: its process may end by itself, and is to.
+    /// The member is about to be removed, and its process is expected to exit.
     Leaves,
-    /// It was not removed after all.
+    /// The member was not removed after all.
     Stays,
-    /// Its disk is emptied, and a new member starts in its place.
+    /// The disk is wiped, and a new member starts on the machine.
     Joins {
-        /// The id of the new one.
+        /// ID of the new member.
         id: u64,
     },
-    /// What its process takes of the host.
+    /// Resource usage of the process.
     Usage(Usage),
-    /// A line of its log that no fault explains: a panic, a failed assertion.
+    /// A panic or failed assertion in the server log that no fault explains.
     Alarming(String),
     /// The member's state store did something that a run may require, such as a rewrite. The text names the fact.
     Did(String),
@@ -571,48 +571,48 @@ pub enum MemberEvent {
     Inconsistent(String),
 }
 
-/// What a process takes of the host.
+/// Resource usage of a process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Usage {
-    /// Memory that is resident, in KiB.
+    /// Resident memory in KiB.
     pub memory_kib: u64,
     /// Open descriptors.
     pub descriptors: u64,
     /// Threads.
     pub threads: u64,
-    /// What is taken of its disk, in KiB; 0 if it has none of its own.
+    /// Disk usage in KiB, or 0 without a private disk.
     pub disk_kib: u64,
 }
 
-/// A whole history, sorted into kinds.
+/// A complete history, grouped by kind of record.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct History {
     /// Operations by id.
     pub operations: Vec<Operation>,
-    /// Steps of watches in the order they happened.
+    /// Watch events in chronological order.
     pub watches: Vec<WatchStep>,
     /// Holds in the order they ended.
     pub holds: Vec<Hold>,
     /// Effects in the order they happened.
     pub effects: Vec<Effect>,
-    /// What observers of elections were told, in the order they were.
+    /// Notifications to election observers in chronological order.
     pub observed: Vec<Observed>,
-    /// What was done by recipes, in the order in which it was over.
+    /// Recipe operations in order of completion.
     pub recipe_ops: Vec<RecipeOp>,
-    /// The users of those who have one.
+    /// The user of each authenticated client and watcher.
     pub users: BTreeMap<CallerId, String>,
-    /// Steps of faults in the order they happened.
+    /// Fault phases in chronological order.
     pub faults: Vec<FaultStep>,
-    /// Steps of members in the order they happened.
+    /// Observations of members in chronological order.
     pub members: Vec<MemberStep>,
-    /// When the harness did not run: until when, and for how long.
+    /// Stalls of the harness, as end time and duration.
     pub stalls: Vec<(Nanos, Nanos)>,
-    /// What whoever made the run found.
+    /// Findings of the driver of the run.
     pub judged: Vec<Judgement>,
 }
 
 impl History {
-    /// Sorts records.
+    /// Groups records by kind.
     pub fn of(records: impl IntoIterator<Item = Record>) -> Self {
         let mut history = Self::default();
         for record in records {
@@ -639,7 +639,7 @@ impl History {
     /// Reads a history from a file.
     ///
     /// # Errors
-    /// It cannot be read, or a line is no record; the file and the line are named.
+    /// If the file cannot be read or a line is not a valid record. The error names the file and the line.
     pub fn load(path: &Path) -> io::Result<Self> {
         let named =
             |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
@@ -660,7 +660,7 @@ impl History {
         Ok(Self::of(records))
     }
 
-    /// Operations that were answered, with their answers.
+    /// Returns the successful operations with their responses.
     pub fn answered(&self) -> impl Iterator<Item = (&Operation, &Answer)> {
         self.operations.iter().filter_map(|op| match &op.outcome {
             Outcome::Ok(answer) => Some((op, answer)),
@@ -669,7 +669,7 @@ impl History {
     }
 }
 
-/// Takes down what happens. Cheap to clone; all clones write one history.
+/// Records a history. Clones are cheap and share that history.
 #[derive(Debug, Clone)]
 pub struct Recorder {
     began: Instant,
@@ -683,12 +683,12 @@ struct Inner {
     clients: u32,
     watchers: u32,
     observers: u32,
-    /// The last time that was given out.
+    /// The last timestamp issued.
     last: Nanos,
 }
 
 impl Recorder {
-    /// Begins a run, now.
+    /// Starts a history whose time zero is now.
     pub fn begin() -> Self {
         Self {
             began: Instant::now(),
@@ -696,48 +696,48 @@ impl Recorder {
         }
     }
 
-    /// The time now. No two answers are the same, so that the order of what happens is never lost, even where the clock
-    /// stands still for many events.
+    /// Returns the current time. Timestamps strictly increase, which preserves the order of events while a simulated clock
+    /// stands still.
     pub fn now(&self) -> Nanos {
         let mut inner = self.inner.lock();
         inner.last = nanos(self.began.elapsed()).max(inner.last + 1);
         inner.last
     }
 
-    /// The moment that `at` names.
+    /// Converts a timestamp to an instant.
     pub fn instant(&self, at: Nanos) -> Instant {
         self.began + Duration::from_nanos(at)
     }
 
-    /// A number for an operation that is about to be called.
+    /// Allocates an operation ID.
     pub fn next_operation(&self) -> u64 {
         let mut inner = self.inner.lock();
         inner.operations += 1;
         inner.operations
     }
 
-    /// A number for a client process that never made a call.
+    /// Allocates a client process number.
     pub fn next_client(&self) -> u32 {
         let mut inner = self.inner.lock();
         inner.clients += 1;
         inner.clients
     }
 
-    /// A number for a watcher.
+    /// Allocates a watcher number.
     pub fn next_watcher(&self) -> u32 {
         let mut inner = self.inner.lock();
         inner.watchers += 1;
         inner.watchers
     }
 
-    /// A number for an observer.
+    /// Allocates an observer number.
     pub fn next_observer(&self) -> u32 {
         let mut inner = self.inner.lock();
         inner.observers += 1;
         inner.observers
     }
 
-    /// Says as whom somebody calls, if it is anybody.
+    /// Records the user of a client or watcher, unless `user` is empty.
     pub fn add_user(&self, who: CallerId, user: &str) {
         if !user.is_empty() {
             let user = user.to_owned();
@@ -751,17 +751,17 @@ impl Recorder {
         self.inner.lock().records.push(record);
     }
 
-    /// How many records there are.
+    /// Returns the number of records.
     pub fn len(&self) -> usize {
         self.inner.lock().records.len()
     }
 
-    /// Whether nothing happened yet.
+    /// Returns whether there are no records.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Looks at the records from number `from` on, for progress and witnesses while the run goes on.
+    /// Calls `look` with the records from index `from` on, while the run is in progress.
     pub fn look<T>(&self, from: usize, look: impl FnOnce(&[Record]) -> T) -> T {
         let inner = self.inner.lock();
         look(inner.records.get(from..).unwrap_or_default())

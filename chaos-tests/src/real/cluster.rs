@@ -29,22 +29,22 @@ use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder, nanos};
 use crate::plan::{DiskKind, Plan, Workload};
 use crate::workload::machines::{MachineAction, Machines};
 
-/// How often each member is asked for its status.
+/// Interval between status requests to each member.
 const STATUS_INTERVAL: Duration = Duration::from_millis(250);
 
-/// After so many times it is also looked at what its process takes of the host.
+/// Resource usage is sampled once in this many status requests.
 const USAGE_EVERY: u64 = 8;
 
-/// How often the harness looks whether it runs itself.
+/// Tick of the stall detector.
 const HEARTBEAT: Duration = Duration::from_millis(20);
 
-/// From here on a pause of the harness is worth a record.
+/// Pauses of the harness longer than this are recorded as stalls.
 const STALL_THRESHOLD: Duration = Duration::from_millis(200);
 
-/// The longest that a cluster may take to start.
+/// Time that a cluster may take to start.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What a member said of itself last.
+/// The last status that a member reported.
 #[derive(Debug, Clone, Copy)]
 struct LastStatus {
     leads: bool,
@@ -52,14 +52,14 @@ struct LastStatus {
     at: Instant,
 }
 
-/// A cluster. Dropping it ends its processes.
+/// A cluster. Dropping it kills its processes.
 #[derive(Debug)]
 pub struct Cluster {
     /// The members, in the order of their numbers.
     pub nodes: Vec<Arc<Node>>,
-    /// How they know their users.
+    /// The authentication method.
     pub users: Users,
-    /// What everybody has to show, if they speak TLS.
+    /// The certificates, if TLS is enabled.
     pub certificates: Option<Arc<Certificates>>,
     sandbox: Sandbox,
     seen: Arc<Mutex<BTreeMap<Member, LastStatus>>>,
@@ -67,8 +67,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Lays the network and the disks of a plan's cluster out, with the directories of the members under `directory`, and
-    /// starts nothing.
+    /// Creates the network, the disks and the members' directories under `directory`, without starting any process.
     pub async fn provision(
         sandbox: Sandbox,
         plan: &Plan,
@@ -97,7 +96,7 @@ impl Cluster {
             let home = directory.join(format!("m{member}"));
             fs::create_dir_all(&home)?;
             let kind = match disk::missing(sandbox, plan.server.disk) {
-                // The data lies in the run's directory then, and faults of disks say why they cannot be made.
+                // Fall back to the run's directory. Disk faults then report why they are skipped.
                 Some(_) => DiskKind::Directory,
                 None => plan.server.disk,
             };
@@ -114,7 +113,7 @@ impl Cluster {
             let certificates = cluster.certificates.iter();
             arguments.extend(certificates.flat_map(|c| c.flags()).map(OsString::from));
             if clock.is_some() {
-                // It logs a line, with its time, of whoever asks for another host.
+                // The server logs a timestamped line for each request with another host name.
                 let host = Party::Member(member).address();
                 arguments.push(format!("--host-whitelist={host}").into());
             }
@@ -136,11 +135,10 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts every member, waits until each of them serves, with the bug in effect that is to be planted, and goes on
-    /// observing them.
+    /// Starts all members, waits until they respond and have a leader, and begins to poll their status.
     ///
     /// # Errors
-    /// A process ends or does not serve within a minute, and the error carries its last words; or the bug is not in effect.
+    /// If a process exits or does not respond within a minute, or if `mutant` is not active.
     pub async fn start(&mut self, mutant: Option<&str>, recorder: &Recorder) -> Result<()> {
         for node in &self.nodes {
             node.start()?;
@@ -168,7 +166,7 @@ impl Cluster {
         Ok(())
     }
 
-    /// The machines, for whoever changes the members.
+    /// Returns the machines for the membership workload.
     pub fn machines(&self) -> Machines {
         let nodes = self.nodes.clone();
         Machines::new(move |member, action| {
@@ -179,7 +177,7 @@ impl Cluster {
                     MachineAction::Excuse => node.leaves(true).await,
                     MachineAction::Blame => node.leaves(false).await,
                     MachineAction::Await(limit) => {
-                        // Who judges says whether it had to.
+                        // The membership checker decides whether the process had to exit.
                         node.ended(limit).await;
                     }
                     MachineAction::Join(added) => {
@@ -193,7 +191,7 @@ impl Cluster {
         })
     }
 
-    /// What made it possible.
+    /// The sandbox that contains the cluster.
     pub fn sandbox(&self) -> Sandbox {
         self.sandbox
     }
@@ -203,7 +201,7 @@ impl Cluster {
         self.nodes.iter().find(|node| node.member == member)
     }
 
-    /// Who said last that it leads, in the highest term of those who did.
+    /// Returns the member with the highest term among those that recently claimed leadership.
     pub fn leader(&self) -> Option<Member> {
         let seen = self.seen.lock();
         let leading = seen
@@ -214,12 +212,12 @@ impl Cluster {
             .map(|(member, _)| *member)
     }
 
-    /// Waits for a leader for a while.
+    /// Waits up to `limit` for a leader.
     pub async fn await_leader(&self, limit: Duration) -> Option<Member> {
         until(limit, || async { self.leader() }).await
     }
 
-    /// Ends everything: processes at once, disks and the network; images of disks stay beside the logs if `keep_disks`.
+    /// Kills all processes and removes the disks and the network. With `keep_disks`, saves the disk images next to the logs.
     pub async fn end(mut self, keep_disks: bool) -> Result<()> {
         self.observers.shutdown().await;
         for node in &self.nodes {
@@ -244,7 +242,7 @@ impl Drop for Cluster {
     }
 }
 
-/// The control group of a member, if the host lets anybody make one.
+/// Creates a member's cgroup, if the host permits it.
 fn make_group(member: Member) -> Option<Cgroup> {
     let namespace = fs::read_link("/proc/self/ns/pid").unwrap_or_default();
     let number: String = namespace
@@ -255,12 +253,12 @@ fn make_group(member: Member) -> Option<Cgroup> {
     Cgroup::make(&format!("chaos-{number}-m{member}")).ok()
 }
 
-/// What plants a bug in a build that can have it.
+/// Returns the environment variable that activates a mutant.
 fn planted(mutant: &String) -> (OsString, OsString) {
     ("BATON_CHAOS_MUTANT".into(), mutant.into())
 }
 
-/// Whether a server says that it has a flag.
+/// Returns whether the server's help mentions `flag`.
 fn supports_flag(server: &Path, flag: &str) -> bool {
     let help = Command::new(server).arg("--help").output();
     help.is_ok_and(|said| {
@@ -277,10 +275,10 @@ fn arguments(
     let address = |member| Party::Member(member).address();
     let scheme = if plan.server.tls { "https" } else { "http" };
     let client = format!("{scheme}://{}:{}", address(member), net::CLIENT_PORT);
-    // Pages are read without TLS.
+    // The harness reads HTTP endpoints without TLS.
     let listen = client.replace("https", "http");
     let peers = |member| PEER_PORTS.map(|port| format!("{scheme}://{}:{port}", address(member)));
-    // Where the others reach it, until they are told otherwise.
+    // The initial peer URL.
     let peer = |member| peers(member)[0].clone();
     let cluster: Vec<String> = (1..=plan.members)
         .map(|member| format!("m{member}={}", peer(member)))
@@ -302,13 +300,13 @@ fn arguments(
         format!("--election-timeout={}", server.election_ms),
         format!("--snapshot-count={}", server.snapshot_count),
     ];
-    // What a member that was away is sent entries of, instead of a snapshot: few, so that snapshots are sent.
+    // Retain few entries for lagging members, so that they need snapshots.
     let catchup =
         knows_catchup.then(|| format!("--snapshot-catchup-entries={}", server.snapshot_count / 2));
     // One member reads from its disk what the others have in memory. A noisy neighbour must slow down all members.
     let is_uncached = member == 1 || plan.has(Workload::Neighbour);
     let uncached = (knows_cache && is_uncached).then(|| "--value-cache-bytes=0".to_owned());
-    // The processors are for other work than hashing passwords.
+    // Save the CPU time of password hashing.
     let hashing = plan.has_users().then(|| "--bcrypt-cost=4".to_owned());
     own.iter()
         .chain(&catchup)
@@ -319,7 +317,7 @@ fn arguments(
         .collect()
 }
 
-/// How a member ended, if it has.
+/// Describes a member's last exit, if any.
 fn ended(member: Member, recorder: &Recorder) -> String {
     recorder.look(0, |records| {
         let mut ends = records.iter().rev().filter_map(|record| match record {
@@ -334,7 +332,7 @@ fn ended(member: Member, recorder: &Recorder) -> String {
     })
 }
 
-/// Makes sure that a planted bug is in effect: a build without any ignores what asks for one.
+/// Verifies that a mutant is active. A build without mutants silently ignores the request for one.
 async fn ensure_planted(member: Member, mutant: &str) -> Result<()> {
     let (_, page) = http::ask(member, "GET", "/debug/chaos/mutants").await?;
     let page: serde_json::Value = serde_json::from_str(&page).unwrap_or_default();
@@ -351,7 +349,7 @@ async fn ensure_planted(member: Member, mutant: &str) -> Result<()> {
     Ok(())
 }
 
-/// Asks a member for its status a few times a second, and looks at its log.
+/// Polls a member's status and scans its server log.
 async fn observe(
     node: Arc<Node>,
     seen: Arc<Mutex<BTreeMap<Member, LastStatus>>>,

@@ -30,35 +30,34 @@ use crate::workload::final_reads;
 use crate::workload::witness::{Witnessed, Witnesses};
 use crate::workload::{self, Context, pulse, users};
 
-/// When a client gives a call up.
+/// Default timeout for a client's call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long members may take until all of them serve a load that shows when they don't.
+/// Time that all members may take to serve the availability workload before faults begin.
 const WARM_UP_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long the load goes on after everything is healed and the cluster answers again.
+/// How long the workloads continue after the cluster has recovered.
 const LOAD_AFTER_RECOVERY: Duration = Duration::from_secs(2);
 
-/// How long a healed cluster may take until all members answer and one leads. What comes of a cluster that takes longer is
-/// for the checkers: the run goes on.
+/// Time that a healed cluster gets to respond and elect a leader. After that the run continues, and the checkers decide.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// How long clients may take to end their work.
+/// Time that workloads may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long witnesses may take to see the last revision.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// How long checkers may take. A run of eleven minutes takes them a few seconds, and some minutes in a build for tests.
+/// Timeout for the checkers. A run of eleven minutes takes them seconds in a release build and minutes in a debug build.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
-/// Plays a plan with members that run `server` and leaves everything in `directory`: plan, history, logs and verdict.
+/// Runs a plan on members that execute `server`, and writes plan, history, logs and verdict to `directory`, replacing an
+/// earlier run.
 ///
-/// An end that is [wished](interrupt::wish) for comes to load and faults early: what was seen until then is judged, and is
-/// not enough. What an earlier run left in the directory is removed.
+/// An interrupt ends workloads and faults early. The partial history is checked, and is inconclusive at best.
 ///
 /// # Errors
-/// The cluster cannot be made or started, or something cannot be written: there is nothing to judge.
+/// If the cluster cannot be created or started, or a file cannot be written.
 pub async fn play(
     sandbox: Sandbox,
     plan: &Plan,
@@ -97,7 +96,7 @@ pub async fn play(
         recorder.save(&directory.join("history.jsonl"))?;
         began?;
         progress.stage(Stage::Judging);
-        // What is judged is what is kept, no more.
+        // Check the history as saved, so that `chaos check` gives the same verdict.
         let run = Run::load(&directory)?;
         let verdict = judge(run.history.clone(), plan).await;
         report::write(&run, &verdict)?;
@@ -105,7 +104,7 @@ pub async fn play(
     };
     let judged = judged.await;
     let is_valid = matches!(&judged, Ok(verdict) if verdict.outcome == Outcome::Valid);
-    // Whatever failed before, nothing of the cluster may be left.
+    // Tear the cluster down even after an error.
     let ended = cluster.end(!is_valid).await;
     let verdict = judged?;
     ended?;
@@ -123,7 +122,7 @@ fn run_mode(server: &Path, began: Duration) -> Result<RunMode> {
     })
 }
 
-/// Load and faults, then healing and a last look. Returns what went wrong with the harness itself.
+/// Runs workloads and faults, heals the cluster and performs the final reads. Returns the harness's own findings.
 async fn drive(
     plan: &Plan,
     cluster: &Arc<Cluster>,
@@ -224,7 +223,7 @@ async fn drive(
     harness
 }
 
-/// Waits for the end of loads that were told to end.
+/// Waits for workloads that were told to stop.
 async fn join_workloads(loads: &mut JoinSet<()>, errors: &mut Vec<String>) {
     let winding_up = async {
         while let Some(load) = loads.join_next().await {
@@ -243,12 +242,12 @@ async fn join_workloads(loads: &mut JoinSet<()>, errors: &mut Vec<String>) {
     }
 }
 
-/// Takes back whatever faults may have left.
+/// Removes any remaining effects of faults.
 async fn heal(cluster: &Cluster) -> Result<()> {
     net::remove_all_rules().await?;
     fsfreeze::thaw_everything();
     for node in &cluster.nodes {
-        // Somebody may be about to put a new member there.
+        // The membership workload may be replacing this member.
         let _claim = node.claim.lock().await;
         node.signal(rustix::process::Signal::CONT);
         if !node.runs() {
@@ -258,7 +257,7 @@ async fn heal(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-/// Waits until all members answer and one leads, for a while.
+/// Waits up to [`RECOVERY_TIMEOUT`] for all members to respond and elect a leader.
 async fn recover(cluster: &Cluster) {
     let began = Instant::now();
     for node in &cluster.nodes {
@@ -270,7 +269,7 @@ async fn recover(cluster: &Cluster) {
         .await;
 }
 
-/// The newest revision that a member knows of.
+/// Returns the highest revision that any member reports.
 async fn last_revision(cluster: &Cluster) -> i64 {
     let mut last = 0;
     for node in &cluster.nodes {
@@ -281,8 +280,7 @@ async fn last_revision(cluster: &Cluster) -> i64 {
     last
 }
 
-/// Has all checkers judge the history, away from the threads that drive things; one that crashes, or comes to no end, is the
-/// harness's fault.
+/// Runs all checkers on a separate thread. A checker that panics or times out is a harness error.
 pub async fn judge(history: History, plan: &Plan) -> Verdict {
     let judged = plan.clone();
     let verdict = run_with_timeout(CHECK_TIMEOUT, move || check::verdict(&history, &judged)).await;
@@ -293,7 +291,7 @@ pub async fn judge(history: History, plan: &Plan) -> Verdict {
     })
 }
 
-/// Does work in a thread that is left to itself when it takes longer, which a runtime would wait for.
+/// Runs `work` on a thread that is abandoned on timeout. The runtime would wait for a blocking task at shutdown.
 async fn run_with_timeout<T: Send + 'static>(
     limit: Duration,
     work: impl FnOnce() -> T + Send + 'static,
@@ -306,7 +304,7 @@ async fn run_with_timeout<T: Send + 'static>(
     }
 }
 
-/// The server that is judged when none is named: `batond` beside this program, or in `$PATH`.
+/// Returns the default server: `batond` next to this executable, or in `$PATH`.
 pub fn default_server() -> Result<PathBuf, String> {
     let beside = std::env::current_exe()
         .ok()

@@ -2,20 +2,20 @@
 
 use std::path::PathBuf;
 
-/// The machine in a few words, for figures that depend on it.
+/// Describes the host's hardware.
 pub use baton_test_cluster::machine::describe as machine;
 use serde::Serialize;
 
-/// Something a fault needs.
+/// A host capability that some faults need.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Capability {
-    /// What it is for.
+    /// The capability's name.
     pub name: String,
-    /// Why it is not there; nothing if it is.
+    /// Why it is unavailable, if it is.
     pub missing: Option<String>,
 }
 
-/// Programs, and what they are for.
+/// External tools and their purposes.
 const PROGRAMS: [(&str, &str); 13] = [
     ("unshare", "namespaces of its own"),
     ("nsenter", "members in them"),
@@ -32,10 +32,10 @@ const PROGRAMS: [(&str, &str); 13] = [
     ("strace", "slow and failing syncs"),
 ];
 
-/// The program `name` in `$PATH` or where an administrator's programs are.
+/// Finds `name` in `$PATH`, `/usr/sbin` or `/sbin`.
 ///
 /// # Errors
-/// There is none; the text says so, and what it is missed for if that is known.
+/// If it is not installed. The message names its purpose, if known.
 pub fn program(name: &str) -> Result<PathBuf, String> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path)
@@ -51,7 +51,7 @@ pub fn program(name: &str) -> Result<PathBuf, String> {
         })
 }
 
-/// Every program that faults are made with, and whether it is here.
+/// Lists the external tools and whether each is installed.
 pub fn programs() -> Vec<Capability> {
     PROGRAMS
         .iter()

@@ -30,10 +30,10 @@ use crate::client::Dial;
 use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder, Usage};
 use crate::workload::auth::ROOT;
 
-/// The longest that a server may take to answer the observer.
+/// Timeout for a status request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Words in a log that no server writes while it is well.
+/// Text that a healthy server never logs.
 const ALARMING: [&str; 6] = [
     "panicked at",
     "panic:",
@@ -52,16 +52,16 @@ const WORK: [(&str, &str); 2] = [
     ("gave disk space back", "rewrites"),
 ];
 
-/// A member and everything it has on this host.
+/// A member and its resources on this host.
 #[derive(Debug)]
 pub struct Node {
-    /// Which it is.
+    /// The member's number.
     pub member: Member,
-    /// Its disk, if it has one of its own.
+    /// The private disk, if any.
     pub disk: Option<Disk>,
-    /// Its clock, if it can be moved.
+    /// The adjustable clock, if any.
     pub clock: Option<Clock>,
-    /// Who works on its process, files or clock holds this, so that two faults do not undo each other's work.
+    /// Held by whatever manipulates the process, files or clock, so that faults do not interfere with each other.
     pub claim: Arc<tokio::sync::Mutex<()>>,
     home: PathBuf,
     data: PathBuf,
@@ -74,24 +74,24 @@ pub struct Node {
     recorder: Recorder,
     process: Mutex<Option<Process>>,
     excused: AtomicU32,
-    /// It is about to be removed from the cluster, or was.
+    /// The member is being removed from the cluster, or was.
     leaves: AtomicBool,
-    /// It came to the running cluster.
+    /// The member joined an existing cluster.
     joined: AtomicBool,
     scanned: Mutex<u64>,
 }
 
-/// A process that was started, whether it still runs or not.
+/// A process that was started and may have exited.
 #[derive(Debug, Clone)]
 struct Process {
     pid: Pid,
     expected: Arc<AtomicBool>,
-    /// Whether a crash is armed in it, which ends it by SIGKILL and by nothing else.
+    /// Whether a crash failpoint is armed, which excuses an exit by SIGKILL only.
     crashes: Arc<AtomicBool>,
     ended: watch::Receiver<bool>,
 }
 
-/// While it lives, what the member does to itself is not held against it.
+/// RAII guard during which the member's exits and alarming log lines are expected.
 #[derive(Debug)]
 pub struct Excuse(Arc<Node>);
 
@@ -101,7 +101,7 @@ impl Drop for Excuse {
         if self.0.excused.fetch_sub(1, Ordering::SeqCst) == 1
             && let Some(process) = &*self.0.process.lock()
         {
-            // One that still runs answers for itself again.
+            // If the process survived, a later exit is unexpected again.
             process
                 .expected
                 .store(*process.ended.borrow(), Ordering::SeqCst);
@@ -109,33 +109,33 @@ impl Drop for Excuse {
     }
 }
 
-/// How a member is made.
+/// The configuration of a [`Node`].
 #[derive(Debug)]
 pub struct Layout {
-    /// Which it is.
+    /// The member's number.
     pub member: Member,
-    /// Its directory in that of the run.
+    /// The member's subdirectory of the run.
     pub home: PathBuf,
-    /// Its disk, if it has one of its own.
+    /// The private disk, if any.
     pub disk: Option<Disk>,
-    /// Its clock, if it can be moved.
+    /// The adjustable clock, if any.
     pub clock: Option<Clock>,
-    /// The program.
+    /// The server executable.
     pub server: PathBuf,
-    /// All flags but those of the data directory.
+    /// All flags except `--data-dir`.
     pub arguments: Vec<OsString>,
-    /// Variables of its environment.
+    /// Environment variables.
     pub environment: Vec<(OsString, OsString)>,
-    /// The control group it runs in, if it has one.
+    /// The cgroup, if any.
     pub group: Option<Cgroup>,
-    /// How many files it may have open, if not as many as the host allows.
+    /// File descriptor limit, if lower than the host's.
     pub open_files: Option<u64>,
-    /// How it is observed.
+    /// Opens connections for status requests.
     pub observer: Dial,
 }
 
 impl Node {
-    /// A member that does not run yet.
+    /// Creates a member without starting it.
     pub fn new(layout: Layout, recorder: &Recorder) -> Self {
         let base = layout.disk.as_ref().map_or(&*layout.home, Disk::path);
         Self {
@@ -160,32 +160,32 @@ impl Node {
         }
     }
 
-    /// Whether a fault works on it, or waits to.
+    /// Returns whether a fault holds or awaits the claim.
     pub fn is_taken(&self) -> bool {
         Arc::strong_count(&self.claim) > 1
     }
 
-    /// Its data directory.
+    /// The data directory.
     pub fn data(&self) -> &Path {
         &self.data
     }
 
-    /// Its directory in that of the run.
+    /// The member's subdirectory of the run.
     pub fn home(&self) -> &Path {
         &self.home
     }
 
-    /// The program it runs.
+    /// The server executable.
     pub fn server(&self) -> &Path {
         &self.server
     }
 
-    /// The control group it runs in, if it has one.
+    /// The cgroup, if any.
     pub fn group(&self) -> Option<&Cgroup> {
         self.group.as_ref()
     }
 
-    /// What it collects its output in.
+    /// Path of the server log.
     pub fn log(&self) -> PathBuf {
         self.home.join("log")
     }
@@ -202,7 +202,7 @@ impl Node {
         let namespace = Party::Member(self.member).namespace().unwrap_or_default();
         let mut enter = OsString::from("--net=");
         enter.push(namespace);
-        // Everything up to the server replaces itself by what it runs, so that the server has the id returned here.
+        // Every wrapper execs the next, so that the returned PID is the server's.
         let limit = self.open_files.map(|files| format!("ulimit -n {files}; "));
         let script = limit.unwrap_or_default() + ENTER + "exec \"$@\"";
         command
@@ -228,7 +228,7 @@ impl Node {
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log)
-            // Who interrupts a run from a terminal does not mean its members.
+            // Ctrl-C in a terminal must not reach the members.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()
@@ -281,19 +281,19 @@ impl Node {
         }));
     }
 
-    /// Whether its process runs, stopped or not.
+    /// Returns whether the process exists, even if it is paused.
     pub fn runs(&self) -> bool {
         self.pid().is_some()
     }
 
-    /// The id of its process while it runs.
+    /// Returns the PID of the running process.
     pub fn pid(&self) -> Option<u32> {
         let process = self.process.lock();
         let running = process.as_ref().filter(|process| !*process.ended.borrow());
         running.map(|process| process.pid.as_raw_nonzero().get().cast_unsigned())
     }
 
-    /// Whether its process is in this state, by the letter of the kernel.
+    /// Returns whether the process has this state letter in `/proc`.
     pub fn is_in_state(&self, letter: char) -> bool {
         let Some(pid) = self.pid() else { return false };
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
@@ -301,7 +301,7 @@ impl Node {
         state.is_some_and(|rest| rest.starts_with(letter))
     }
 
-    /// What its process takes of the host, while it runs.
+    /// Samples the resource usage of the running process.
     pub fn usage(&self) -> Option<Usage> {
         let process = Path::new("/proc").join(self.pid()?.to_string());
         let status = fs::read_to_string(process.join("status")).ok()?;
@@ -318,21 +318,21 @@ impl Node {
         })
     }
 
-    /// From here on its process may end without being blamed for it.
+    /// Marks any exit of the current process as expected.
     pub fn expect_end(&self) {
         if let Some(process) = &*self.process.lock() {
             process.expected.store(true, Ordering::SeqCst);
         }
     }
 
-    /// From here on its process may end as a crash at a point of its code ends it, and in no other way.
+    /// Marks an exit of the current process by a crash failpoint as expected.
     pub fn expect_crash(&self) {
         if let Some(process) = &*self.process.lock() {
             process.crashes.store(true, Ordering::SeqCst);
         }
     }
 
-    /// Whether its process has ended, and in a way that was expected.
+    /// Returns whether the process has exited in an expected way.
     pub fn ended_as_expected(&self) -> bool {
         let process = self.process.lock();
         process.as_ref().is_some_and(|process| {
@@ -340,7 +340,7 @@ impl Node {
         })
     }
 
-    /// From here on a process that still runs answers for its end again.
+    /// Marks a future exit of the current process as unexpected again.
     pub fn blame(&self) {
         if let Some(process) = &*self.process.lock() {
             process.crashes.store(false, Ordering::SeqCst);
@@ -358,7 +358,7 @@ impl Node {
         Excuse(self.clone())
     }
 
-    /// Says whether it is about to be removed from the cluster, which ends this process and later ones.
+    /// Sets whether the member is being removed, which makes exits of this and later processes expected.
     pub async fn leaves(&self, leaves: bool) {
         let _claim = self.claim.lock().await;
         self.leaves.store(leaves, Ordering::SeqCst);
@@ -368,8 +368,8 @@ impl Node {
         }
     }
 
-    /// Ends its process, empties its disk, and starts the new member `id` that was added to the running cluster in its place. A
-    /// fault that ended before may have started that already.
+    /// Kills the process, wipes the data directory and starts the newly added member `id`, unless the healing of a fault has
+    /// already started it.
     pub async fn join(&self, id: u64) -> Result<()> {
         let _claim = self.claim.lock().await;
         let status = self.status().await.ok();
@@ -388,23 +388,23 @@ impl Node {
         Ok(())
     }
 
-    /// Sends a signal, if there is a process to get it.
+    /// Sends a signal to the process, if it is running.
     pub fn signal(&self, signal: Signal) {
         let process = self.process.lock().clone();
         if let Some(process) = process.filter(|process| !*process.ended.borrow()) {
-            // It may end by itself at this moment.
+            // The process may be exiting concurrently.
             let _ = kill_process(process.pid, signal);
         }
     }
 
-    /// SIGKILL, and waits until the kernel has taken the process away.
+    /// Sends SIGKILL and waits for the process to exit.
     pub async fn kill(&self) {
         self.expect_end();
         self.signal(Signal::KILL);
         self.ended(Duration::from_secs(30)).await;
     }
 
-    /// Waits until its process has ended; false if it has not within `limit`.
+    /// Waits for the process to exit. Returns false after `limit`.
     pub async fn ended(&self, limit: Duration) -> bool {
         let process = self.process.lock().clone();
         let Some(mut process) = process else {
@@ -414,7 +414,7 @@ impl Node {
         tokio::time::timeout(limit, ended).await.is_ok()
     }
 
-    /// Asks it for its status, as the observer.
+    /// Requests the member's status.
     pub async fn status(&self) -> Result<pb::StatusResponse, Status> {
         let channel = self.observer.channel(self.member, ROOT);
         let mut client = MaintenanceClient::new(channel);
@@ -430,7 +430,7 @@ impl Node {
         self.observer.users().token(ROOT)
     }
 
-    /// Waits until it answers the observer; false if it does not within `limit`, or ends.
+    /// Waits for the member to answer a status request. Returns false if it exits, or after `limit`.
     pub async fn answers(&self, limit: Duration) -> bool {
         let answers = || async {
             match self.runs() {
@@ -441,7 +441,7 @@ impl Node {
         until(limit, answers).await.unwrap_or(false)
     }
 
-    /// Looks for alarming lines in what it logged since the last look.
+    /// Records the notable lines that were logged since the last scan.
     pub fn scan_log(&self) {
         let mut scanned = self.scanned.lock();
         let mut text = Vec::new();
@@ -452,7 +452,7 @@ impl Node {
         if read.is_err() {
             return;
         }
-        // A line that is still being written is looked at when it is whole.
+        // Leave a partial last line for the next scan.
         let whole = text
             .iter()
             .rposition(|byte| *byte == b'\n')
@@ -470,7 +470,7 @@ impl Node {
         }
     }
 
-    /// The last line of its log, for what a fault brought about.
+    /// Returns the last line of the server log.
     pub fn last_log_line(&self) -> String {
         let text = fs::read(self.log()).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);

@@ -25,7 +25,7 @@ use crate::seed;
 const FIRST: Party = Party::Member(1);
 const SECOND: Party = Party::Member(2);
 
-/// Everything that faults need, and whether it is here.
+/// Probes all capabilities.
 pub async fn capabilities(sandbox: Sandbox) -> Vec<Capability> {
     let mut found = Vec::new();
     for name in NAMES {
@@ -38,7 +38,7 @@ pub async fn capabilities(sandbox: Sandbox) -> Vec<Capability> {
     found
 }
 
-/// The names of all abilities.
+/// The names of all capabilities.
 pub const NAMES: [&str; 15] = [
     "a network of its own",
     "cuts and loss",
@@ -57,7 +57,7 @@ pub const NAMES: [&str; 15] = [
     "descriptor limits",
 ];
 
-/// Why the ability of this name is not here; nothing if it is.
+/// Returns the reason why the capability `name` is unavailable, if it is.
 pub async fn missing(sandbox: Sandbox, name: &str) -> Option<String> {
     let tried = match name {
         "a network of its own" => on_a_network(async { Ok(()) }).await,
@@ -139,7 +139,7 @@ async fn resets() -> Result<()> {
     Ok(())
 }
 
-/// Does something with a disk whose place is told first.
+/// Runs `what` on a temporary disk.
 async fn on_a_disk<F: Future<Output = Result<()>>>(
     sandbox: Sandbox,
     kind: DiskKind,
@@ -176,7 +176,7 @@ async fn turn_read_only(disk: Disk) -> Result<()> {
     Ok(())
 }
 
-/// Whether control groups can be made, and limited.
+/// Checks that a cgroup can be created and limited.
 fn limits(limit: impl FnOnce(&Cgroup) -> io::Result<()>) -> Result<()> {
     let group = Cgroup::make(&format!("chaos-probe-{}", std::process::id()))?;
     let limited = limit(&group);
@@ -190,7 +190,7 @@ async fn traced_syncs() -> Result<()> {
     let log = log.to_str().context("paths have to be UTF-8")?;
     let inject = "inject=fsync,fdatasync,sync_file_range,msync:error=EIO";
     let arguments = ["-f", "-o", log, "-e", inject, "sync", "-d", log];
-    // It is to fail.
+    // The injected error must make `sync` fail.
     let failed = run("strace", &arguments).await.is_err();
     let injected = fs::read_to_string(log)?.contains("INJECTED");
     ensure!(failed && injected, "strace makes no sync fail");

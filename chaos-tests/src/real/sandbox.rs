@@ -17,31 +17,29 @@ use super::host::{INSIDE, in_sandbox, program};
 use super::interrupt;
 use crate::verdict::Outcome;
 
-/// Where files lie in memory that are the box's own.
+/// The sandbox's private tmpfs.
 pub const IN_MEMORY: &str = "/run";
 
-/// Directories in memory that are a box's own and end with it: `ip netns` keeps its names in one, libfaketime its locks in the
-/// other.
+/// Directories that get a private tmpfs: `ip netns` keeps its names in one, and libfaketime its locks in the other.
 pub const EMPTY_INSIDE: [&str; 2] = [IN_MEMORY, "/dev/shm"];
 
-/// Says that this process is in a box; only [`enter`] makes it.
+/// Proof that this process is in a sandbox. Only [`enter`] creates it.
 #[derive(Debug, Clone, Copy)]
 pub struct Sandbox {
     privileged: bool,
 }
 
 impl Sandbox {
-    /// Whether the box was made by root, who may mount disks and use control groups.
+    /// Returns whether the real root user created the sandbox, which disks and cgroups require.
     pub fn privileged(self) -> bool {
         self.privileged
     }
 }
 
-/// Makes sure that this process is in a box of its own: returns at once if it is, and otherwise does not return but has the
-/// same command line run again, in a new box, and ends as that does.
+/// Returns if this process is in a sandbox. Otherwise runs the same command line in a new sandbox and exits with its status.
 ///
 /// # Errors
-/// This host has no namespaces to give, or the process claims to be in a box and is not.
+/// If the host cannot create namespaces, or the environment wrongly claims that the process is in a sandbox.
 pub fn enter() -> Result<Sandbox> {
     if in_sandbox() {
         interrupt::listen()?;
@@ -50,7 +48,7 @@ pub fn enter() -> Result<Sandbox> {
     let executable = std::env::current_exe().context("cannot find this program itself")?;
     let arguments = std::env::args_os().skip(1);
     if !interrupt::is_child() {
-        // `unshare` keeps signals to itself.
+        // `unshare` does not forward signals.
         let ended = interrupt::run_child(Command::new(executable).args(arguments))?;
         let none = match interrupt::is_requested() {
             true => Outcome::Inconclusive,
@@ -63,10 +61,10 @@ pub fn enter() -> Result<Sandbox> {
     Err(inside.exec()).context("cannot start unshare")
 }
 
-/// A command that runs the program and arguments added to it in a new box.
+/// Returns a command that runs its further arguments in a new sandbox.
 ///
 /// # Errors
-/// There is no `unshare`, or the kernel does not tell which network this is.
+/// If `unshare` is missing or the network namespace cannot be identified.
 pub fn command() -> Result<Command> {
     let unshare = program("unshare").map_err(anyhow::Error::msg)?;
     let mut inside = Command::new(unshare);
@@ -86,7 +84,7 @@ pub fn command() -> Result<Command> {
     Ok(inside)
 }
 
-/// Why no box can be made here; nothing if it can.
+/// Returns the reason why this host cannot create a sandbox, if it cannot.
 pub fn missing() -> Option<String> {
     if in_sandbox() {
         return None;
@@ -99,7 +97,7 @@ pub fn missing() -> Option<String> {
     }
 }
 
-/// The network namespace of this process, as the kernel calls it.
+/// Returns the kernel's name for this process's network namespace.
 fn network() -> io::Result<PathBuf> {
     fs::read_link("/proc/self/ns/net")
 }
@@ -121,14 +119,14 @@ fn settle() -> Result<Sandbox> {
     Ok(Sandbox { privileged })
 }
 
-/// Whether this is the user namespace the system started in, in which root is root.
+/// Returns whether this is the initial user namespace.
 fn whole_user_namespace() -> Result<bool> {
     let map = fs::read_to_string("/proc/self/uid_map")?;
     let first = map.split_whitespace().nth(2).unwrap_or_default();
     Ok(first == u32::MAX.to_string())
 }
 
-/// Runs a program to its end.
+/// Runs a program and fails unless it succeeds.
 fn run(name: &str, arguments: &[&str]) -> Result<()> {
     let path = program(name).map_err(anyhow::Error::msg)?;
     let output = Command::new(path).args(arguments).output()?;

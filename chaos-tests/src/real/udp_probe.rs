@@ -14,22 +14,22 @@ use tokio::sync::oneshot;
 
 use super::address::Party;
 
-/// How datagrams are sent.
+/// Parameters of a probe.
 #[derive(Debug, Clone, Copy)]
 pub struct Burst {
-    /// How many.
+    /// Number of datagrams.
     pub count: u32,
-    /// The time between two of them.
+    /// Interval between datagrams.
     pub gap: Duration,
-    /// How large each is, in bytes; at least 16.
+    /// Datagram size, at least 16.
     pub bytes: usize,
-    /// How long the last one is waited for.
+    /// How long to wait for the last datagram.
     pub timeout: Duration,
-    /// Whether to wait for that long even when all have arrived, for some may arrive again.
+    /// Whether to wait for the full timeout even after all have arrived, to detect duplicates.
     pub linger: bool,
 }
 
-/// A few, to see whether a path is open.
+/// A short probe that tests whether a path is open.
 pub const PING: Burst = Burst {
     count: 3,
     gap: Duration::from_millis(10),
@@ -38,25 +38,25 @@ pub const PING: Burst = Burst {
     linger: false,
 };
 
-/// What came of them.
+/// The measurements of a probe.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ProbeResult {
-    /// How many were sent.
+    /// Datagrams sent.
     pub sent: u32,
-    /// How many of them arrived.
+    /// Distinct datagrams received.
     pub arrived: u32,
-    /// How many arrived again.
+    /// Duplicates received.
     pub again: u32,
-    /// How many arrived after one that was sent later.
+    /// Datagrams received out of order.
     pub overtaken: u32,
-    /// How long each was under way, in the order of arrival.
+    /// One-way delays, in order of arrival.
     pub delays: Vec<Duration>,
-    /// From the first sent to the last arrived.
+    /// Time from the first send to the last arrival.
     pub took: Duration,
 }
 
 impl ProbeResult {
-    /// How long half of them took at most.
+    /// Returns the median delay.
     pub fn median(&self) -> Duration {
         let mut delays = self.delays.clone();
         delays.sort();
@@ -67,7 +67,7 @@ impl ProbeResult {
 /// Sends datagrams and waits for them.
 pub async fn send(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
     let (answer, answered) = oneshot::channel();
-    // A thread of its own: it changes its network namespace and must not be used for anything else after that.
+    // The thread changes its network namespace, so it cannot come from a pool.
     thread::Builder::new()
         .name("crossing".into())
         .spawn(move || answer.send(run_probe(from, to, burst)))?;
@@ -91,7 +91,7 @@ fn run_probe(from: Party, to: Party, burst: Burst) -> Result<ProbeResult> {
             datagram[..8].copy_from_slice(&u64::from(result.sent).to_be_bytes());
             let under_way = u64::try_from(began.elapsed().as_nanos())?;
             datagram[8..16].copy_from_slice(&under_way.to_be_bytes());
-            // A full queue or a refusal is a datagram that does not arrive.
+            // A failed send counts as loss.
             let _ = sender.send(&datagram);
             result.sent += 1;
             next += burst.gap;

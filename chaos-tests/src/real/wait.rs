@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The pause between two looks at something that has no way to tell us.
+/// Interval between polls.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Looks again and again until `look` finds something; `None` if it has not within `limit`. It looks once at least.
+/// Polls `look` at least once, until it returns a value. Returns `None` after `limit`.
 pub async fn until<T, F>(limit: Duration, mut look: impl FnMut() -> F) -> Option<T>
 where
     F: Future<Output = Option<T>>,

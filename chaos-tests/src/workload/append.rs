@@ -20,7 +20,7 @@ use super::Context;
 use super::generator::{compare, op};
 use crate::history::{Answer, Outcome, Request};
 
-/// Its name in histories, and where its keys begin.
+/// Workload name in histories, and key prefix.
 pub const APPEND: &str = "append";
 
 /// Lists that there are at a time.

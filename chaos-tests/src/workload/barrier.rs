@@ -22,7 +22,7 @@ use super::wait_queue::RETRY_DELAY;
 use crate::client::Client;
 use crate::history::{Answer, Outcome};
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const BARRIER: &str = "barrier";
 /// Barriers: `barrier/gate/<generation>`.
 pub const GATES: &str = "barrier/gate/";

@@ -21,7 +21,7 @@ use super::wait_queue::{Behavior, Held, RETRY_DELAY};
 use crate::client::Client;
 use crate::history::{Answer, Observed, Outcome, Record, Request};
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const ELECTION: &str = "election";
 /// Where the lines are: `election/line/<election>/<lease in hex>`. Values begin with `c/` where the leader campaigned with
 /// them, with `p/` where it proclaimed them.

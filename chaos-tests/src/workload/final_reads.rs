@@ -10,21 +10,19 @@ use super::Context;
 use crate::client::Client;
 use crate::history::{Answer, Member, Outcome, Request};
 
-/// Its name in histories, and where its keys begin.
+/// Workload name in histories, and key prefix.
 pub const FINAL: &str = "final";
 
-/// How long each of these is tried at each member, and how long all may take to name one leader.
+/// How long each request is retried at each member, and how long members may take to agree on a leader.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Timeout for reading or hashing all keys, which takes seconds after large writes.
 const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The pause between two tries.
+/// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Takes the last look at `members`, all of which have to answer, and returns the last revision that was seen.
-///
-/// It does not say what it found: that is in the history.
+/// Performs the final reads at `members` and returns the highest revision seen. The results are recorded in the history.
 pub async fn run(context: &Context, members: &[Member]) -> i64 {
     let mut last = 0;
     let mut clients: Vec<Client> = members
@@ -44,7 +42,7 @@ pub async fn run(context: &Context, members: &[Member]) -> i64 {
         last = last.max(until_answered(client, put, context.call_timeout).await);
     }
     if last == 0 {
-        // Who answers nothing is not asked for more.
+        // No member accepted a write, so reads would only time out.
         return last;
     }
     for client in &mut clients {
@@ -84,7 +82,7 @@ async fn agree(clients: &mut [Client]) -> bool {
         .all(|leader| *leader != 0 && *leader == leaders[0])
 }
 
-/// Asks until there is an answer, and returns its revision; 0, if there is none for too long.
+/// Retries a request until it succeeds. Returns the revision of a put or range, and 0 otherwise or after a timeout.
 async fn until_answered(
     client: &mut Client,
     request: impl Fn(u64) -> Request,

@@ -17,7 +17,7 @@ use crate::client::Client;
 use crate::history::{Answer, Nanos, Outcome, nanos};
 use pb::request_op::Request as Op;
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const LEASE: &str = "lease";
 /// Where its keys are: `lease/<client>/<serial>`.
 pub const KEYS: &str = "lease/";
@@ -89,7 +89,7 @@ impl User {
                 .iter()
                 .position(|lease| lease.manner != RenewalPolicy::Never && lease.next <= now);
             match due {
-                Some(index) if self.held[index].until <= now => self.detach_all(index).await,
+                Some(index) if self.held[index].until <= now => self.abandon(index).await,
                 Some(index) => self.renew(index).await,
                 None if self.held.len() < AT_ONCE && self.rng.random_bool(0.5) => {
                     self.grant().await;
@@ -217,7 +217,7 @@ impl User {
     }
 
     /// Renews a lease no more: it ends by itself, or is revoked.
-    async fn detach_all(&mut self, index: usize) {
+    async fn abandon(&mut self, index: usize) {
         if self.rng.random_bool(0.6) {
             self.held[index].manner = RenewalPolicy::Never;
             return;

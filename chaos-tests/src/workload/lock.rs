@@ -16,7 +16,7 @@ use super::session::Session;
 use super::wait_queue::{Behavior, Held};
 use crate::history::{Answer, Outcome, Request};
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const LOCK: &str = "lock";
 /// Where the lines are: `lock/line/<lock>/<lease in hex>`.
 pub const LINES: &str = "lock/line/";

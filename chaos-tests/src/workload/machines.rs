@@ -9,16 +9,16 @@ use futures_util::future::BoxFuture;
 
 use crate::history::Member;
 
-/// What is done to a machine.
+/// An action on a member's machine.
 #[derive(Debug, Clone)]
 pub enum MachineAction {
-    /// Its member is about to be removed: from now on its process may end by itself.
+    /// Allows the process to exit, because the member is about to be removed.
     Excuse,
-    /// It stays a member: its process may not end by itself any more.
+    /// Treats an exit as a crash again, because the member was not removed.
     Blame,
-    /// Its process is given so long to end by itself.
+    /// Waits up to this long for the process to exit.
     Await(Duration),
-    /// Its process is ended, its disk emptied, and the member started that was added with this answer.
+    /// Kills the process, wipes the disk, and starts the member that was added with this response.
     Join(pb::MemberAddResponse),
 }
 
@@ -29,14 +29,14 @@ pub struct Machines(Arc<Handler>);
 type Handler = dyn Fn(Member, MachineAction) -> BoxFuture<'static, ()> + Send + Sync;
 
 impl Machines {
-    /// Machines to which `does` does what it is asked for.
+    /// Creates machines whose actions `does` performs.
     pub fn new(
         does: impl Fn(Member, MachineAction) -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(does))
     }
 
-    /// Does something to the machine of a member, and returns when it is done.
+    /// Performs an action on the machine of `member`.
     pub async fn act(&self, member: Member, action: MachineAction) {
         self.0(member, action).await;
     }

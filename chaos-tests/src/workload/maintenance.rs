@@ -13,7 +13,7 @@ use super::stream::Stream;
 use crate::client::Client;
 use crate::history::{Answer, Member, Outcome, Request};
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const WORKLOAD: &str = "maintenance";
 
 /// How far behind the newest revision a compaction is asked for, at most.

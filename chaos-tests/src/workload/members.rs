@@ -19,7 +19,7 @@ use super::machines::MachineAction;
 use crate::client::Client;
 use crate::history::{Answer, Member, MemberEvent, MemberStep, Outcome, Record, Request};
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const MEMBERS: &str = "members";
 
 /// The ports at which a member can be reached by others. It begins with the first.

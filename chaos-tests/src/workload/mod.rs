@@ -46,7 +46,7 @@ use crate::seed;
 use machines::Machines;
 use witness::Witnessed;
 
-/// Makes these loads until they are to end, a task each.
+/// Spawns one task per workload. Each runs until `context.stop` turns true.
 pub fn start(loads: impl IntoIterator<Item = Load>, context: &Context) -> JoinSet<()> {
     let tasks = loads.into_iter().map(|load| make(load, context.clone()));
     tasks.collect()
@@ -93,31 +93,31 @@ async fn make(load: Load, mut context: Context) {
     }
 }
 
-/// What a workload is given.
+/// The environment of a workload.
 #[derive(Debug, Clone)]
 pub struct Context {
-    /// How members are reached.
+    /// Opens connections to members.
     pub dial: Dial,
-    /// How many there are; they are numbered from 1.
+    /// Cluster size. Members are numbered from 1.
     pub members: u64,
-    /// Where everything is taken down.
+    /// Records the history.
     pub recorder: Recorder,
     /// The seed of the run.
     pub seed: u64,
-    /// When a call is given up.
+    /// Default timeout for a call.
     pub call_timeout: Duration,
     /// The longest pause between two operations of a client.
     pub pause: Duration,
-    /// Turns true when the load is to end.
+    /// Turns true when the workload must stop.
     pub stop: tokio::sync::watch::Receiver<bool>,
-    /// How far the witnesses are.
+    /// Progress of the witnesses.
     pub witnessed: Witnessed,
-    /// What the members run on.
+    /// Controls the members' machines.
     pub machines: Machines,
 }
 
 impl Context {
-    /// The stream of chance of the part `name`.
+    /// Returns the deterministic RNG stream called `name`.
     pub fn rng(&self, name: &str) -> SmallRng {
         seed::stream(self.seed, name)
     }
@@ -133,31 +133,31 @@ impl Context {
         )
     }
 
-    /// The same, for another user than that of the workload.
+    /// A client of `workload` at `member` that authenticates as `user`.
     pub fn client_of_user(&self, workload: &'static str, member: Member, user: &str) -> Client {
         let (dial, recorder) = (&self.dial, &self.recorder);
         Client::of_user(dial, recorder, workload, member, self.call_timeout, user)
     }
 
-    /// Any member.
+    /// Returns a random member.
     pub fn any_member(&self, rng: &mut SmallRng) -> Member {
         rng.random_range(1..=self.members)
     }
 
-    /// Whether the load is to end.
+    /// Returns whether the workload must stop.
     pub fn stopped(&self) -> bool {
         *self.stop.borrow()
     }
 
-    /// Waits for a drawn pause, or until the load is to end.
+    /// Sleeps for a random pause, or until the workload must stop.
     pub async fn rest(&mut self, rng: &mut SmallRng) {
         let pause = self.pause.mul_f64(rng.random_range(0.0..=1.0));
         self.sleep(pause).await;
     }
 
-    /// Waits, or until the load is to end.
+    /// Sleeps for `pause`, or until the workload must stop.
     pub async fn sleep(&mut self, pause: Duration) {
-        // An error means that the run is gone, which ends the load too.
+        // An error means that the run was dropped, which also stops the workload.
         let _ = tokio::time::timeout(pause, self.stop.wait_for(|stop| *stop)).await;
     }
 }

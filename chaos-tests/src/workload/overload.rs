@@ -24,7 +24,7 @@ use super::watch::prefix;
 use crate::client::Connection;
 use crate::history::Member;
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const WORKLOAD: &str = "overload";
 
 /// Where the keys lie.

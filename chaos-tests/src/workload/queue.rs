@@ -25,7 +25,7 @@ use super::wait_queue::{Behavior, Held, RETRY_DELAY};
 use crate::client::Client;
 use crate::history::{Answer, HoldEnd, Nanos, Outcome};
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const QUEUE: &str = "queue";
 /// Where jobs are: `queue/job/<queue>/<priority>/<id>`; their value is their id.
 pub const JOBS: &str = "queue/job/";

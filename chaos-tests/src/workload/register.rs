@@ -14,7 +14,7 @@ use super::Context;
 use super::generator::Draw;
 use crate::history::Outcome;
 
-/// Its name in histories, and where its keys begin.
+/// Workload name in histories, and key prefix.
 pub const REGISTER: &str = "register";
 
 /// Clients that share keys.

@@ -18,7 +18,7 @@ use super::Context;
 use super::stream::Stream;
 use crate::history::{Member, nanos};
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const WITNESS: &str = "witness";
 
 /// The revision of a store that nothing was written to: there is nothing to see before the one after it.

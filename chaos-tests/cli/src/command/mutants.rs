@@ -58,8 +58,8 @@ impl Mutants {
         for trial in trials {
             results.insert(trial.mutant, runner.run_trial(trial)?);
         }
-        for (mutant, run_trial) in &results {
-            println!("{mutant:26} {run_trial}");
+        for (mutant, result) in &results {
+            println!("{mutant:26} {result}");
         }
         let outcomes = || results.values().map(MutantResult::outcome);
         let failed = outcomes().filter(|outcome| *outcome != Outcome::Valid);

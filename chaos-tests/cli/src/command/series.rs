@@ -14,7 +14,7 @@ use chaos_tests::report::campaign::{self, Campaign, Episode};
 use chaos_tests::run::{read_json, write_json};
 use chaos_tests::verdict::{Outcome, Verdict};
 
-/// What is said of one that was to end before its time.
+/// Reason recorded for an interrupted campaign.
 const INTERRUPTED: &str = "it was interrupted";
 
 /// What the runs of a series have in common.
@@ -40,7 +40,7 @@ pub struct SeriesOptions {
 }
 
 impl SeriesOptions {
-    /// This server, and runs that are kept there.
+    /// Options for the server `bin` and the output directory `out`.
     pub fn of(bin: PathBuf, out: PathBuf) -> Self {
         Self {
             bin: Some(bin),
@@ -50,8 +50,8 @@ impl SeriesOptions {
         }
     }
 
-    /// The same for one server of several that are compared, with runs that the caller reads: all are kept, under `name` in
-    /// the directory `among`.
+    /// Returns the options for one of several servers under comparison. All its runs are kept, in `name` under the output
+    /// directory, which defaults to `out/<among>`.
     pub fn for_one(&self, name: &str, server: PathBuf, among: &str) -> Self {
         let out = self.out.clone();
         let out = out.unwrap_or_else(|| Path::new("out").join(among));
@@ -70,7 +70,7 @@ pub fn remove_history_and_logs(run: &Path) {
     let _ = fs::remove_dir_all(run.join("members"));
 }
 
-/// Runs one after another.
+/// A campaign in progress.
 pub struct Series {
     campaign: Campaign,
     last: Option<Verdict>,
@@ -82,7 +82,7 @@ pub struct Series {
 }
 
 impl Series {
-    /// None yet; they go into `name` under `out` if nothing else is asked for.
+    /// Starts an empty campaign. Its output directory defaults to `out/<name>`.
     pub fn begin(common: SeriesOptions, name: &str) -> Result<Self> {
         let out = common.out.unwrap_or_else(|| Path::new("out").join(name));
         fs::create_dir_all(&out).with_context(|| format!("cannot make {}", out.display()))?;
@@ -98,7 +98,7 @@ impl Series {
         })
     }
 
-    /// Leaves it to the caller to say what came of the runs.
+    /// Suppresses the line that is printed for each run.
     #[must_use]
     pub fn quiet(self) -> Self {
         Self {
@@ -107,13 +107,13 @@ impl Series {
         }
     }
 
-    /// Plays a plan, says in a line what came of it, and keeps the whole run if it is not valid, or all are to be kept.
+    /// Plays a plan and prints its outcome. The history and logs of a valid run are removed unless `--keep` is given.
     pub fn play(&mut self, plan: &Plan) -> Result<Outcome> {
         let bin = self.bin.clone();
         self.play_on(bin.as_deref(), plan)
     }
 
-    /// The same with another server than the others have.
+    /// Like [`Series::play`], with a different server.
     pub fn play_on(&mut self, bin: Option<&Path>, plan: &Plan) -> Result<Outcome> {
         self.make(plan, |planned, directory| {
             let mut replay = Command::new(std::env::current_exe()?);
@@ -126,7 +126,7 @@ impl Series {
         })
     }
 
-    /// The same in simulation, by a build of this program that has what the plan needs.
+    /// Like [`Series::play`], simulated by the executable `chaos`.
     pub fn simulate(&mut self, plan: &Plan, chaos: &Path) -> Result<Outcome> {
         self.make(plan, |planned, directory| {
             let mut replay = Command::new(chaos);
@@ -150,7 +150,7 @@ impl Series {
         write_json(&planned, &plan)?;
         let output = directory.join("output");
         let (mut replay, directory) = replay(&planned, &directory)?;
-        // An older run must not be taken for this one.
+        // The verdict of an earlier run must not be mistaken for this one's.
         let verdict = directory.join("verdict.json");
         let _ = fs::remove_file(&verdict);
         let to = File::create(&output)?;
@@ -162,7 +162,7 @@ impl Series {
         if interrupt::is_requested() && !verdict.exists() {
             return Ok(Outcome::Inconclusive);
         }
-        // A run may still fail when its verdict is written, and says so in how it ends.
+        // A run can still fail after writing its verdict, which its exit code shows.
         let stands = |summary: &Summary| {
             let code = summary.verdict.outcome.exit_code();
             interrupt::is_requested() || status.code() == Some(code.into())
@@ -185,8 +185,8 @@ impl Series {
         Ok(outcome)
     }
 
-    /// Runs this program with other arguments and takes its exit code for a verdict. What it says goes into a file, of which
-    /// the last line is shown, or all if it is not valid.
+    /// Runs a subcommand and interprets its exit code as an outcome. Prints the last line of its output, or all of it if the
+    /// outcome is not valid.
     pub fn ask(&mut self, arguments: &[&str]) -> Result<Outcome> {
         println!("chaos {}", arguments.join(" "));
         let output = self.out.join(arguments[0]).with_extension("txt");
@@ -211,7 +211,7 @@ impl Series {
         Ok(outcome)
     }
 
-    /// Where its runs are kept.
+    /// The output directory.
     pub fn out(&self) -> &Path {
         &self.out
     }
@@ -237,7 +237,7 @@ impl Series {
         self.campaign.episodes.last()
     }
 
-    /// The checkers that found something in the last run, in the order of their names.
+    /// Returns the sorted names of the checkers that found a violation in the last run.
     pub fn last_broken(&self) -> Vec<&str> {
         self.last_episode()
             .into_iter()
@@ -245,12 +245,12 @@ impl Series {
             .collect()
     }
 
-    /// How many runs there were.
+    /// Returns the number of runs.
     pub fn len(&self) -> u64 {
         u64::try_from(self.campaign.episodes.len()).unwrap_or(u64::MAX)
     }
 
-    /// What all runs amount to, which have to have seen these facts together.
+    /// Prints the summary and returns the campaign's outcome. The runs together must have covered the `wanted` facts.
     pub fn end<'a>(mut self, wanted: impl IntoIterator<Item = &'a &'a str>) -> Result<Outcome> {
         self.campaign.missed = missing(&self.campaign, wanted);
         if interrupt::is_requested() {

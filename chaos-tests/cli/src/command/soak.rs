@@ -83,16 +83,16 @@ impl Soak {
                 && (number + 1).is_multiple_of(PLANTED_EVERY)
                 && let Some(trial) = TRIALS.iter().cycle().nth(usize::try_from(turn)?)
             {
-                let run_trial = runner.run_trial(trial)?;
-                results.push((trial.mutant, run_trial));
+                let result = runner.run_trial(trial)?;
+                results.push((trial.mutant, result));
             }
         }
         let wanted = [campaign::QUICK_COVERAGE, campaign::SOAK_COVERAGE].concat();
         let enough = series.len() >= ENOUGH && !self.store;
         let mut outcome = series.end(wanted.iter().filter(|_| enough))?;
-        for (mutant, run_trial) in &results {
-            println!("planted: {mutant:26} {run_trial}");
-            outcome = outcome.max(run_trial.outcome());
+        for (mutant, result) in &results {
+            println!("planted: {mutant:26} {result}");
+            outcome = outcome.max(result.outcome());
         }
         println!("{outcome}");
         Ok(outcome)

@@ -46,10 +46,10 @@ impl Slack {
     }
 }
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "lease";
 
-/// What it judges.
+/// The guarantee, as shown in reports.
 const PROMISE: &str = "A lease never ends before its time to live since the last acknowledged keepalive, and ends soon \
                        after it, through any change of leader.";
 

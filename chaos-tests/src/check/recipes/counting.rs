@@ -13,7 +13,7 @@ use crate::history::{History, Nanos, RecipeEvent, RecipeOp};
 use crate::verdict::Judgement;
 use crate::workload::recipes::ARRIVALS;
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "counting";
 
 const PROMISE: &str =

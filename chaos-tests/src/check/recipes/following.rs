@@ -12,7 +12,7 @@ use crate::history::{History, RecipeEvent, RecipeOp, nanos};
 use crate::verdict::Judgement;
 use crate::workload::recipes::CLEANUP_TIMEOUT;
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "following";
 
 const PROMISE: &str = "Members of a group and instances of a service are found while they are there, and a configuration is used \

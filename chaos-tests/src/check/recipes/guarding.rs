@@ -12,7 +12,7 @@ use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 use crate::workload::recipes::{GUARD, GUARDED};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "guarding";
 
 const PROMISE: &str = "What is guarded by a lock is changed only by who holds it at that revision.";

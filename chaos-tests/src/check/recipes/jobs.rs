@@ -9,7 +9,7 @@ use crate::history::{History, Nanos, RecipeEvent, RecipeOp};
 use crate::verdict::Judgement;
 use crate::workload::recipes::{ATTEMPTS, QUEUE, RESULTS};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "jobs";
 
 const PROMISE: &str = "No job is lost, and none is acknowledged twice; jobs of a group are done in the order in which they were \

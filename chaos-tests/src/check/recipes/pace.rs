@@ -10,7 +10,7 @@ use crate::history::{History, Nanos, RecipeEvent, RecipeOp};
 use crate::verdict::Judgement;
 use crate::workload::recipes::{BURST, RATE};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "pace";
 
 const PROMISE: &str = "What recipes set to a time is started once for it, and no more is permitted than a rate allows.";

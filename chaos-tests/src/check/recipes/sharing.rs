@@ -15,7 +15,7 @@ use crate::history::{History, Nanos, RecipeEvent, RecipeOp, Share, nanos};
 use crate::verdict::Judgement;
 use crate::workload::recipes::{CLEANUP_TIMEOUT, ELECTION, PERMITS, STUCK_AFTER};
 
-/// Its name.
+/// The checker's name.
 pub const CHECKER: &str = "sharing";
 
 const PROMISE: &str = "What recipes share is held by those alone who may hold it together, a leadership is handed over without \

@@ -17,10 +17,10 @@ use crate::real::wait::until;
 /// The name of this client in histories.
 const NEMESIS: &str = "nemesis";
 
-/// When a call is given up.
+/// Default timeout for a call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// When giving space back is given up.
+/// Timeout for a defragmentation.
 const DEFRAGMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) async fn compact(injection: &mut Injection, behind: i64) -> Result<(), Abort> {
@@ -57,7 +57,7 @@ pub(super) async fn compact(injection: &mut Injection, behind: i64) -> Result<()
         };
         match client.call(request).await {
             Outcome::Ok(_) => injection.proved(format!("compacted at {revision} of {newest}")),
-            // Somebody else has compacted further.
+            // Another client has compacted further.
             Outcome::Failed(error) => return idle(error.message),
             Outcome::Unknown(_) => continue,
         }
@@ -126,7 +126,7 @@ pub(super) async fn move_leader(injection: &mut Injection) -> Result<(), Abort> 
     let now = injection.cluster().leader();
     let leads = now.map_or("nobody".to_owned(), |now| format!("m{now}"));
     let text = format!("m{leader} handed leadership to m{successor}; {leads} leads now");
-    // Whether anybody can follow at once is for other faults to say.
+    // Other faults may prevent an immediate election, so any loss of leadership counts.
     injection.proved_if(now != Some(leader), text);
     injection.healing();
     injection.healed("there is nothing to take back");
@@ -154,7 +154,7 @@ pub(super) async fn move_leader_to_dead(injection: &mut Injection) -> Result<(),
     Ok(())
 }
 
-/// Who leads, and somebody else.
+/// Returns the leader and a random other member.
 async fn leader_and_successor(injection: &mut Injection) -> Result<(Member, Member), Abort> {
     let leader = injection.aim(Target::Leader).await?[0];
     let mut others = injection.everybody();
@@ -166,7 +166,7 @@ async fn leader_and_successor(injection: &mut Injection) -> Result<(Member, Memb
     }
 }
 
-/// What the leader is asked for so that `successor` leads.
+/// Builds the request that transfers leadership to `successor`.
 async fn request_to_lead(
     injection: &Injection,
     successor: Member,

@@ -24,22 +24,22 @@ use crate::real::net::{Rule, between};
 use crate::real::node::Node;
 use crate::real::tool::run;
 
-/// How long a member may take to refuse its files.
+/// Time that a member may take to reject its files and exit.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a member may take to make its state anew and answer.
+/// Time that a member may take to rebuild its state and respond.
 const REBUILD_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What is done to files.
+/// The kinds of corruption.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Corruption {
-    /// So many bits of one file flip.
+    /// Flips this many bits of one file.
     Flip(u32),
-    /// One file loses its end.
+    /// Truncates one file.
     Truncate,
-    /// Two files change places.
+    /// Swaps two files.
     Swap,
-    /// All files are gone.
+    /// Deletes all files.
     Lose,
 }
 
@@ -96,7 +96,7 @@ pub(super) async fn files(
         return Ok(());
     }
     if rebuilds && nodes.iter().any(|node| node.runs()) {
-        // It may have taken part by now, so what was saved is not the newest any more.
+        // The member may have voted or acknowledged entries by now, so the saved copy is stale.
         drop(excuses);
         injection.healed("left to the member, which runs and has not answered yet");
         return Ok(());
@@ -123,7 +123,7 @@ pub(super) async fn roll_back(injection: &mut Injection, target: Target) -> Resu
         copy(node.data(), &old(node)).await?;
     }
     restart_stopped(&nodes).await?;
-    // There has to be something that it forgets.
+    // Let the member accumulate data to lose.
     injection.until = tokio::time::Instant::now() + injection.hold;
     injection.hold().await;
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
@@ -152,7 +152,7 @@ pub(super) async fn roll_back(injection: &mut Injection, target: Target) -> Resu
 }
 
 impl Corruption {
-    /// Does it and says what was done.
+    /// Corrupts the files and describes the change.
     fn apply(self, data: &Path, kind: FileKind, rng: &mut SmallRng) -> Result<String> {
         let mut files = files_of(data, kind)?;
         files.shuffle(rng);
@@ -204,7 +204,7 @@ impl Corruption {
     }
 }
 
-/// The bytes of a file up to the zeros that it was made longer by in advance.
+/// Returns the length of a file without its preallocated trailing zeros.
 fn used(bytes: &[u8]) -> usize {
     bytes
         .iter()
@@ -212,7 +212,7 @@ fn used(bytes: &[u8]) -> usize {
         .map_or(1, |last| last + 1)
 }
 
-/// Targets of damage: no more than a minority.
+/// Claims the target, which must be a minority.
 async fn take_minority(injection: &mut Injection, target: Target) -> Result<Vec<Arc<Node>>, Abort> {
     need("cp")?;
     need("nft")?;
@@ -223,7 +223,7 @@ async fn take_minority(injection: &mut Injection, target: Target) -> Result<Vec<
     Ok(nodes)
 }
 
-/// Files of a kind in a data directory that hold something, in a fixed order.
+/// Returns the non-empty files of one kind, sorted.
 fn files_of(data: &Path, kind: FileKind) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     let mut directories = vec![data.to_owned()];
@@ -242,7 +242,7 @@ fn files_of(data: &Path, kind: FileKind) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// What a file is for, by the names that Baton and etcd give their files.
+/// Classifies a file by the naming conventions of Baton and etcd.
 fn kind_of(path: &Path) -> Option<FileKind> {
     let names: Vec<&str> = path.iter().filter_map(|name| name.to_str()).collect();
     let last = names.last().copied().unwrap_or_default();
@@ -260,7 +260,7 @@ fn kind_of(path: &Path) -> Option<FileKind> {
     }
 }
 
-/// Where what a member knew last is kept.
+/// Returns the path of the copy of a member's latest data.
 fn saved(injection: &Injection, node: &Node) -> PathBuf {
     node.home().join(format!("saved-{}", injection.number))
 }
@@ -273,18 +273,18 @@ async fn copy(from: &Path, to: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Replaces a member's data by what was saved.
+/// Replaces a member's data with a saved copy.
 async fn restore(saved: &Path, node: &Node) -> Result<()> {
     fs::remove_dir_all(node.data())?;
     copy(saved, node.data()).await?;
-    // A later power cut must not take what the member itself had synced.
+    // A later power cut must not lose data that the member had synced.
     let data = node.data().to_string_lossy();
     run("sync", &["--file-system", &data]).await?;
     fs::remove_dir_all(saved)?;
     Ok(())
 }
 
-/// Cuts members off from all others and from clients, which counts as a fault of the network for as long as the rule stands.
+/// Isolates members from their peers and from clients. This counts as a network fault until the guard is dropped.
 async fn cut_off(injection: &Injection, nodes: &[Arc<Node>]) -> Result<(Rule, NetworkFaultGuard)> {
     let network = injection.on_the_network();
     let inside: Vec<_> = nodes.iter().map(|node| node.member).collect();
@@ -299,7 +299,7 @@ async fn cut_off(injection: &Injection, nodes: &[Arc<Node>]) -> Result<(Rule, Ne
     Ok((Rule::install(&pairs, "", "drop").await?, network))
 }
 
-/// Starts members that are cut off and adds what each does to what is said; whether one refuses.
+/// Starts isolated members and appends each result to `said`. Returns whether any refused to start.
 async fn start_isolated(nodes: &[Arc<Node>], said: &mut [String]) -> Result<bool> {
     for node in nodes {
         node.start()?;
@@ -316,7 +316,7 @@ async fn start_isolated(nodes: &[Arc<Node>], said: &mut [String]) -> Result<bool
     Ok(refused)
 }
 
-/// How much of the newest data the old data lacks.
+/// Describes how many files differ between the old and the latest data.
 fn age(newest: &Path, old: &Path) -> Result<String> {
     let all = [FileKind::Log, FileKind::State, FileKind::Meta];
     let mut changed = 0;

@@ -19,10 +19,10 @@ use crate::plan::{DiskKind, Target};
 use crate::real::disk::{self, Disk};
 use crate::real::node::Node;
 
-/// How long a write may take on a disk that answers.
+/// Time that a write to a healthy disk may take.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A write that takes longer than this hangs.
+/// A write that takes longer than this counts as hung.
 const HANG_THRESHOLD: Duration = Duration::from_millis(300);
 
 pub(super) async fn power_cut(injection: &mut Injection, target: Target) -> Result<(), Abort> {
@@ -31,7 +31,7 @@ pub(super) async fn power_cut(injection: &mut Injection, target: Target) -> Resu
     let disks = disks(injection, &nodes)?;
     injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
-    // The lights go out everywhere before anybody notices that a disk is gone.
+    // Pause all targets first, so that none sees its disk fail.
     for node in &nodes {
         node.signal(Signal::STOP);
     }
@@ -48,7 +48,7 @@ pub(super) async fn power_cut(injection: &mut Injection, target: Target) -> Resu
         disk.mount().await?;
         let lost = disk.path().join("lost");
         proof &= disk.keeps() && !has_marker(&lost);
-        // It may be gone already, which is what was just looked at.
+        // The marker is normally gone already.
         let _ = fs::remove_file(lost);
     }
     injection.proved_if(proof, "what was synced is there, what was not is gone");
@@ -140,7 +140,7 @@ pub(super) async fn read_only(injection: &mut Injection, target: Target) -> Resu
     Ok(())
 }
 
-/// The disks of members.
+/// Returns the members' private disks, or skips the fault.
 fn disks<'a>(injection: &Injection, nodes: &'a [Arc<Node>]) -> Result<Vec<&'a Disk>, Abort> {
     let disks: Vec<&Disk> = nodes.iter().filter_map(|node| node.disk.as_ref()).collect();
     if disks.len() < nodes.len() {
@@ -157,7 +157,7 @@ fn disks<'a>(injection: &Injection, nodes: &'a [Arc<Node>]) -> Result<Vec<&'a Di
 
 const MARKER: &[u8] = b"planted";
 
-/// Writes a file, and makes it durable or not.
+/// Writes a marker file, durably if `sync`.
 fn write_marker(path: &Path, sync: bool) -> std::io::Result<()> {
     let mut file = File::create(path)?;
     file.write_all(MARKER)?;
@@ -174,12 +174,12 @@ fn has_marker(path: &Path) -> bool {
     fs::read(path).is_ok_and(|found| found == MARKER)
 }
 
-/// Takes all space there is; whether none is left.
+/// Fills the disk. Returns whether a write failed for lack of space.
 fn fill(path: &PathBuf) -> anyhow::Result<bool> {
     let file = File::create(path)?;
     let block = vec![1; 64 << 10];
     let mut end = 0;
-    // The member may give space back meanwhile.
+    // The member may free space concurrently.
     for _ in 0..16 {
         let mut step = 256 << 20;
         while step >= 1 << 20 {
@@ -188,7 +188,7 @@ fn fill(path: &PathBuf) -> anyhow::Result<bool> {
                 Err(_) => step /= 2,
             }
         }
-        // More than there can be left.
+        // More than the space that can remain.
         for _ in 0..64 {
             let written = file.write_all_at(&block, end);
             if let Err(error) = written.and_then(|()| file.sync_data()) {
@@ -200,7 +200,7 @@ fn fill(path: &PathBuf) -> anyhow::Result<bool> {
     Ok(false)
 }
 
-/// Disks that hang until they are thawed, also if nobody gets around to it in good order.
+/// Frozen filesystems, which are also thawed on drop.
 struct Frozen<'a>(Vec<&'a Disk>);
 
 impl<'a> Frozen<'a> {
@@ -230,12 +230,12 @@ impl Drop for Frozen<'_> {
     }
 }
 
-/// Writes to the disk in a thread of its own, which may have to wait for very long.
+/// Writes to the disk on a separate thread, since the write may block for long.
 fn write_in_background(disk: &Disk) -> oneshot::Receiver<()> {
     let path = disk.path().join("probe");
     let (done, is_done) = oneshot::channel();
     thread::spawn(move || {
-        // What it tells is that it came to an end.
+        // Only the completion matters.
         let _ = write_marker(&path, true).and_then(|()| fs::remove_file(&path));
         let _ = done.send(());
     });

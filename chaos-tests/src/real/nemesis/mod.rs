@@ -34,26 +34,26 @@ use crate::workload::witness::Witnessed;
 use corruption::Corruption;
 use syscalls::{SYNCS, WRITES};
 
-/// How long a leader is waited for when a fault is about the leader.
+/// How long a fault that targets the leader or a follower waits for an election.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long a fault waits for another one to leave its members: long enough for one that is being healed.
+/// How long a fault waits for members that another fault has claimed. Long enough for that fault to heal.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What all faults of a run share.
+/// State shared by all faults of a run.
 #[derive(Debug)]
 pub struct Nemesis {
-    /// Whom they are about.
+    /// The cluster under test.
     pub cluster: Arc<Cluster>,
-    /// Where they are taken down.
+    /// Records the phases of faults.
     pub recorder: Recorder,
-    /// How clients reach members.
+    /// Opens client connections.
     pub dial: Dial,
-    /// How far the witnesses are.
+    /// Progress of the witnesses.
     pub witnessed: Witnessed,
     /// The seed of the run.
     pub seed: u64,
-    /// Turns true when every fault is to be healed.
+    /// Turns true when all faults must be healed.
     pub over: watch::Receiver<bool>,
     on_the_network: AtomicUsize,
     /// Members whose link a fault has made slow.
@@ -63,7 +63,7 @@ pub struct Nemesis {
 }
 
 impl Nemesis {
-    /// A scene without faults.
+    /// Creates a nemesis with no active faults.
     pub fn new(
         cluster: Arc<Cluster>,
         recorder: Recorder,
@@ -85,8 +85,7 @@ impl Nemesis {
         }
     }
 
-    /// Makes the fault number `number` of the plan, holds it and heals it. It comes back when that is done, and the
-    /// history says how it went.
+    /// Injects, holds and heals fault `number` of the plan. The outcome is recorded in the history.
     pub async fn play(self: Arc<Self>, number: usize, planned: PlannedFault) {
         let mut injection = Injection {
             number,
@@ -113,12 +112,12 @@ impl Nemesis {
     }
 }
 
-/// Why a fault was not played to its end.
+/// Why a fault was abandoned.
 #[derive(Debug)]
 enum Abort {
-    /// It cannot be made here.
+    /// The host or cluster does not support it.
     Skipped(String),
-    /// There is no occasion for it at the moment.
+    /// It does not apply at the moment.
     Idle(String),
     /// The harness failed.
     Failed(anyhow::Error),
@@ -151,7 +150,7 @@ fn need(program: &str) -> Result<(), Abort> {
         .map_err(Abort::Skipped)
 }
 
-/// A fault while it is played.
+/// A fault in progress.
 struct Injection {
     number: usize,
     kind: String,
@@ -270,19 +269,18 @@ impl Injection {
         self.step(Phase::Installing);
     }
 
-    /// The fault took hold: its time begins.
+    /// Records that the fault took effect, and starts its duration.
     fn proved(&mut self, proof: impl Into<String>) {
         self.step(Phase::Proved(proof.into()));
         self.until = Instant::now() + self.hold;
     }
 
-    /// Nothing shows that it took hold: its time begins all the same.
+    /// Records that no effect was observed, and starts the duration anyway.
     fn unproved(&mut self, why: impl Into<String>) {
         self.step(Phase::Unproved(why.into()));
         self.until = Instant::now() + self.hold;
     }
 
-    /// One or the other.
     fn proved_if(&mut self, proof: bool, text: impl Into<String>) {
         if proof {
             self.proved(text);
@@ -299,31 +297,31 @@ impl Injection {
         self.step(Phase::Healed(proof.into()));
     }
 
-    /// Waits until the fault's time is over.
+    /// Waits until the fault must be healed.
     async fn hold(&mut self) {
         while self.holds() {
             self.wait(self.hold).await;
         }
     }
 
-    /// Whether the fault's time is not over yet.
+    /// Returns whether the fault must stay in force.
     fn holds(&self) -> bool {
         Instant::now() < self.until && !*self.over.borrow()
     }
 
-    /// Waits this long, and not longer than the fault's time.
+    /// Sleeps for `pause`, or until the fault must be healed.
     async fn wait(&mut self, pause: Duration) {
         let end = (Instant::now() + pause).min(self.until);
-        // An error means that the run is gone, which ends the fault too.
+        // An error means that the run was dropped, which also ends the fault.
         let _ = tokio::time::timeout_at(end, self.over.wait_for(|over| *over)).await;
     }
 
-    /// Who is meant, at this moment.
+    /// Resolves a target to members.
     async fn aim(&mut self, target: Target) -> Result<Vec<Member>, Abort> {
         let mut all = self.everybody();
         let minority = (all.len() - 1) / 2;
         all.shuffle(&mut self.rng);
-        // Of those who are as good as others, first those whom no other fault works on.
+        // Prefer members that no other fault has claimed.
         all.sort_by_key(|member| self.cluster().node(*member).is_some_and(|it| it.is_taken()));
         let leader = match target {
             Target::Leader | Target::Follower => self.cluster().await_leader(LEADER_TIMEOUT).await,
@@ -350,14 +348,14 @@ impl Injection {
         Ok(chosen)
     }
 
-    /// Who is meant, at this moment, with nobody else working on their processes and files until this fault is over.
+    /// Resolves a target, and claims its members' processes and files until this fault ends.
     async fn take(&mut self, target: Target) -> Result<Vec<Arc<Node>>, Abort> {
         let chosen = self.aim(target).await?;
         let taken = self.claim(&chosen);
         if !matches!(taken, Err(Abort::Idle(_))) {
             return taken;
         }
-        // A fault that is being healed leaves them soon. Somebody else may be meant by then, such as a new leader.
+        // A fault that is healing releases its claims soon. The target may then resolve differently, as after an election.
         let _ = tokio::time::timeout(CLAIM_TIMEOUT, self.claim_when_free(&chosen)).await;
         self.claims.clear();
         let chosen = self.aim(target).await?;
@@ -374,7 +372,7 @@ impl Injection {
             let Ok(claim) = node.claim.clone().try_lock_owned() else {
                 return idle(format!("another fault is at work on m{member}"));
             };
-            // It ended by itself, which must not come to look like a failure of this fault.
+            // The process crashed, which must not be attributed to this fault.
             if !node.runs() {
                 return idle(format!("m{member} does not run"));
             }
@@ -385,7 +383,7 @@ impl Injection {
         Ok(taken)
     }
 
-    /// The same, but waits for other faults to come to their end.
+    /// Claims members, waiting for other faults to release them.
     async fn claim_when_free(&mut self, members: &[Member]) -> Vec<Arc<Node>> {
         let mut taken = Vec::new();
         for &member in members {
@@ -397,7 +395,7 @@ impl Injection {
         taken
     }
 
-    /// Gives those whose processes this fault worked on new ones: what a fault that failed has left in them is not known.
+    /// Restarts the claimed members, whose state is unknown after a failed fault.
     async fn restart_members(&self) -> anyhow::Result<()> {
         if self.claims.is_empty() {
             return Ok(());
@@ -410,18 +408,18 @@ impl Injection {
         process::start(&nodes)
     }
 
-    /// Counts this fault among those of the network, as long as what it returns lives.
+    /// Counts this fault as a network fault until the guard is dropped.
     fn on_the_network(&self) -> NetworkFaultGuard {
         self.nemesis.on_the_network.fetch_add(1, Ordering::SeqCst);
         NetworkFaultGuard(self.nemesis.clone())
     }
 }
 
-/// A fault of the network that holds.
+/// RAII guard of an active network fault.
 struct NetworkFaultGuard(Arc<Nemesis>);
 
 impl NetworkFaultGuard {
-    /// Whether another one holds, which may keep a path closed that this one has opened.
+    /// Returns whether another network fault is active, which may block a path that this one has healed.
     fn has_other_faults(&self) -> bool {
         self.0.on_the_network.load(Ordering::SeqCst) > 1
     }
@@ -433,13 +431,13 @@ impl Drop for NetworkFaultGuard {
     }
 }
 
-/// Members for people.
+/// Formats members as `m1, m2`.
 fn names(members: &[Member]) -> String {
     let names: Vec<String> = members.iter().map(|member| format!("m{member}")).collect();
     names.join(", ")
 }
 
-/// Members as parties.
+/// Converts members to network parties.
 fn parties(members: &[Member]) -> Vec<Party> {
     members
         .iter()

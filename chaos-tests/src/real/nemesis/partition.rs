@@ -16,10 +16,10 @@ use crate::real::net::{PEER_PORTS, Rule, between};
 use crate::real::udp_probe::{self, PING};
 use crate::real::wait::until;
 
-/// How long a path that was opened may take to let something through.
+/// Time that a healed path may take to carry a datagram.
 const HEAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a rule may take to meet a packet of members that talk all the time.
+/// Time that a firewall rule may take to match a peer packet.
 const FIRST_HIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) async fn isolate(injection: &mut Injection, target: Target) -> Result<(), Abort> {
@@ -55,7 +55,7 @@ pub(super) async fn one_way(
     hold(injection, one_way, text.to_owned()).await
 }
 
-/// Its own connections to the peer addresses of others are not met, for what comes back on them goes to other ports.
+/// The target's outbound connections are unaffected, because their replies go to ephemeral ports.
 pub(super) async fn answers_nobody(injection: &mut Injection, target: Target) -> Result<(), Abort> {
     need("nft")?;
     let inside = injection.aim(target).await?;
@@ -228,7 +228,7 @@ pub(super) async fn swizzle(injection: &mut Injection) -> Result<(), Abort> {
     healed(injection, &pairs, &network, " in another order").await
 }
 
-/// Everybody who is not among `inside`.
+/// Returns the members that are not in `inside`.
 fn others(injection: &Injection, inside: &[Member]) -> Result<Vec<Member>, Abort> {
     let mut outside = injection.everybody();
     outside.retain(|member| !inside.contains(member));

@@ -14,11 +14,10 @@ use crate::plan::Target;
 use crate::real::node::Node;
 use crate::real::wait::until;
 
-/// How long a member that was started is given to answer before the fault counts as healed anyway: whether it can serve is
-/// for others to decide when members it needs are down.
+/// How long healing waits for a restarted member to respond. It may be unable to while other members are down.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a server may take to leave after SIGTERM.
+/// Time that a server may take to exit after SIGTERM.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) async fn kill(injection: &mut Injection, target: Target) -> Result<(), Abort> {
@@ -71,7 +70,7 @@ pub(super) async fn kill_loop(
     while injection.hold > began.elapsed() && !*injection.over.borrow() {
         let nodes = match injection.take(target).await {
             Ok(nodes) => nodes,
-            // Whoever is drawn next may be free again.
+            // The next target may be unclaimed.
             Err(_) if killed > 0 => {
                 tokio::time::sleep(period).await;
                 continue;
@@ -154,7 +153,7 @@ pub(super) async fn rolling_restart(injection: &mut Injection) -> Result<(), Abo
     Ok(())
 }
 
-/// The processes, for people.
+/// Formats the members' PIDs.
 pub(super) fn pids(nodes: &[Arc<Node>]) -> String {
     let pids: Vec<String> = nodes
         .iter()
@@ -176,13 +175,13 @@ pub(super) async fn kill_all(nodes: &[Arc<Node>]) {
     }
 }
 
-/// Waits a little for those that are about to end of what was done to them.
+/// Waits briefly for members that the fault is about to bring down.
 pub(super) async fn settle(nodes: &[Arc<Node>]) {
     const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
     join_all(nodes.iter().map(|node| node.ended(EXIT_TIMEOUT))).await;
 }
 
-/// Starts those that do not run.
+/// Starts the members that are not running.
 pub(super) fn start(nodes: &[Arc<Node>]) -> anyhow::Result<()> {
     for node in nodes.iter().filter(|node| !node.runs()) {
         node.start()?;
@@ -190,7 +189,7 @@ pub(super) fn start(nodes: &[Arc<Node>]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Starts those that do not run and says what became of it.
+/// Starts the members that are not running, waits for them to respond, and describes the result.
 pub(super) async fn restart_stopped(nodes: &[Arc<Node>]) -> anyhow::Result<String> {
     start(nodes)?;
     let mut quiet = Vec::new();
@@ -211,7 +210,7 @@ pub(super) async fn restart_stopped(nodes: &[Arc<Node>]) -> anyhow::Result<Strin
     Ok(text)
 }
 
-/// SIGTERM to all; whether all have left because of it.
+/// Sends SIGTERM to all members. Returns whether all exited in time.
 async fn stop_gracefully(nodes: &[Arc<Node>]) -> bool {
     for node in nodes {
         node.expect_end();
@@ -224,7 +223,7 @@ async fn stop_gracefully(nodes: &[Arc<Node>]) -> bool {
     left
 }
 
-/// Waits a little until all are stopped, or none is.
+/// Waits until all members are paused, or none is.
 async fn in_state(nodes: &[Arc<Node>], stopped: bool) -> bool {
     let so = |node: &Arc<Node>| !node.runs() || node.is_in_state('T') == stopped;
     let all = || async { nodes.iter().all(so).then_some(()) };

@@ -36,7 +36,7 @@ use self::process::Process;
 use super::Context;
 use crate::history::{Nanos, RecipeEvent, RecipeOp, Record, Recorder, nanos};
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const RECIPES: &str = "recipes";
 /// Keys that are not named by whoever uses a recipe begin with this.
 pub const RESERVED: &str = "baton.recipes/";

@@ -24,7 +24,7 @@ use super::{Context, auth, kv_ops};
 use crate::client::{Client, Users};
 use crate::history::{Outcome, Request};
 
-/// Its name in histories, and where its keys begin.
+/// Workload name in histories, and key prefix.
 pub const ROLES: &str = "roles";
 
 /// Whose rights come and go.

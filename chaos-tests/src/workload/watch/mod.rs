@@ -23,7 +23,7 @@ use self::writers::LatestRevision;
 use super::Context;
 use super::stream::Stream;
 
-/// Its name in histories.
+/// Workload name in histories.
 pub const WORKLOAD: &str = "watch";
 
 /// The longest a watcher reads on after the load has ended.
