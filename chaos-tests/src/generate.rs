@@ -13,25 +13,24 @@ use crate::plan::{DiskKind, Load, Plan, PlannedFault, Server, Workload};
 use crate::seed;
 use crate::workload::members::NO_STRICT_RECONFIG;
 
-/// What the plan must look like; everything left open is drawn.
+/// Constraints on a generated plan. Everything else is random.
 #[derive(Debug, Clone, Default)]
 pub struct PlanSpec {
-    /// Members of the cluster.
+    /// Cluster size.
     pub members: Option<u64>,
-    /// How long load and faults go on.
+    /// Duration of workloads and faults.
     pub seconds: Option<u64>,
     /// The workloads.
     pub workloads: Vec<Workload>,
-    /// The kinds of faults, by their names in a plan; `none` for none at all.
+    /// Fault kinds by name, or `none`.
     pub faults: Vec<String>,
-    /// What data directories lie on.
+    /// Filesystem of the data directories.
     pub disk: Option<DiskKind>,
-    /// Further flags of every server.
+    /// Additional flags for every member.
     pub flags: Vec<String>,
 }
 
-/// The names of all kinds that can be asked for. Faults at points of the code are not among them: they need a build made for
-/// it, which simulation, some runs of a soak and the trials of planted bugs have.
+/// Returns the fault kinds that can be requested. Failpoints are excluded, because they need a build with the `chaos` feature.
 pub fn fault_names() -> impl Iterator<Item = String> {
     REAL.iter().map(|(_, draw)| name(draw))
 }
@@ -40,26 +39,26 @@ fn name(draw: &Draw) -> String {
     (draw.make)(&mut seed::stream(0, "name")).kind()
 }
 
-/// Whether a fault damages what a member has on disk: one member at most may have such a fault in a run, for a write is safe
+/// Returns whether a fault corrupts a member's data. A run has such faults for one member at most, because a write is durable
 /// only while all but a minority keep what they acknowledged.
 fn damages(fault: &Fault) -> bool {
     fault.family() == Family::Corruption
 }
 
-/// Whose processes, files or clocks a fault works on until it is healed, with nobody else working on them.
+/// Returns the target whose processes, files or clocks a fault claims until it is healed.
 fn taken(fault: &Fault) -> Option<Target> {
     match fault {
         Fault::RollingRestart | Fault::KillAmidSlowSyncs { .. } => Some(Target::All),
         Fault::MoveLeaderToDead => Some(Target::Follower),
-        // These work on what lies between processes, or only ask for something.
+        // These affect only the network, or only send requests.
         Fault::LeakConnections { .. } | Fault::Defragment { .. } => None,
         fault if matches!(fault.family(), Family::Cut | Family::Link) => None,
         fault => fault.target(),
     }
 }
 
-/// Whether a fault can be made while another one holds: there is somebody left whom it may be about. Of members that are as
-/// good as others, those are chosen that no fault works on; there is only one leader.
+/// Returns whether a fault can overlap another, which requires an unclaimed member that matches its target. The nemesis prefers
+/// unclaimed members, but there is only one leader.
 fn goes_beside(fault: &Fault, before: &Fault, members: u64) -> bool {
     let (Some(mine), Some(theirs)) = (taken(fault), taken(before)) else {
         return true;
@@ -69,10 +68,10 @@ fn goes_beside(fault: &Fault, before: &Fault, members: u64) -> bool {
     members > 1 && !many(mine) && !many(theirs) && !leader_again
 }
 
-/// The first fault comes after this, so that there is something to disturb.
+/// Time before the first fault, in which the workloads create state.
 const WARM_UP_MS: u64 = 2000;
 
-/// The plan of `seed` under a wish.
+/// Generates the plan of `seed` under the constraints of `spec`.
 pub fn plan(seed: u64, spec: &PlanSpec) -> Plan {
     let mut rng = seed::stream(seed, "plan");
     let members = spec
@@ -105,8 +104,8 @@ pub fn plan(seed: u64, spec: &PlanSpec) -> Plan {
     plan
 }
 
-/// In one run of six members come and go beside the load that was drawn, if that may be more. Where they do nobody's data is
-/// damaged: the others may be too few or too new to have all of it.
+/// Adds membership changes to one run in six, unless the workloads are fixed. Such a run has no corruption faults, because the
+/// other members may be too few or too new to hold all data.
 pub fn draw_members(plan: &mut Plan, may_add: bool) {
     let mut rng = seed::stream(plan.seed, "members");
     if may_add && plan.members > 2 && rng.random_range(0..6) == 0 {
@@ -124,8 +123,7 @@ pub fn draw_members(plan: &mut Plan, may_add: bool) {
     }
 }
 
-/// In one run of five clients have to say who they are. In half of those, rights come and go beside the load that was drawn, if
-/// that may be more.
+/// Enables authentication in one run in five. Half of those also get the roles workload, unless the workloads are fixed.
 pub fn draw_users(plan: &mut Plan, may_add: bool) {
     let mut rng = seed::stream(plan.seed, "users");
     plan.server.users = rng.random_range(0..5) == 0;
@@ -169,7 +167,7 @@ fn workloads(spec: &PlanSpec, rng: &mut SmallRng) -> Vec<Load> {
         Workload::Recipes,
     ];
     let chosen = if spec.workloads.is_empty() {
-        // Registers always: they cost little, and every promise about revisions leans on them.
+        // Always include registers: they are cheap, and all revision checks rely on them.
         let mut drawn: Vec<Workload> = DRAWN[1..].to_vec();
         drawn.shuffle(rng);
         drawn.truncate(rng.random_range(1..=3));
@@ -245,8 +243,7 @@ fn faults(
                 fault,
             });
         }
-        // Now and then the next fault comes while this one holds, but none beside damage: who is damaged is
-        // missing already.
+        // Faults sometimes overlap, but never with corruption, which already takes a member away.
         let alone = planned.last().is_some_and(|last| damages(&last.fault));
         let overlap = !alone && rng.random_range(0..4) == 0;
         at_ms += if overlap {

@@ -4,7 +4,7 @@
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 
-/// The seed of the stream `name` within `seed`: FNV-1a, finished by the mixer of splitmix64.
+/// Derives the seed of the stream `name` from `seed`, by FNV-1a and the splitmix64 finalizer.
 pub fn stream_seed(seed: u64, name: &str) -> u64 {
     let mut hash = 0xcbf2_9ce4_8422_2325 ^ seed;
     for byte in name.bytes() {
@@ -15,7 +15,7 @@ pub fn stream_seed(seed: u64, name: &str) -> u64 {
     hash ^ (hash >> 31)
 }
 
-/// The stream `name` within `seed`.
+/// Returns the RNG of the stream `name`.
 pub fn stream(seed: u64, name: &str) -> SmallRng {
     SmallRng::seed_from_u64(stream_seed(seed, name))
 }

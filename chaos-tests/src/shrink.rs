@@ -7,29 +7,28 @@ use anyhow::{Result, bail};
 use crate::plan::Plan;
 use crate::verdict::{Outcome, Verdict};
 
-/// A run shorter than this is not tried, in milliseconds.
+/// Minimum duration of a candidate, in milliseconds.
 const DURATION_MIN: u64 = 1000;
-/// What is left of a run before its first fault and after its last one, in milliseconds.
+/// Time kept before the first fault and after the last, in milliseconds.
 const MARGIN: u64 = 1000;
 
-/// How hard to look.
+/// Limits of the search.
 #[derive(Debug, Clone, Copy)]
 pub struct Budget {
-    /// How often a plan is run before it is taken not to break anything. More than once for real processes, which do not do
-    /// the same twice.
+    /// Runs of a candidate before it counts as passing. Real processes are not deterministic and need more than one.
     pub tries: u32,
-    /// How many runs there may be in all.
+    /// Maximum number of runs in all.
     pub runs: u32,
 }
 
-/// What was found.
+/// The result of shrinking.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Shrunk {
-    /// The plan; without gates, since little happens in it.
+    /// The smallest failing plan, without gates.
     pub plan: Plan,
-    /// How many runs it took.
+    /// Number of runs used.
     pub runs: u32,
-    /// Whether every smaller plan that delta debugging knows of was tried; if not, the runs were used up before.
+    /// Whether delta debugging finished within the budget.
     pub minimal: bool,
 }
 
@@ -42,10 +41,10 @@ pub fn broken(verdict: &Verdict) -> BTreeSet<String> {
     broken.map(|judgement| judgement.checker.clone()).collect()
 }
 
-/// Looks for a smaller plan that makes one of `checkers` find a violation, by having plans run.
+/// Searches for a smaller plan in which one of `checkers` still finds a violation.
 ///
 /// # Errors
-/// A run fails, or the plan as it is breaks nothing that these checkers see.
+/// If a run fails, or the original plan does not reproduce the violation.
 pub fn shrink(
     plan: &Plan,
     checkers: &BTreeSet<String>,
@@ -91,7 +90,7 @@ struct Search<'a, R> {
 }
 
 impl<R: FnMut(&Plan) -> Result<Verdict>> Search<'_, R> {
-    /// Whether a plan breaks what is to be broken, in as many runs as are left for it.
+    /// Returns whether a plan reproduces the violation within the remaining budget.
     fn breaks(&mut self, plan: &Plan) -> Result<bool> {
         for _ in 0..self.effort.tries {
             if self.runs >= self.effort.runs {
@@ -106,7 +105,7 @@ impl<R: FnMut(&Plan) -> Result<Verdict>> Search<'_, R> {
         Ok(false)
     }
 
-    /// Keeps a plan if it breaks what is to be broken.
+    /// Adopts a plan if it reproduces the violation.
     fn keep(&mut self, plan: Plan) -> Result<bool> {
         let breaks = plan != self.smallest && self.breaks(&plan)?;
         if breaks {
@@ -115,7 +114,7 @@ impl<R: FnMut(&Plan) -> Result<Verdict>> Search<'_, R> {
         Ok(breaks)
     }
 
-    /// Leaves out parts of a list, halves first, then ever smaller ones, until no single item can be left out.
+    /// Removes ever smaller chunks of a list until no single item can be removed.
     fn reduce<T: Clone>(
         &mut self,
         mut items: Vec<T>,
@@ -147,7 +146,7 @@ impl<R: FnMut(&Plan) -> Result<Verdict>> Search<'_, R> {
         Ok(())
     }
 
-    /// Moves what is left to the front, and ends earlier and earlier.
+    /// Moves the remaining faults forward and shortens the run.
     fn shorten(&mut self) -> Result<()> {
         let mut plan = self.smallest.clone();
         let first = plan
@@ -182,7 +181,7 @@ impl<R: FnMut(&Plan) -> Result<Verdict>> Search<'_, R> {
         }
     }
 
-    /// Halves the clients of each workload as long as that does no harm.
+    /// Halves the clients of each workload while the violation still reproduces.
     fn thin(&mut self) -> Result<()> {
         for place in 0..self.smallest.workloads.len() {
             while self.smallest.workloads[place].clients > 1 {
@@ -271,7 +270,7 @@ mod tests {
         Verdict::of(vec![judgement], &[])
     }
 
-    /// Breaks if a kill comes before a pause, leases have two clients, and it goes on for three seconds.
+    /// A fake run that fails if a kill precedes a pause, leases have two clients, and the run lasts three seconds.
     fn planted(plan: &Plan) -> bool {
         let at = |kind: &str| {
             plan.faults

@@ -25,21 +25,21 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, WriteHalf};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-/// Bytes under way in one direction of a connection, as in the buffers of two kernels.
+/// Buffer size of each direction of a connection, standing in for the kernel buffers of both ends.
 const BUFFER_BYTES: usize = 64 << 10;
-/// Shortest and longest time of bytes on their way, in microseconds.
+/// Minimum and maximum latency, in microseconds.
 const DELAY_US: (u64, u64) = (100, 1500);
-/// The longest that a client takes to learn that a machine which is back does not know its connection, in milliseconds.
+/// Maximum time until a client learns that a rebooted machine has lost its connection, in milliseconds.
 const ASKS_MS: u64 = 2000;
-/// How long a client waits for a machine that is not there.
+/// Connect timeout for an unreachable machine.
 const CONNECT_TIME: Duration = Duration::from_secs(3);
 
-/// Where a member serves clients.
+/// A member's client listener.
 #[derive(Clone)]
 pub struct Listener {
-    /// Where its connections run.
+    /// The runtime that serves its connections.
     pub runtime: Handle,
-    /// Its services.
+    /// The gRPC services.
     pub routes: AuthInterceptor,
 }
 
@@ -54,9 +54,9 @@ struct Shared {
     rng: SmallRng,
     doors: BTreeMap<Member, (u64, Listener)>,
     doors_opened: u64,
-    /// Members that clients do not reach.
+    /// Members that clients cannot reach.
     cut: BTreeSet<Member>,
-    /// Members without power, and the doors they had: nobody is told that they are gone.
+    /// Members without power, whose connections are not reset.
     dark: BTreeSet<Member>,
     dark_doors: BTreeSet<u64>,
     stalled: u64,
@@ -69,7 +69,7 @@ impl fmt::Debug for ClientNet {
 }
 
 impl ClientNet {
-    /// Connections whose times are drawn from `chance`.
+    /// Creates a network whose latencies come from `rng`.
     pub fn new(rng: SmallRng) -> Self {
         Self {
             shared: Arc::new(Mutex::new(Shared {
@@ -85,7 +85,7 @@ impl ClientNet {
         }
     }
 
-    /// The member serves clients from now on.
+    /// Starts accepting connections for a member.
     pub fn open(&self, member: Member, listener: Listener) {
         let mut shared = self.shared.lock();
         shared.doors_opened += 1;
@@ -95,7 +95,7 @@ impl ClientNet {
         self.changed.send_replace(());
     }
 
-    /// The member's process ended. Without power, nobody is told.
+    /// Closes a member's listener. After a power failure, clients are not notified.
     pub fn close(&self, member: Member, has_power: bool) {
         let mut shared = self.shared.lock();
         let listener = shared.doors.remove(&member);
@@ -108,18 +108,18 @@ impl ClientNet {
         self.changed.send_replace(());
     }
 
-    /// Clients reach all members but these.
+    /// Sets the members that clients cannot reach.
     pub fn cut(&self, members: BTreeSet<Member>) {
         self.shared.lock().cut = members;
         self.changed.send_replace(());
     }
 
-    /// How often bytes or connections found their way cut.
+    /// Returns how often a partition blocked data or a connection attempt.
     pub fn stalled(&self) -> u64 {
         self.shared.lock().stalled
     }
 
-    /// How clients reach members. Connections have to be made in the runtime of the clients.
+    /// Returns the dialer, which must be used on the clients' runtime.
     pub fn dial(&self) -> Dial {
         let wire = self.clone();
         Dial::new(move |member, user| {
@@ -139,7 +139,7 @@ impl ClientNet {
         tokio::time::sleep(Duration::from_micros(micros)).await;
     }
 
-    /// Returns once the way to the member is not cut.
+    /// Waits until the member is reachable.
     async fn whole(&self, member: Member) {
         let is_cut = |shared: &Shared| shared.cut.contains(&member);
         {
@@ -149,12 +149,12 @@ impl ClientNet {
         self.over(is_cut).await;
     }
 
-    /// Returns once the member has power.
+    /// Waits until the member has power.
     async fn lit(&self, member: Member) {
         self.over(|shared| shared.dark.contains(&member)).await;
     }
 
-    /// Returns once something is not so any more.
+    /// Waits until `is` turns false.
     async fn over(&self, is: impl Fn(&Shared) -> bool) {
         let mut changed = self.changed.subscribe();
         while is(&self.shared.lock()) {
@@ -198,8 +198,8 @@ impl ClientNet {
         }
         let is_dark = self.shared.lock().dark_doors.contains(&listener);
         if is_dark {
-            // The client hears nothing more. What it sends, be it to learn whether anybody is there, is sent again and again
-            // to a machine that, once it is back, knows nothing of the connection and says so.
+            // The client receives nothing more. Its data and keep-alives are retransmitted until the machine has rebooted and
+            // resets the connection.
             let gives_up = async {
                 let mut unheard = [0; 1024];
                 while from_client.read(&mut unheard).await.is_ok_and(|n| n > 0) {}
@@ -237,8 +237,7 @@ impl ClientNet {
     }
 }
 
-/// Serves one connection, as the listeners of the server do. Nobody looks at the certificate while clients don't have to say who
-/// they are.
+/// Serves one connection, like the server's listeners. The certificate is ignored while authentication is disabled.
 async fn serve(stream: DuplexStream, routes: AuthInterceptor, certificate: ClientCertificate) {
     let calls = Calls::new(false);
     let service = service_fn(move |mut request: Request<Incoming>| {
@@ -248,12 +247,12 @@ async fn serve(stream: DuplexStream, routes: AuthInterceptor, certificate: Clien
     });
     let served = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
-        // The time of day is not the simulation's.
+        // The wall clock is not simulated.
         .auto_date_header(false)
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(16 << 20)
         .max_concurrent_streams(u32::MAX)
         .serve_connection(TokioIo::new(stream), service);
-    // A client that goes away ends its connection with an error.
+    // A client that disconnects ends its connection with an error.
     let _ = served.await;
 }

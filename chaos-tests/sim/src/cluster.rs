@@ -27,36 +27,36 @@ use crate::failpoints::{self, Failpoints};
 use crate::invariants::{Invariants, RaftPosition};
 use crate::machine::{Machine, Millis, World};
 
-/// Shortest and longest time of a frame between members, while no fault makes it longer.
+/// Minimum and maximum latency of a peer frame in the absence of faults.
 pub const DELAY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
 
 /// Entries kept below a snapshot.
 const CATCHUP_ENTRIES: u64 = 20;
 
-/// How often it is looked whether something has become of a member.
+/// Interval between polls of a member's state.
 pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// The longest time between two records of where a member stands.
+/// Maximum interval between two status records of a member.
 const STATUS_EVERY: Millis = 500;
 
-/// The name, in a plan, of the control whose disks only say that they sync.
+/// Mutant name of the control whose disks ignore fsync.
 pub const LYING_DISK: &str = "lying_disk";
 
 thread_local! {
     static PANICS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
-/// There is one simulation at a time in a process: planted bugs and the numbers of tasks are the whole process's.
+/// Serializes simulations, because the active mutant and tokio's task IDs are global to the process.
 static ALONE: Mutex<()> = Mutex::new(());
 
-/// What can be done to a member's process.
+/// An action on a member's process.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ProcessCommand {
-    /// Start it, if none runs.
+    /// Starts the process unless it is running.
     Start,
     /// SIGKILL.
     Kill,
-    /// The power fails.
+    /// A power failure.
     PowerCut,
     /// SIGTERM.
     Stop,
@@ -64,30 +64,30 @@ pub enum ProcessCommand {
     Pause,
     /// SIGCONT.
     Resume,
-    /// It crashed by itself, and has had no effect since.
+    /// Reaps a process that has crashed.
     Bury,
-    /// SIGKILL, and its disk is emptied for the member that was added with this answer.
+    /// SIGKILL, then wipes the disk for the member that was added with this response.
     HandTo(pb::MemberAddResponse),
 }
 
-/// Where a member stands, as anyone may see it.
+/// The externally visible state of a member.
 #[derive(Debug, Clone, Default)]
 pub struct MemberState {
-    /// A process runs, or is paused.
+    /// Whether a process exists, even if it is paused.
     pub runs: bool,
-    /// It is paused.
+    /// Whether the process is paused.
     pub paused: bool,
-    /// It serves clients.
+    /// Whether the member serves clients.
     pub ready: bool,
-    /// How often a process was started.
+    /// Number of process starts.
     pub starts: u32,
-    /// The id of the member.
+    /// The member ID.
     pub id: u64,
-    /// Its position, while consensus runs.
+    /// The Raft position, while Raft is running.
     pub last: Option<RaftPosition>,
 }
 
-/// What those who live in the simulation can do to the processes in it. Cheap to clone.
+/// A handle through which simulated tasks control the processes. Cheap to clone.
 #[derive(Clone)]
 pub struct Control {
     orders: Arc<Mutex<CommandQueue>>,
@@ -95,12 +95,12 @@ pub struct Control {
     excuses: Arc<Mutex<Excuses>>,
 }
 
-/// Which members may end by themselves.
+/// The members whose exit is expected.
 #[derive(Debug, Default)]
 struct Excuses {
-    /// Because of these faults, by their numbers, as long as those are in force.
+    /// Members with the numbers of the active faults that excuse them.
     faults: BTreeSet<(Member, usize)>,
-    /// As those of their processes that lived through such a fault, up to this start: what it did to them may show later.
+    /// For each member, the last start that was exposed to such a fault, whose effect may appear later.
     starts: BTreeMap<Member, u32>,
 }
 
@@ -121,15 +121,15 @@ impl fmt::Debug for Control {
 }
 
 impl Control {
-    /// Has something done, and returns when it is.
+    /// Queues a command and waits until it was executed.
     pub async fn order(&self, member: Member, order: ProcessCommand) {
         let (done, is_done) = oneshot::channel();
         self.orders.lock().push_back((member, order, done));
-        // The cluster outlives everyone in it.
+        // The cluster outlives all its tasks.
         let _ = is_done.await;
     }
 
-    /// Has a process ended that crashed by itself.
+    /// Reaps a process that has crashed.
     pub fn bury(&self, member: Member) {
         let (done, _) = oneshot::channel();
         self.orders
@@ -137,7 +137,7 @@ impl Control {
             .push_back((member, ProcessCommand::Bury, done));
     }
 
-    /// The machines, for whoever changes the members.
+    /// Returns the machines for the membership workload.
     pub fn machines(&self) -> Machines {
         /// No fault has this number.
         const CHANGE: usize = usize::MAX;
@@ -150,7 +150,7 @@ impl Control {
                     MachineAction::Blame => control.excuse_never(member, CHANGE),
                     MachineAction::Await(limit) => {
                         let ends = control.sees(member, |seen| !seen.runs);
-                        // Who judges says whether it had to.
+                        // The membership checker decides whether the process had to exit.
                         let _ = tokio::time::timeout(limit, ends).await;
                     }
                     MachineAction::Join(added) => {
@@ -163,31 +163,31 @@ impl Control {
         })
     }
 
-    /// Returns once something can be seen of a member.
+    /// Waits until the state of a member satisfies a predicate.
     pub async fn sees(&self, member: Member, what: impl Fn(&MemberState) -> bool) {
         while !what(&self.seen(member)) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Where a member stands.
+    /// Returns the state of a member.
     pub fn seen(&self, member: Member) -> MemberState {
         let seen = self.seen.lock();
         let index = usize::try_from(member - 1).unwrap_or(usize::MAX);
         seen.get(index).cloned().unwrap_or_default()
     }
 
-    /// The fault number `fault` is a reason for the member to end by itself.
+    /// Marks an exit of the member as expected because of `fault`.
     pub fn excuse(&self, member: Member, fault: usize) {
         self.excuses.lock().faults.insert((member, fault));
     }
 
-    /// The fault came to nothing for the member.
+    /// Withdraws the excuse, because the fault did not affect the member.
     pub fn excuse_never(&self, member: Member, fault: usize) {
         self.excuses.lock().faults.remove(&(member, fault));
     }
 
-    /// The fault is over. A process that lived through it may still end of it, a later one may not.
+    /// Ends the excuse for later processes. The process that was exposed to the fault may still exit.
     pub fn excuse_no_more(&self, member: Member, fault: usize) {
         let start = self.seen(member).starts;
         let mut excuses = self.excuses.lock();
@@ -222,7 +222,7 @@ impl fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// The machines of a plan; no process runs yet.
+    /// Creates the machines of a plan, without starting any process.
     pub fn new(plan: &Plan) -> Result<Self> {
         let alone = ALONE.lock();
         catch_panics();
@@ -271,7 +271,7 @@ impl Cluster {
         })
     }
 
-    /// What all members share.
+    /// The environment that all members share.
     pub fn world(&self) -> &World {
         &self.world
     }
@@ -281,27 +281,27 @@ impl Cluster {
         &self.machines
     }
 
-    /// Where everything is taken down.
+    /// The recorder of the history.
     pub fn recorder(&self) -> &Recorder {
         &self.recorder
     }
 
-    /// What can be done to processes from inside.
+    /// The handle that controls the processes.
     pub fn control(&self) -> &Control {
         &self.control
     }
 
-    /// What held of consensus.
+    /// The results of the Raft invariant checks.
     pub fn invariants(&self) -> &Invariants {
         &self.invariants
     }
 
-    /// Panics of clients and of what disturbs the cluster.
+    /// Panics in workloads and in the nemesis.
     pub fn harness_panics(&self) -> &[String] {
         &self.harness_panics
     }
 
-    /// Runs until `story`, which lives with the clients, is over.
+    /// Runs the simulation until `story`, which runs on the clients' runtime, completes.
     pub fn run<T: Send + 'static>(
         &mut self,
         limit: Millis,
@@ -384,7 +384,7 @@ impl Cluster {
         self.control.seen.lock()[index] = seen;
     }
 
-    /// Records where a member stands, when that changed and now and then.
+    /// Records a member's status when it changes, and periodically.
     fn tell(&mut self, index: usize, last: Option<RaftPosition>, now: Millis) {
         let Some(last) = last else { return };
         let (told, at) = self.told[index];
@@ -488,7 +488,7 @@ impl Cluster {
             .add(Record::Member(MemberStep { member, at, event }));
     }
 
-    /// A panic in a task ends that task and nothing else, so nobody else would notice.
+    /// Collects panics, which would otherwise end only their own task and go unnoticed.
     fn take_panics(&self, member: Member) {
         let panics = PANICS.with_borrow_mut(std::mem::take);
         for panic in panics {
@@ -506,9 +506,8 @@ impl Drop for Cluster {
     }
 }
 
-/// A process that is killed drops its tasks, and others see in what order. Tokio makes that order of the low bits of the tasks'
-/// numbers, and numbers all tasks that there ever were; so that a simulation does the same whatever came before it, it begins
-/// at a round number.
+/// Advances tokio's global task ID to a round number. A killed process drops its tasks in an order that depends on the low bits
+/// of their IDs, so determinism requires every simulation to start with the same low bits.
 fn align_task_numbers() {
     const ROUND: u64 = 64;
     let runtime = runtime(0);
@@ -516,7 +515,7 @@ fn align_task_numbers() {
     while next().is_ok_and(|number| !number.is_multiple_of(ROUND)) {}
 }
 
-/// Has panics of this thread taken down, instead of only printed.
+/// Records the panics of this thread in addition to printing them.
 fn catch_panics() {
     static ONCE: Once = Once::new();
     ONCE.call_once(|| {
@@ -529,7 +528,7 @@ fn catch_panics() {
     PANICS.with_borrow_mut(Vec::clear);
 }
 
-/// The configuration that the plan's flags make, as the server itself reads them.
+/// Parses the plan's flags with the server's own parser.
 fn config_of(plan: &Plan) -> Result<Config> {
     let server = &plan.server;
     let mut flags = vec![

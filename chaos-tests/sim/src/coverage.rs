@@ -9,10 +9,10 @@ use chaos_tests::report::campaign::Campaign;
 
 use crate::{failpoints, generate};
 
-/// So many seeds can be expected to have met everything.
+/// Number of seeds from which full coverage is required.
 const ENOUGH: usize = 200;
 
-/// What none of the seeds met, in words; nothing if they are too few to say.
+/// Describes what no seed covered. Returns nothing for fewer than [`ENOUGH`] seeds.
 pub fn missing(campaign: &Campaign, messages: &BTreeMap<String, u64>) -> Vec<String> {
     if campaign.episodes.len() < ENOUGH {
         return Vec::new();
@@ -48,7 +48,7 @@ pub fn missing(campaign: &Campaign, messages: &BTreeMap<String, u64>) -> Vec<Str
     missing
 }
 
-/// Kinds of faults that plans for this build are drawn from.
+/// Returns the fault kinds that plans can contain in this build.
 fn kinds() -> BTreeSet<String> {
     let mut kinds = generate::kinds();
     if !failpoints::BUILT_IN {
@@ -57,11 +57,11 @@ fn kinds() -> BTreeSet<String> {
     kinds
 }
 
-/// The checkers of the loads that are drawn.
+/// Returns the checkers that simulated workloads must exercise.
 fn checkers() -> Vec<String> {
     let judged = check::judge_all(&History::default(), &generate::plan(0));
     let names = judged.into_iter().map(|judgement| judgement.checker);
-    // No load is too much for members whose disks and networks lie in memory, and they take nothing of the host by themselves.
+    // In-memory disks and networks cannot be overloaded, and simulated members have no resource usage of their own.
     let unseen = [check::overload::CHECKER, check::growth::CHECKER];
     names
         .filter(|name| !unseen.contains(&name.as_str()))
@@ -77,7 +77,7 @@ mod tests {
 
     use super::*;
 
-    /// So many seeds that met all but what has this name.
+    /// Returns a campaign of `how_many` seeds that covers everything except the named item.
     fn seeds(how_many: usize, unmet: &str) -> Campaign {
         let judged = checkers().into_iter().map(|checker| {
             let mut judgement = Judgement::new(&checker, "");

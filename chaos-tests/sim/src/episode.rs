@@ -27,40 +27,40 @@ use tokio::task::JoinSet;
 use crate::cluster::{Cluster, Control, ProcessCommand};
 use crate::nemesis::Nemesis;
 
-/// The workload name of reads that ask whether a member serves.
+/// Workload name of the reads that test whether a member serves.
 const NURSE: &str = "nurse";
-/// How long a client waits for an answer.
+/// Default timeout for a client's call.
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a healed cluster may take until every member answers a linearizable read.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long the load may take to end once it is told to.
+/// Time that workloads may take to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a witness may take to see the last revision.
 const WITNESS_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long everything may take beside the load, in milliseconds.
+/// Simulated time allowed in addition to the plan's duration, in milliseconds.
 const REST_MS: u64 = 400_000;
-/// Of a hundred runs, in this many a minority stays dead in the end.
+/// Percentage of runs in which a minority stays down at the end.
 const STAYS_DEAD_PERCENT: u32 = 30;
 
-/// A run that is over.
+/// A completed simulated run.
 #[derive(Debug)]
 pub struct Episode {
-    /// What it was to do.
+    /// The plan.
     pub plan: Plan,
-    /// What it proves.
+    /// The verdict.
     pub verdict: Verdict,
-    /// What was seen.
+    /// The recorded history.
     pub recorder: Recorder,
-    /// Hash of everything members told each other and of all that was done to them.
+    /// Hash of all peer messages and of all actions on members.
     pub trace: u64,
-    /// Milliseconds of simulated time it took.
+    /// Simulated duration in milliseconds.
     pub simulated_ms: u64,
-    /// What happened to messages.
+    /// Counts of peer messages by outcome.
     pub messages: Counts,
 }
 
 impl Episode {
-    /// What another run of the same plan did otherwise, if anything.
+    /// Describes how another run of the same plan differs, if it does.
     pub fn difference(&self, other: &Self) -> serde_json::Result<Option<String>> {
         let (mine, theirs) = (self.written()?, other.written()?);
         let pairs = mine.iter().zip(&theirs);
@@ -83,7 +83,7 @@ impl Episode {
         })
     }
 
-    /// Writes its directory, as of any run.
+    /// Writes the run's directory.
     pub fn save(&self, directory: &Path) -> io::Result<()> {
         std::fs::create_dir_all(directory)?;
         clear(directory)?;
@@ -116,7 +116,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
     let (stop, stopped) = watch::channel(false);
     let context = Context {
         dial: world.wire.dial().with_users(if plan.has_users() {
-            // Passwords are hashed with chance of their own, and take time.
+            // Password hashing uses its own randomness and is slow.
             Users::Certificates
         } else {
             Users::Nobody
@@ -156,7 +156,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
     })
 }
 
-/// What the cluster itself saw.
+/// Returns the findings of the simulator's own invariant checks.
 fn judge(cluster: &Cluster, judgement: &mut Judgement) {
     let invariants = cluster.invariants();
     let looks = usize::try_from(invariants.looks).unwrap_or(usize::MAX);
@@ -174,7 +174,7 @@ fn judge(cluster: &Cluster, judgement: &mut Judgement) {
     judgement.harness_errors.extend(panics);
 }
 
-/// What goes on among the clients, from the first start to the last read.
+/// The clients' side of a run, from the first start to the final reads.
 struct Driver {
     plan: Plan,
     nemesis: Nemesis,
@@ -207,7 +207,7 @@ impl Driver {
 
         let alive = match changes.is_empty() {
             true => self.bury(everyone).await,
-            // They need everybody to end their work.
+            // These workloads need all members in order to finish.
             false => everyone,
         };
         for member in &alive {
@@ -224,7 +224,7 @@ impl Driver {
         self.judgement
     }
 
-    /// Waits for the end of loads that were told to end.
+    /// Waits for workloads that were told to stop.
     async fn end(&mut self, loads: &mut JoinSet<()>) {
         let ended = async { while loads.join_next().await.is_some() {} };
         if tokio::time::timeout(STOP_TIMEOUT, ended).await.is_err() {
@@ -234,7 +234,7 @@ impl Driver {
         }
     }
 
-    /// In some runs a minority stays dead: the rest has to do without it. Gives the others.
+    /// In some runs, kills a minority for good. Returns the surviving members.
     async fn bury(&self, mut everyone: Vec<Member>) -> Vec<Member> {
         let mut rng = seed::stream(self.plan.seed, "dead");
         if rng.random_range(0..100) < STAYS_DEAD_PERCENT {
@@ -248,7 +248,7 @@ impl Driver {
         everyone
     }
 
-    /// Demands that members answer a linearizable read each.
+    /// Requires each member to answer a linearizable read.
     async fn demand_service(&mut self, members: &[Member]) {
         let context = &self.context;
         let serves = members.iter().map(async |member| {
@@ -280,10 +280,10 @@ impl Driver {
         }
     }
 
-    /// The last look at everyone, and at what the witnesses have seen by then.
+    /// Performs the final reads and waits for the witnesses.
     async fn finish(&mut self, alive: &[Member], witnesses: &mut Witnesses) {
         let revision = final_reads::run(&self.context, alive).await;
-        // Those that are late are for the checker of liveness to tell.
+        // The liveness checker reports witnesses that lag.
         witnesses.reach(alive, revision, WITNESS_TIMEOUT).await;
     }
 }

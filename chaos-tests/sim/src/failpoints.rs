@@ -9,10 +9,10 @@ use chaos_tests::history::Member;
 use chaos_tests::plan::PointAction;
 use parking_lot::Mutex;
 
-/// Whether this build has them.
+/// Whether this build has failpoints.
 pub const BUILT_IN: bool = cfg!(feature = "chaos");
 
-/// What happens at which point of which member. Cheap to clone.
+/// The armed failpoints of all members. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Failpoints {
     inner: Arc<Mutex<Inner>>,
@@ -20,7 +20,7 @@ pub struct Failpoints {
 
 #[derive(Default)]
 struct Inner {
-    /// The member that runs at this moment.
+    /// The member that is currently executing.
     running: Option<Member>,
     armed: BTreeMap<Member, Armed>,
 }
@@ -39,8 +39,8 @@ impl fmt::Debug for Failpoints {
 }
 
 impl Failpoints {
-    /// From now on `action` happens whenever the member comes to the point. A crash happens once, by `crash`: nothing that the
-    /// member does after it may have an effect.
+    /// Performs `action` whenever the member reaches the failpoint. A crash calls `crash` once, after which the member must
+    /// have no further effect.
     pub fn arm(
         &self,
         member: Member,
@@ -57,18 +57,18 @@ impl Failpoints {
         self.inner.lock().armed.insert(member, armed);
     }
 
-    /// Nothing happens at points of the member any more. Tells how often it came there.
+    /// Disarms the member's failpoints and returns how often they were reached.
     pub fn disarm(&self, member: Member) -> u64 {
         let armed = self.inner.lock().armed.remove(&member);
         armed.map_or(0, |armed| armed.hits)
     }
 
-    /// Who runs from now on.
+    /// Sets the member that is currently executing.
     pub fn run(&self, member: Option<Member>) {
         self.inner.lock().running = member;
     }
 
-    /// Somebody comes to a point, and waits as long as is answered.
+    /// Handles a reached failpoint, and returns how long the caller must stall.
     pub fn reached(&self, point: &str) -> Duration {
         let crash = {
             let mut inner = self.inner.lock();
@@ -91,7 +91,7 @@ impl Failpoints {
         Duration::ZERO
     }
 
-    /// Has these decide what happens at points in this thread.
+    /// Installs these failpoints for the current thread.
     pub fn take_over(&self) {
         #[cfg(feature = "chaos")]
         {
@@ -103,7 +103,7 @@ impl Failpoints {
     }
 }
 
-/// Plants a bug by its name, in place of the one before.
+/// Activates the named mutant, replacing the previous one.
 pub fn plant(mutant: Option<&str>) -> anyhow::Result<()> {
     #[cfg(feature = "chaos")]
     {

@@ -10,12 +10,12 @@ use rand::Rng;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
-/// The first fault comes after this, in milliseconds.
+/// Time before the first fault, in milliseconds.
 const WARM_UP_MS: u64 = 1000;
-/// Where there are leases and waiters, nothing goes wrong for so long after the last fault: nobody can say before that an end
-/// or an answer is late. In milliseconds.
+/// Fault-free time at the end of a run with leases or waiters, in milliseconds. Checkers need it to call an expiry or a grant
+/// late.
 const CALM_MS: u64 = 8000;
-/// How many kinds of faults a plan has.
+/// Number of fault kinds in a plan.
 const KINDS_IN_PLAN: std::ops::RangeInclusive<usize> = 2..=5;
 
 /// The plan of `seed`.
@@ -37,7 +37,7 @@ pub fn plan(seed: u64) -> Plan {
     draw_members(&mut plan, true);
     let is_stale = |planned: &PlannedFault| matches!(planned.fault, Fault::StaleSnapshot { .. });
     if plan.faults.iter().any(is_stale) {
-        // Members that lag are sent some, then.
+        // Lagging members then need snapshots.
         plan.server.snapshot_count = 20;
     }
     let waits = |load: &Load| {
@@ -52,15 +52,14 @@ pub fn plan(seed: u64) -> Plan {
     plan
 }
 
-/// What has to be seen in any run: more than there is where no load comes to anything. Until the first fault, at least, nothing
-/// stands in its way.
+/// Returns the gates of every run. They only rule out an idle run, and can be met before the first fault.
 fn gates() -> Vec<Gate> {
     const WITHOUT_LOAD: u64 = 20;
     let facts = ["revisions/writes acknowledged", "revisions/reads compared"];
     facts.map(|fact| Gate::new(fact, WITHOUT_LOAD)).to_vec()
 }
 
-/// The kinds of faults that plans are drawn from.
+/// Returns the fault kinds that plans can contain.
 pub fn kinds() -> BTreeSet<String> {
     let mut rng = seed::stream(0, "kinds");
     let kinds = SIMULATED
@@ -100,7 +99,7 @@ fn workloads(rng: &mut SmallRng) -> Vec<Load> {
     let mut drawn = DRAWN.to_vec();
     drawn.shuffle(rng);
     drawn.truncate(rng.random_range(1..=3));
-    // Registers always: every promise about revisions leans on them.
+    // Always include registers, on which all revision checks rely.
     drawn.push(Workload::Register);
     drawn.sort();
     drawn

@@ -11,52 +11,52 @@ use chaos_tests::history::Member;
 
 use crate::machine::MemberVitals;
 
-/// Of so many hashes of the state, one is for the history.
+/// One in this many state hashes is recorded in the history.
 const SAMPLED: u64 = 8;
 
-/// What was seen of all members so far.
+/// Accumulated observations of all members.
 #[derive(Debug, Default)]
 pub struct Invariants {
-    /// Who led which term, by their ids. That of a first member is its number.
+    /// ID of the leader of each term. An initial member's ID is its number.
     leaders: BTreeMap<u64, u64>,
-    /// Who was first named as the leader of which term, by anyone.
+    /// For each term, the first leader that any member named.
     named: BTreeMap<u64, u64>,
-    /// Committed entries by index: their terms, and a hash of what they hold.
+    /// Term and content hash of each committed entry, by index.
     committed: BTreeMap<u64, (u64, u64)>,
-    /// Hashes of the state after an entry, by the entry's index: its term, and the hash.
+    /// Term and state hash after each entry, by index.
     hashed: BTreeMap<u64, (u64, u64)>,
     last: BTreeMap<u64, RaftPosition>,
-    /// How often a member was looked at.
+    /// Number of observations.
     pub looks: u64,
-    /// Committed entries that were compared with what another member has there.
+    /// Committed entries that were compared between members.
     pub compared: u64,
-    /// Hashes of the state that were compared with what another member has after the same entry.
+    /// State hashes that were compared between members.
     pub hashes: u64,
-    /// Some of them, for the history: the member, and the hash.
+    /// The sampled hashes, with their members.
     pub samples: Vec<(Member, StateHash)>,
-    /// What does not hold.
+    /// Violated invariants.
     pub broken: Vec<String>,
 }
 
-/// Where a member was when it was last looked at.
+/// A member's Raft state at its last observation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RaftPosition {
-    /// Which start of its process.
+    /// Number of the process start.
     pub start: u32,
-    /// Whether it leads.
+    /// Whether the member is the leader.
     pub leads: bool,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// The id that it names as the leader's of that, 0 for nobody.
+    /// ID of the leader that it knows in this term, or 0.
     pub leader: u64,
-    /// Index of the last entry that it knows to be committed.
+    /// The commit index.
     pub committed: u64,
-    /// Index of the last entry it has applied.
+    /// The last applied index.
     pub applied: u64,
 }
 
 impl Invariants {
-    /// Looks at the member on a machine, and says where it stands.
+    /// Checks the invariants for the member on a machine, and returns its position.
     pub fn look(
         &mut self,
         machine: Member,
@@ -67,7 +67,7 @@ impl Invariants {
             return None;
         };
         let view = core.view();
-        // Where the log failed, or consensus has ended, a term may be named that was not saved. Nobody was told of it.
+        // After a WAL failure or the end of Raft, a member may report a term that it neither persisted nor sent.
         if vitals.failed.is_some() || view.failed {
             return None;
         }
@@ -120,7 +120,7 @@ impl Invariants {
         }
         let from = before.map_or(0, |before| before.applied) + 1;
         if from <= now.applied {
-            // What was purged in between is in a snapshot; there is nothing to compare then.
+            // Purged entries are in a snapshot and cannot be compared.
             let begin = from.max(log.state().purged.map_or(0, |id| id.index + 1));
             let entries = log.entries(begin, now.applied + 1, usize::MAX);
             for entry in entries.unwrap_or_default() {

@@ -30,22 +30,22 @@ use crate::failpoints::Failpoints;
 /// Milliseconds since the simulation began.
 pub type Millis = u64;
 
-/// What is the same for all members.
+/// The environment that all members share.
 #[derive(Clone)]
 pub struct World {
-    /// Where all chance comes from.
+    /// Seed of all randomness.
     pub seed: u64,
-    /// How many members there are.
+    /// Cluster size.
     pub members: u64,
-    /// How they are set up.
+    /// The server configuration.
     pub config: Arc<Config>,
-    /// The network between them.
+    /// The peer network.
     pub net: SimNet,
-    /// The network to clients.
+    /// The client network.
     pub wire: ClientNet,
-    /// What happens at points of the code.
+    /// The armed failpoints.
     pub points: Failpoints,
-    /// The time.
+    /// The simulated time.
     pub now: Arc<AtomicU64>,
 }
 
@@ -60,15 +60,15 @@ impl fmt::Debug for World {
 
 /// A machine.
 pub struct Machine {
-    /// Which.
+    /// The machine's number.
     pub member: Member,
-    /// Its disks.
+    /// The simulated disks.
     pub disks: Disks,
-    /// The member on it.
+    /// ID of the member on this machine.
     pub id: u64,
-    /// All members as it knew them last, if it came to a running cluster.
+    /// The last known membership, if the member joined an existing cluster.
     joined: Option<BTreeMap<u64, Vec<String>>>,
-    /// How often a process was started.
+    /// Number of process starts.
     pub starts: u32,
     /// The process.
     pub process: Option<Process>,
@@ -77,28 +77,28 @@ pub struct Machine {
 /// A process.
 pub struct Process {
     runtime: Runtime,
-    /// When it started, by its own clock and by that of the simulation.
+    /// Start time, by the process's clock and by the simulation's.
     began: (Instant, Millis),
-    /// How far its clock is.
+    /// Current time of the process's clock.
     clock: Millis,
-    /// It is not run.
+    /// Whether the process is paused.
     pub paused: bool,
     vitals: Arc<Mutex<MemberVitals>>,
     stop: Arc<Notify>,
 }
 
-/// What a process shows.
+/// The state that a process exposes to the simulator.
 #[derive(Clone, Default)]
 pub struct MemberVitals {
-    /// The services' handle, once consensus runs.
+    /// The core, once Raft is running.
     pub core: Option<Core>,
-    /// The log, once it is open.
+    /// The WAL, once it is open.
     pub log: Option<Log>,
-    /// It serves clients.
+    /// Whether the process serves clients.
     pub ready: bool,
-    /// It was asked to stop, and has.
+    /// Whether it has shut down on request.
     pub stopped: bool,
-    /// It cannot go on, or could not start.
+    /// The fatal error that stopped it or prevented its start.
     pub failed: Option<String>,
 }
 
@@ -121,7 +121,7 @@ impl fmt::Debug for Process {
 }
 
 impl Machine {
-    /// A machine with empty disks. `lies`: it only says that it syncs.
+    /// Creates a machine with empty disks, which ignore fsync if `lies`.
     pub fn new(world: &World, member: Member, lies: bool) -> Self {
         let disks = Disks::new(seed::stream_seed(world.seed, &format!("disk {member}")));
         if lies {
@@ -174,7 +174,7 @@ impl Machine {
         });
     }
 
-    /// Empties the disks of a machine without a process, for a member that was added.
+    /// Wipes the disks of a stopped machine for a newly added member.
     pub fn hand_to(&mut self, world: &World, added: &pb::MemberAddResponse) {
         self.disks.wipe();
         self.id = added.member.as_ref().map_or(0, |member| member.id);
@@ -183,10 +183,10 @@ impl Machine {
         world.net.house(self.id, self.member);
     }
 
-    /// Ends a process that has no effect any more.
+    /// Reaps a process that has stopped or crashed.
     pub fn bury(&mut self) {
         if let Some(process) = self.process.take() {
-            // The server writes down who the members are whenever that changes.
+            // The real server persists the membership on every change.
             if let (Some(members), Some(core)) = (&mut self.joined, process.vitals().core) {
                 members.clone_from(&core.peer_urls().borrow());
             }
@@ -194,8 +194,8 @@ impl Machine {
         }
     }
 
-    /// Ends the process at once. With the power, what was not synced goes as well; `kept` says how many of the unsynced
-    /// batches of the state store, out of how many, are left then.
+    /// Kills the process. A power failure also loses unsynced data; `kept` chooses how many of the state store's unsynced
+    /// batches survive.
     pub fn kill(&mut self, world: &World, power_fails: Option<&mut dyn FnMut(usize) -> usize>) {
         if self.process.is_none() {
             return;
@@ -216,7 +216,7 @@ impl Machine {
 }
 
 impl Process {
-    /// Lets it run until `now`.
+    /// Runs the process until `now`.
     pub fn run(&mut self, now: Millis) {
         let (began, at) = self.began;
         let until = began + Duration::from_millis(now - at);
@@ -230,24 +230,24 @@ impl Process {
         });
     }
 
-    /// Asks it to stop, as SIGTERM does.
+    /// Requests a graceful shutdown, like SIGTERM.
     pub fn stop(&self) {
         self.stop.notify_one();
     }
 
-    /// What it shows.
+    /// Returns the exposed state.
     pub fn vitals(&self) -> MemberVitals {
         self.vitals.lock().clone()
     }
 
-    /// Looks at it in its own time.
+    /// Calls `look` in the context of the process's runtime and clock.
     pub fn look<T>(&self, look: impl FnOnce(&MemberVitals) -> T) -> T {
         let _entered = self.runtime.enter();
         look(&self.vitals.lock())
     }
 }
 
-/// The life of a process, as in the server's own `main`.
+/// The body of a process, equivalent to the server's `main`.
 async fn live(
     world: World,
     machine: Member,

@@ -24,12 +24,12 @@ use crate::client_net::ClientNet;
 use crate::cluster::{Cluster, Control, DELAY, POLL_INTERVAL, ProcessCommand};
 use crate::failpoints::{self, Failpoints};
 
-/// The workload name of calls that faults make.
+/// Workload name of the nemesis's calls.
 const NEMESIS: &str = "nemesis";
-/// How long a member may take to stop, or to serve after a start, before the fault is given up.
+/// Time that a member may take to stop or to become ready before the fault is abandoned.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Everything that can be disturbed.
+/// Injects faults into a simulated cluster.
 #[derive(Clone)]
 pub struct Nemesis {
     control: Control,
@@ -46,7 +46,7 @@ pub struct Nemesis {
     heartbeat: Duration,
 }
 
-/// Faults that several may have at a time, by their numbers.
+/// The active faults that can overlap, by number.
 #[derive(Debug, Default)]
 struct Active {
     cut: BTreeMap<usize, BTreeSet<(Member, Member)>>,
@@ -63,7 +63,7 @@ impl fmt::Debug for Nemesis {
     }
 }
 
-/// A fault that is being made.
+/// A fault in progress.
 struct Injection {
     nemesis: Nemesis,
     number: usize,
@@ -75,7 +75,7 @@ struct Injection {
 }
 
 impl Nemesis {
-    /// The nemesis of a cluster whose witnesses are this far.
+    /// Creates the nemesis of a cluster.
     pub fn of(cluster: &Cluster, plan: &Plan, witnessed: Witnessed) -> Self {
         let world = cluster.world();
         Self {
@@ -98,7 +98,7 @@ impl Nemesis {
         }
     }
 
-    /// Makes every fault of the plan at its time, and returns when all are healed.
+    /// Injects every fault of the plan on schedule, and returns when all are healed.
     pub async fn run(&self, faults: &[PlannedFault]) {
         let began = Instant::now();
         let mut tasks = JoinSet::new();
@@ -121,7 +121,7 @@ impl Nemesis {
             });
         }
         while let Some(made) = tasks.join_next().await {
-            // A panic is in the history as alarming.
+            // A panic is already recorded in the history.
             let _ = made;
         }
     }
@@ -129,13 +129,13 @@ impl Nemesis {
     /// Starts a member and waits until it serves.
     pub async fn start(&self, member: Member) -> bool {
         self.control.order(member, ProcessCommand::Start).await;
-        // One that was removed ends again.
+        // A removed member exits again.
         let ready = self.control.sees(member, |seen| seen.ready || !seen.runs);
         let in_time = tokio::time::timeout(PROCESS_TIMEOUT, ready).await.is_ok();
         in_time && self.control.seen(member).ready
     }
 
-    /// A process crashes where it is: what it does before it is buried has no effect.
+    /// Crashes a process at once. Nothing that it does before it is reaped has any effect.
     fn crash(&self, member: Member, power_fails: Option<u64>) {
         let Some(disks) = self.disks(member) else {
             return;
@@ -158,7 +158,7 @@ impl Nemesis {
         self.disks.get(usize::try_from(member - 1).ok()?)
     }
 
-    /// Changes what is going on, and has it so.
+    /// Changes the set of active faults and applies the result.
     fn change(&self, change: impl FnOnce(&mut Active)) {
         let mut active = self.active.lock();
         change(&mut active);
@@ -212,7 +212,7 @@ impl Injection {
         }));
     }
 
-    /// Whom a fault is about: among members that run.
+    /// Resolves a target among the running members.
     fn resolve(&mut self, target: Target) -> Vec<Member> {
         let nemesis = &self.nemesis;
         let mut running: Vec<Member> = nemesis
@@ -268,7 +268,7 @@ impl Injection {
         tokio::time::sleep_until(self.until).await;
     }
 
-    /// Looks until the fault is over whether it took hold, and holds it in any case.
+    /// Holds the fault for its duration, and polls for evidence that it took effect.
     async fn hold_and_prove(&self, what: &str, count: impl Fn() -> u64) {
         let before = count();
         while Instant::now() < self.until {
@@ -286,7 +286,7 @@ impl Injection {
         move || of(net.counts())
     }
 
-    /// Syncs of the targets that took longer.
+    /// Counts the targets' delayed fsyncs.
     fn held_up(&self) -> impl Fn() -> u64 + use<> {
         let disks: Vec<Disks> = self.disks().cloned().collect();
         move || disks.iter().map(Disks::held_up).sum()
@@ -324,7 +324,7 @@ impl Injection {
         self.heal_links();
     }
 
-    /// Ends cuts that came and went.
+    /// Ends intermittent partitions.
     fn end_cuts(&self, stalled: u64) {
         self.tell(match stalled {
             0 => without_effect("no stalled messages"),
@@ -348,7 +348,7 @@ impl Injection {
         }
     }
 
-    /// Starts the targets again, at once, as after a power cut of the whole room.
+    /// Restarts all targets at once, as after a site-wide power failure.
     async fn restart_stopped(&self) {
         self.tell(Phase::Healing);
         for member in &self.members {
@@ -481,7 +481,7 @@ impl Injection {
                     for member in &self.members {
                         self.nemesis.net.reset(*member);
                     }
-                    // None of them has noticed yet.
+                    // No target has noticed yet.
                     self.hold_and_prove("streams broken", self.net(|c| c.reset))
                         .await;
                     self.tell(Phase::Healed("it is over".into()));
@@ -609,12 +609,12 @@ impl Injection {
         members.filter_map(move |member| self.nemesis.disks(*member))
     }
 
-    /// Batches and sectors of the targets that a crash could take.
+    /// Counts the targets' batches and sectors that a power failure could lose.
     fn unsynced(&self) -> usize {
         self.disks().map(Disks::unsynced).sum()
     }
 
-    /// A snapshot comes again to the targets, or else to somebody who was sent one, as soon as there is any.
+    /// Redelivers a snapshot to the targets, or else to any member that was sent one, as soon as one exists.
     async fn stale_snapshot(&mut self, target: Target) {
         let net = self.nemesis.net.clone();
         loop {
@@ -640,7 +640,7 @@ impl Injection {
         self.tell(Phase::Healed("it is over".into()));
     }
 
-    /// Two halves that see each other only through one member.
+    /// Splits the cluster into two halves that are connected only through one member.
     async fn bridge(&mut self) {
         if self.nemesis.members < 3 {
             return self.tell(Phase::Skipped("a bridge needs three members".into()));
@@ -717,7 +717,7 @@ impl Injection {
         let control = &self.nemesis.control;
         let asked = control.seen(member).starts;
         control.order(member, ProcessCommand::Stop).await;
-        // Another fault may have ended it meanwhile, and started the next.
+        // Another fault may have killed and restarted the process meanwhile.
         let runs = || {
             let seen = control.seen(member);
             seen.runs && seen.starts == asked
@@ -734,8 +734,8 @@ impl Injection {
         stopped
     }
 
-    /// The applied state of members that are down is lost. A majority keeps theirs: where all are lost and logs do not reach
-    /// back to the beginning, so is the data.
+    /// Deletes the applied state of stopped members. A majority keeps its state, because purged logs could not restore the
+    /// data.
     async fn lose_state(&mut self, target: Target) {
         self.members = self.resolve(target);
         self.members.truncate(1);
@@ -753,7 +753,7 @@ impl Injection {
         self.restart_stopped().await;
     }
 
-    /// Something fails for good under the log; the process is expected to end then.
+    /// Makes the WAL's disk fail permanently. The process is expected to exit.
     async fn fail_disk(
         &mut self,
         target: Target,
@@ -794,7 +794,7 @@ impl Injection {
         self.restart_stopped().await;
     }
 
-    /// Something happens at a point of the code. A crash is one of the process, or of the machine's power.
+    /// Arms a failpoint. A crash kills the process or cuts the machine's power.
     async fn point(&mut self, target: Target, point: &str, action: PointAction) {
         if !failpoints::BUILT_IN {
             return self.skip("this build has no points of the code");
@@ -919,7 +919,7 @@ impl Injection {
     }
 }
 
-/// Many faults of a campaign meet nobody; what counts is how many of each kind took hold in all runs together.
+/// Returns the phase of a fault that had no effect. That is common, so only the totals of a campaign are checked.
 fn without_effect(why: &str) -> Phase {
     Phase::Idle(format!("it had no effect: {why}"))
 }

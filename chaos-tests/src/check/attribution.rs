@@ -11,30 +11,30 @@ use super::known_revisions::KnownRevisions;
 use crate::history::{Answer, History, Operation, Outcome, Request};
 use crate::model::{Change, Model, covers};
 
-/// Operations whose outcome is not known, matched with revisions that nothing else explains.
+/// Matches indeterminate operations with the revisions that no acknowledged write explains.
 #[derive(Debug)]
 pub struct Explanations<'a> {
     known: &'a KnownRevisions,
     unknown: Vec<&'a Operation>,
-    /// By key, those that put or delete this key.
+    /// The operations that put or delete each single key.
     by_key: BTreeMap<&'a Bytes, Vec<usize>>,
-    /// Those that delete a range.
+    /// The operations that delete a range.
     by_range: Vec<(&'a Bytes, &'a Bytes, usize)>,
-    /// Revisions, each with those that could have made it.
+    /// Unexplained revisions, each with its candidate operations.
     open: Vec<(i64, Vec<usize>)>,
 }
 
-/// How revisions and operations of unknown outcome were matched.
+/// The result of the matching.
 #[derive(Debug)]
 pub struct Settled {
-    /// How many of the operations happened.
+    /// Number of indeterminate operations that took effect.
     pub happened: usize,
-    /// Revisions that were left over.
+    /// Revisions without a matching operation.
     pub unexplained: Vec<i64>,
 }
 
 impl<'a> Explanations<'a> {
-    /// The operations of unknown outcome of a history.
+    /// Collects the indeterminate operations of a history.
     pub fn of(history: &'a History, known: &'a KnownRevisions) -> Self {
         let unknown: Vec<&Operation> = history
             .operations
@@ -66,12 +66,12 @@ impl<'a> Explanations<'a> {
         }
     }
 
-    /// How many operations of unknown outcome there are that could have changed keys.
+    /// Returns the number of indeterminate operations that could have written.
     pub fn unknown(&self) -> usize {
         self.unknown.len()
     }
 
-    /// Offers a revision, the changes of the one after `base`, to be explained.
+    /// Adds the revision after `base`, with its changes, to those that need an explanation.
     pub fn offer(&mut self, model: &Model, base: i64, changes: &[Change]) {
         let made = self.known.made(base + 1);
         let mut candidates: BTreeSet<usize> = BTreeSet::new();
@@ -97,7 +97,7 @@ impl<'a> Explanations<'a> {
         self.open.push((base + 1, candidates.into_iter().collect()));
     }
 
-    /// Gives each revision an operation of its own, for as many revisions as can be.
+    /// Computes a maximum bipartite matching of revisions and operations.
     pub fn settle(&self) -> Settled {
         let mut taken: Vec<Option<usize>> = vec![None; self.unknown.len()];
         let mut unexplained = Vec::new();
@@ -113,7 +113,7 @@ impl<'a> Explanations<'a> {
         }
     }
 
-    /// Finds an operation for an open revision, moving others to other operations where that makes room.
+    /// Searches for an augmenting path from one revision.
     fn place(&self, at: usize, taken: &mut [Option<usize>], asked: &mut BTreeSet<usize>) -> bool {
         for &number in &self.open[at].1 {
             if !asked.insert(number) {
@@ -128,19 +128,19 @@ impl<'a> Explanations<'a> {
     }
 }
 
-/// Which keys live by which lease.
+/// Tracks the keys that are attached to each lease.
 #[derive(Debug)]
 pub struct Leases {
-    /// Leases that clients know of.
+    /// Leases whose IDs clients know.
     granted: BTreeSet<i64>,
-    /// Whether there may be leases whose number no client was told.
+    /// Whether leases may exist whose IDs no client received.
     untold: bool,
     attached: BTreeMap<i64, BTreeSet<Bytes>>,
     by_key: BTreeMap<Bytes, i64>,
 }
 
 impl Leases {
-    /// The leases that were asked for in a history, with no key yet.
+    /// Collects the leases that a history requested, without keys.
     pub fn of(history: &History) -> Self {
         let mut leases = Self {
             granted: BTreeSet::new(),
@@ -165,7 +165,7 @@ impl Leases {
         leases
     }
 
-    /// Whether changes are what the end of a lease that was granted makes: all of its keys are gone, and nothing else.
+    /// Returns whether the changes delete exactly the keys of one granted lease.
     pub fn ended(&self, changes: &[Change]) -> bool {
         let Some(Change::Delete(first)) = changes.first() else {
             return false;
@@ -185,7 +185,7 @@ impl Leases {
                 .is_some_and(|keys| keys.iter().eq(gone))
     }
 
-    /// Follows the changes of a revision.
+    /// Applies the changes of a revision.
     pub fn follow(&mut self, changes: &[Change]) {
         for change in changes {
             if let Some(lease) = self.by_key.remove(change.key())
@@ -206,20 +206,20 @@ impl Leases {
     }
 }
 
-/// The keys that calls of the lock and election services write and remove, some long after or without their answer. Whether
-/// they do so rightly is the business of the checkers of locks and elections.
+/// The keys that the lock and election services may write or delete, even long after a call has ended. The lock and election
+/// checkers verify that these changes are correct.
 #[derive(Debug)]
 pub struct Services<'a> {
     /// Keys of calls that named their lease.
     keys: BTreeSet<Bytes>,
-    /// Names of calls that had a lease made for them.
+    /// Names in calls for which the server created the lease.
     names: BTreeSet<Bytes>,
-    /// What a leader's key may hold.
+    /// Possible values of a leader's key.
     values: BTreeSet<&'a Bytes>,
 }
 
 impl<'a> Services<'a> {
-    /// The calls of a history.
+    /// Collects the calls of a history.
     pub fn of(history: &'a History) -> Self {
         let mut services = Self {
             keys: BTreeSet::new(),
@@ -250,8 +250,8 @@ impl<'a> Services<'a> {
         self.keys.insert(place(name, lease));
     }
 
-    /// Whether changes are what these services could make: they write a key in a revision of its own, and may remove
-    /// those of many calls that nobody waits for any more in one.
+    /// Returns whether the services could have made these changes: one put per revision, or the deletion of the keys of several
+    /// abandoned calls.
     pub fn explain(&self, changes: &[Change]) -> bool {
         let written = match changes {
             [Change::Put(kv)] => kv.value.is_empty() || self.values.contains(&kv.value),
@@ -366,7 +366,7 @@ mod tests {
         let known = KnownRevisions::of(&history);
         let mut explanations = Explanations::of(&history, &known);
         let mut model = Model::new();
-        // The first can be the work of either, the second only that of the range, the third of nobody who is left.
+        // Either operation explains the first revision, only the range explains the second, and none is left for the third.
         for key in ["a", "b", "a"] {
             model.push(vec![put(key, 0)]);
             let changes = vec![gone(key)];

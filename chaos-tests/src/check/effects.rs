@@ -7,18 +7,18 @@ use pb::response_op::Response as OpAnswer;
 use crate::history::{Answer, Operation, Outcome, Request};
 use crate::model::{Draft, Refusal};
 
-/// What the revision of an answered operation on keys has to be.
+/// The constraint on the revision of a successful key-value operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// It made this revision: greater than every one seen before it was called.
+    /// It created this revision, which must exceed all that were seen before its invocation.
     Write,
-    /// It read the state at this revision: not less than any seen before it was called.
+    /// It read at this revision, which must be at least any that was seen before its invocation.
     Read,
-    /// It read the state at this revision, which may be old.
+    /// It read at this revision, which may be stale.
     SerializableRead,
 }
 
-/// Whether an operation needs a quorum to be answered.
+/// Returns whether an operation needs a quorum.
 pub fn needs_quorum(op: &Operation) -> bool {
     match &op.request {
         Request::Range(request) => !request.serializable,
@@ -32,7 +32,7 @@ pub fn is_ok(op: &Operation) -> bool {
     matches!(op.outcome, Outcome::Ok(_))
 }
 
-/// The kind of an operation on keys that was answered; `None` for any other.
+/// Classifies a successful key-value operation. Returns `None` for any other.
 pub fn kind(operation: &Operation) -> Option<Kind> {
     let Outcome::Ok(answer) = &operation.outcome else {
         return None;
@@ -63,8 +63,8 @@ fn txn_wrote(answer: &pb::TxnResponse) -> bool {
     })
 }
 
-/// Whether a transaction may be answered from a state that is old: all there is in it are reads that may. One of
-/// conditions alone counts among them, for etcd answers it so, and nothing here knows which server is judged.
+/// Returns whether a transaction contains only serializable reads. One with only comparisons counts too, because etcd serves it
+/// locally and the checkers do not know which server they test.
 fn serializable(request: &pb::TxnRequest) -> bool {
     request
         .success
@@ -73,7 +73,7 @@ fn serializable(request: &pb::TxnRequest) -> bool {
         .all(|op| matches!(&op.request, Some(Op::RequestRange(range)) if range.serializable))
 }
 
-/// Whether a request may be answered from a state that is old.
+/// Returns whether a request may be served from stale state.
 pub fn may_be_old(request: &Request) -> bool {
     match request {
         Request::Range(request) => request.serializable,
@@ -91,7 +91,7 @@ pub fn can_write(request: &Request) -> bool {
     }
 }
 
-/// What may be put, by key, and deleted, by range, anywhere in a transaction.
+/// The puts and deletions anywhere in a transaction.
 #[derive(Debug, Default)]
 pub struct Writes<'a> {
     /// Puts.
@@ -106,7 +106,7 @@ impl Writes<'_> {
     }
 }
 
-/// What a transaction may write, in any of its branches.
+/// Returns the writes in all branches of a transaction.
 pub fn writes(request: &pb::TxnRequest) -> Writes<'_> {
     let mut all = Writes::default();
     let mut requests = vec![request];
@@ -123,7 +123,7 @@ pub fn writes(request: &pb::TxnRequest) -> Writes<'_> {
     all
 }
 
-/// What any request on keys may write.
+/// Returns the writes that a request may make.
 pub fn writes_of(request: &Request) -> Writes<'_> {
     match request {
         Request::Put(put) => Writes {
@@ -139,7 +139,7 @@ pub fn writes_of(request: &Request) -> Writes<'_> {
     }
 }
 
-/// Evaluates a request on keys; `None` for one of another kind.
+/// Evaluates a key-value request on the model. Returns `None` for other requests.
 pub fn evaluate(request: &Request, draft: &mut Draft<'_>) -> Option<Result<Answer, Refusal>> {
     Some(match request {
         Request::Range(request) => draft.range(request).map(Answer::Range),
@@ -150,7 +150,7 @@ pub fn evaluate(request: &Request, draft: &mut Draft<'_>) -> Option<Result<Answe
     })
 }
 
-/// The revisions that a request names to read at, anywhere in it.
+/// Returns all revisions at which a request explicitly reads.
 pub fn old_revisions(request: &Request) -> Vec<i64> {
     let mut revisions = Vec::new();
     match request {

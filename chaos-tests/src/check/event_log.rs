@@ -11,32 +11,32 @@ use crate::history::{History, Nanos, WatchEvent, WatchStep};
 use crate::model::FIRST_REVISION;
 use crate::verdict::Violation;
 
-/// The name under which witnesses record their steps.
+/// Workload name of the witnesses.
 pub const WORKLOAD: &str = "witness";
 
-/// What the witnesses saw, together.
+/// The merged events of all witnesses.
 #[derive(Debug, Default)]
 pub struct EventLog {
     /// Every revision from 2 on, without a gap, in order.
     pub revisions: Vec<Revision>,
-    /// Where witnesses contradict each other, or a revision is missing that one of them must have seen.
+    /// Contradictions between witnesses, and revisions that a witness must have seen but did not.
     pub violations: Vec<Violation>,
     /// Why the log ends before the last revision that a witness saw.
     pub lost: Option<String>,
-    /// How many events they received, all together.
+    /// Total number of events received.
     pub events: usize,
-    /// How many witnesses there were.
+    /// Number of witnesses.
     pub witnesses: usize,
 }
 
 /// A revision.
 #[derive(Debug, Clone)]
 pub struct Revision {
-    /// Its events, in order.
+    /// The events, in order.
     pub events: Vec<Event>,
     /// When it was first received.
     pub at: Nanos,
-    /// Who received it first.
+    /// The witness that received it first.
     pub watcher: u32,
 }
 
@@ -47,18 +47,18 @@ impl EventLog {
     }
 }
 
-/// One witness while its steps are read.
+/// The state of one witness while its events are read.
 #[derive(Debug, Default)]
 struct Reading {
-    /// The next revision it has to see.
+    /// The next expected revision.
     next: i64,
-    /// Parts of a message that is not whole yet.
+    /// Fragments of an incomplete response.
     parts: Vec<Event>,
-    /// From where to where it saw everything, both included.
+    /// Inclusive ranges of revisions that the witness saw completely.
     covered: Vec<(i64, i64)>,
 }
 
-/// Puts the log together.
+/// Builds the event log of a history.
 pub fn gather(history: &History) -> EventLog {
     let mut witness = EventLog::default();
     let mut readings: BTreeMap<u32, Reading> = BTreeMap::new();
@@ -88,7 +88,7 @@ pub fn gather(history: &History) -> EventLog {
     witness
 }
 
-/// Takes a whole message of one witness.
+/// Processes a complete response of one witness.
 fn take(
     witness: &mut EventLog,
     reading: &mut Reading,
@@ -137,12 +137,12 @@ fn take(
     }
 }
 
-/// Whether two witnesses saw the same. What a key was before is left out: it is no more known once it is compacted.
+/// Compares the events of two witnesses. Ignores `prev_kv`, which compaction can remove.
 fn same(a: &[Event], b: &[Event]) -> bool {
     a.len() == b.len() && std::iter::zip(a, b).all(|(a, b)| a.r#type == b.r#type && a.kv == b.kv)
 }
 
-/// Events in words.
+/// Formats events.
 pub(super) fn told(events: &[Event]) -> String {
     let told: Vec<String> = events
         .iter()
@@ -159,7 +159,7 @@ pub(super) fn told(events: &[Event]) -> String {
     format!("[{}]", told.join(", "))
 }
 
-/// Makes one log of what was seen, up to the first revision that is not there.
+/// Merges the revisions into one log, up to the first gap.
 fn join(witness: &mut EventLog, readings: &BTreeMap<u32, Reading>, seen: BTreeMap<i64, Revision>) {
     let mut next = FIRST_REVISION + 1;
     let mut seen = seen.into_iter().peekable();
@@ -240,7 +240,7 @@ mod tests {
         })
     }
 
-    /// What witnesses with these steps saw.
+    /// Builds the event log of witnesses with these events.
     fn seen(witnesses: Vec<Vec<WatchEvent>>) -> EventLog {
         let mut history = History::default();
         for (watcher, steps) in (1..).zip(witnesses) {

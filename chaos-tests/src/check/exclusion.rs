@@ -28,7 +28,7 @@ pub const CHECKER: &str = "exclusion";
 const PROMISE: &str = "At most one holder per fencing token, tokens grow, and a fenced write with an old token fails. The \
                        holder learns of the loss before another can hold, as far as clocks run at a bounded rate.";
 
-/// Judges locks, and all holds of whatever kind.
+/// Judges the locks and all kinds of holds in a history.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let witness = event_log::gather(history);
@@ -52,13 +52,13 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// The name of a line within `prefix`.
+/// Extracts the name of a wait queue under `prefix`.
 fn name_in(name: &[u8], prefix: &str) -> Option<String> {
     let name = std::str::from_utf8(name).ok()?;
     Some(name.strip_prefix(prefix)?.to_owned())
 }
 
-/// What the lock service answered.
+/// Checks the responses of the lock service.
 fn replies(
     judgement: &mut Judgement,
     history: &History,
@@ -156,14 +156,14 @@ fn told(hold: &Hold) -> String {
     )
 }
 
-/// What clients believed: no two hold the same at once, and tokens grow.
+/// Checks that no two clients held the same lock at once, and that fencing tokens increase.
 fn holds(judgement: &mut Judgement, history: &History) {
     let mut by_name: BTreeMap<(&str, &str), Vec<&Hold>> = BTreeMap::new();
     for hold in &history.holds {
         if hold.end == HoldEnd::Lost {
             judgement.count("lost while holding", 1);
         }
-        // Who learned of it too late to count on it never held it.
+        // A client whose lease was already in doubt at the grant never held the lock.
         if hold.from < hold.until {
             by_name
                 .entry((&hold.workload, &hold.name))
@@ -197,7 +197,7 @@ fn holds(judgement: &mut Judgement, history: &History) {
     }
 }
 
-/// The key of a hold is there as long as its holder counts on it.
+/// Checks that a holder's key exists for as long as the holder relies on it.
 fn keys_of_holds(
     judgement: &mut Judgement,
     history: &History,
@@ -227,7 +227,7 @@ fn keys_of_holds(
     }
 }
 
-/// Resources outside of the cluster.
+/// Checks the writes to external resources.
 fn effects(judgement: &mut Judgement, history: &History) {
     let mut tokens: BTreeMap<(&str, &str), i64> = BTreeMap::new();
     for effect in &history.effects {

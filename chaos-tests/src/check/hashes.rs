@@ -26,7 +26,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// The first to say something of a place in the log, and whether another member said it too.
+/// The first report about a log position, and whether another member confirmed it.
 struct FirstReport<T> {
     member: Member,
     said: T,
@@ -50,7 +50,7 @@ fn states(history: &History, judgement: &mut Judgement) {
             first.confirmed |= first.member != step.member;
             continue;
         }
-        // What comes after the first entry at which they part differs because of it.
+        // Only the first divergent entry matters, since all later hashes differ because of it.
         if parted.as_ref().is_none_or(|(before, _)| index < *before) {
             let (other_term, other) = first.said;
             let what = format!(
@@ -77,7 +77,7 @@ fn key_spaces(history: &History, judgement: &mut Judgement) {
         judgement.count("HashKV", 1);
         let under_load = op.workload != FINAL;
         judgement.count("HashKV under load", usize::from(under_load));
-        // Which revision it is of: newer servers say it, others hash what was asked for, or the newest.
+        // Newer servers report the hashed revision. Others hash the requested one, or the latest.
         let said = [answer.hash_revision, request.revision];
         let newest = answer.header.unwrap_or_default().revision;
         let revision = said.into_iter().find(|revision| *revision != 0);
@@ -116,7 +116,7 @@ fn key_spaces(history: &History, judgement: &mut Judgement) {
     judgement.count(fact, compared_under_load.len());
 }
 
-/// A server that compares its own members says so.
+/// Reports the alarms of a server that compares its members itself.
 fn alarms(history: &History, judgement: &mut Judgement) {
     let mut raised: BTreeMap<u64, (u64, Nanos)> = BTreeMap::new();
     for (op, answer) in history.answered() {

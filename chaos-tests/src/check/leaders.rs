@@ -17,16 +17,16 @@ pub const CHECKER: &str = "leaders";
 const PROMISE: &str = "Reads and transactions are linearizable by default: there is at most one leader in a term, and no \
      member goes back in its term, in what it knows to be committed or in what it has applied while it runs.";
 
-/// What a member said of itself.
+/// One status of a member.
 #[derive(Debug, Clone, Copy)]
 struct StatusReport {
     member: Member,
-    /// From when on it can have been true.
+    /// The earliest time at which it can have been true.
     from: Nanos,
     at: Nanos,
     leads: bool,
     term: u64,
-    /// The last index it knows to be committed, if that was asked for.
+    /// The commit index, if it was requested.
     committed: Option<u64>,
     applied: u64,
 }
@@ -43,7 +43,7 @@ pub fn judge(history: &History) -> Judgement {
 }
 
 fn said(history: &History) -> Vec<StatusReport> {
-    // A member is looked at again only after it was seen; when it was asked is not recorded.
+    // Polls are sequential and their invocation times are not recorded, so the previous response is the lower bound.
     let mut looked: BTreeMap<Member, Nanos> = BTreeMap::new();
     let seen = history.members.iter().filter_map(|step| match step.event {
         MemberEvent::Status {
@@ -82,7 +82,7 @@ fn said(history: &History) -> Vec<StatusReport> {
 }
 
 fn one_per_term(said: &[StatusReport], judgement: &mut Judgement) {
-    // By term and member: what it had applied whenever it said that it leads, and when it last did.
+    // By term and member: the applied indexes that it reported as leader, and the time of its last such report.
     let mut claims: BTreeMap<u64, BTreeMap<Member, (BTreeSet<u64>, Nanos)>> = BTreeMap::new();
     for said in said.iter().filter(|said| said.leads) {
         let term = claims.entry(said.term).or_default();
@@ -123,11 +123,11 @@ fn never_back(history: &History, said: &[StatusReport], judgement: &mut Judgemen
             })
             .map(|step| step.at)
             .collect();
-        // How often it had been started or had ended: the same number, the same run of the process.
+        // The number of earlier starts and exits identifies the process lifetime.
         let run = |at: Nanos| turns.iter().filter(|turn| **turn <= at).count();
         let own: Vec<&StatusReport> = said.iter().filter(|said| said.member == member).collect();
         for run_of in own.chunk_by(|a, b| run(a.at) == run(b.at)) {
-            // An answer that was asked for before a start may still be of the process before.
+            // A request that was sent before a start may have been answered by the previous process.
             let settled: Vec<&&StatusReport> = run_of
                 .iter()
                 .filter(|said| run(said.from) == run(said.at))
@@ -139,7 +139,7 @@ fn never_back(history: &History, said: &[StatusReport], judgement: &mut Judgemen
     }
 }
 
-/// Whether an answer is behind one that had come before it was asked for.
+/// Checks whether a status is behind one that was received before it was requested.
 fn goes_back(run: &[&&StatusReport]) -> Option<Violation> {
     let mut term = 0;
     let mut committed = 0;

@@ -62,7 +62,7 @@ pub fn judge_within(history: &History, budget: u64) -> Judgement {
     judgement
 }
 
-/// What happened to one key.
+/// The operations on one key.
 #[derive(Debug, Default)]
 struct Track {
     steps: Vec<Step>,
@@ -78,7 +78,7 @@ impl Track {
 
 type Tracks = BTreeMap<Bytes, Track>;
 
-/// What happened to each key that the workload may have put.
+/// Collects the operations on each key that the workload may have written.
 fn tracks(history: &History) -> Tracks {
     let mut tracks = Tracks::new();
     let ours = |operation: &&Operation| operation.workload == REGISTER;
@@ -123,7 +123,7 @@ fn tracks(history: &History) -> Tracks {
     tracks
 }
 
-/// An operation of unknown outcome may have done any of its writes.
+/// Adds an indeterminate operation, which may have made any of its writes.
 fn unknown(operation: &Operation, tracks: &mut Tracks) {
     let writes = effects::writes_of(&operation.request);
     let step = |needs, value| Step {
@@ -153,7 +153,7 @@ fn unknown(operation: &Operation, tracks: &mut Tracks) {
     }
 }
 
-/// The value that `key` must have had for the only write of a compare-and-swap to be done.
+/// Returns the value that `key` must have had for the single write of a compare-and-swap to execute.
 fn guard<'a>(request: &'a Request, key: &Bytes) -> Option<&'a Bytes> {
     let Request::Txn(request) = request else {
         return None;
@@ -196,14 +196,14 @@ fn covered<'a>(
     }
 }
 
-/// What one answered operation needed each key to be, and what it left.
+/// The precondition and effect of one successful operation on each key.
 struct View<'a> {
     tracks: &'a mut Tracks,
     keys: BTreeMap<Bytes, (Precondition, Option<Value>)>,
 }
 
 impl View<'_> {
-    /// The operation saw this of a key. What it saw after a write of its own tells nothing.
+    /// Records a read of a key. A read after the operation's own write is ignored.
     fn saw(&mut self, key: &Bytes, needs: Precondition) {
         let (seen, left) = self
             .keys
@@ -310,10 +310,10 @@ impl View<'_> {
         }
     }
 
-    /// What the comparisons of a transaction, and of those in it, tell of the state before it.
+    /// Derives preconditions from the comparisons of a transaction, including nested ones.
     fn compares(&mut self, request: &pb::TxnRequest, answer: &pb::TxnResponse) {
         for compare in &request.compare {
-            // Which of several that did not all hold did not is not known.
+            // If several comparisons failed together, it is unknown which one was false.
             if answer.succeeded || request.compare.len() == 1 {
                 self.compare(compare, answer.succeeded);
             }
@@ -399,7 +399,7 @@ mod tests {
         assert_eq!(judgement.inconclusive.len(), 1);
     }
 
-    /// Calls of a group of clients that overlap. Every fifth is not answered, and half of those do not happen.
+    /// Generates concurrent calls. Every fifth gets no response, and half of those have no effect.
     fn with_lost_answers(seed: u64) -> History {
         let mut rng = seed::stream(seed, "lost answers");
         let mut model = Model::new();

@@ -11,25 +11,25 @@ use std::collections::HashSet;
 use crate::history::Nanos;
 use crate::seed::stream_seed;
 
-/// A value of the key, by its number; [`ABSENT`] for none.
+/// An interned value of the key, or [`ABSENT`].
 pub type Value = u32;
 
-/// The key is not there.
+/// The key does not exist.
 pub const ABSENT: Value = 0;
 
-/// Any of the values that nothing asks about.
+/// Stands for all values that no precondition mentions.
 const UNASKED: Value = Value::MAX;
 
-/// What an operation needs the key to be.
+/// What an operation requires of the key's value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precondition {
-    /// Anything.
+    /// Any value.
     Nothing,
-    /// This.
+    /// Exactly this value.
     Is(Value),
-    /// Anything but this.
+    /// Any other value.
     IsNot(Value),
-    /// What the key never is: its answer contradicts itself.
+    /// Unsatisfiable: the response contradicts itself.
     Contradiction,
 }
 
@@ -43,47 +43,47 @@ impl Precondition {
         }
     }
 
-    /// Both.
+    /// Returns the conjunction.
     #[must_use]
     pub fn and(self, other: Self) -> Self {
         match (self, other) {
             (needs, Self::Nothing) | (Self::Nothing, needs) => needs,
             (Self::Is(a), Self::Is(b)) if a == b => self,
             (Self::Is(a), Self::IsNot(b)) | (Self::IsNot(b), Self::Is(a)) if a != b => Self::Is(a),
-            // The weaker of two that say what the key is not: an order is missed by neither.
+            // Keeping only one inequality is weaker, so no valid order is missed.
             (Self::IsNot(_), Self::IsNot(_)) => self,
             _ => Self::Contradiction,
         }
     }
 }
 
-/// What an operation did to one key.
+/// An operation's precondition and effect on one key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
     /// The operation.
     pub operation: u64,
-    /// When it was called.
+    /// Invocation time.
     pub called: Nanos,
-    /// When it returned; `None` if its outcome is not known.
+    /// Completion time, or `None` if the operation is indeterminate.
     pub returned: Option<Nanos>,
-    /// What the key must have been.
+    /// The precondition.
     pub needs: Precondition,
-    /// What the key was afterwards; `None` for what it was before.
+    /// The value afterwards, or `None` if unchanged.
     pub leaves: Option<Value>,
 }
 
-/// What the search came to.
+/// The result of the search.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SearchResult {
-    /// There is an order.
+    /// A linearization exists.
     Order,
-    /// There is none; no order gets past these operations.
+    /// No linearization gets past these operations.
     None(Vec<u64>),
-    /// It took more steps than it may.
+    /// The budget is exhausted.
     OutOfSteps,
 }
 
-/// Searches, for at most `budget` steps, which it counts down. The key is absent at first.
+/// Searches for a linearization in at most `budget` steps. The key is initially absent.
 pub fn search(steps: &[Step], budget: &mut u64) -> SearchResult {
     let asked: HashSet<Value> = steps
         .iter()
@@ -127,17 +127,17 @@ pub fn search(steps: &[Step], budget: &mut u64) -> SearchResult {
     .run(budget)
 }
 
-/// An operation of the search: one that returned, or one that did not.
+/// A completed or indeterminate operation, by index.
 #[derive(Debug, Clone, Copy)]
 enum Pick {
     Returned(usize),
     Open(usize),
 }
 
-/// A place to come back to.
+/// A backtracking point.
 struct Frame {
     pick: Pick,
-    /// What else could be next, instead of it.
+    /// The untried alternatives.
     others: Vec<Pick>,
     value: Value,
     owed: bool,
@@ -145,20 +145,20 @@ struct Frame {
 }
 
 struct Search {
-    /// Operations that returned, by their calls.
+    /// Completed operations, in order of invocation.
     returned: Vec<Step>,
     taken: Vec<bool>,
-    /// Operations that did not, by their calls.
+    /// Indeterminate operations, in order of invocation.
     open: Vec<Step>,
     opened: Vec<bool>,
-    /// The first of `returned` that is not taken.
+    /// The first of `returned` that is not linearized yet.
     first: usize,
     /// How many of `returned` are taken.
     left: usize,
     value: Value,
-    /// Whether the last operation did not return, so that the next has to need its effect.
+    /// Whether the last operation was indeterminate, in which case the next must depend on its effect.
     owed: bool,
-    /// Of the set of operations taken.
+    /// Hash of the set of linearized operations.
     hash: u128,
     dead: HashSet<(u128, Value, bool)>,
 }
@@ -176,7 +176,7 @@ impl Search {
                 farthest = (self.left, self.due());
             }
             let Some(pick) = next.pop() else {
-                // Nothing can be next here: go back, and remember that it leads nowhere.
+                // Dead end: memoize it and backtrack.
                 self.dead.insert((self.hash, self.value, self.owed));
                 let Some(frame) = frames.pop() else {
                     return SearchResult::None(farthest.1);
@@ -245,7 +245,7 @@ impl Search {
         self.first = frame.first;
     }
 
-    /// Operations that returned, are not taken and were called before the first of them returned.
+    /// Returns the pending completed operations that were invoked before the first of them returned.
     fn ready(&self) -> (Vec<usize>, Nanos) {
         let mut ready = Vec::new();
         let mut until = Nanos::MAX;
@@ -272,7 +272,7 @@ impl Search {
             .collect()
     }
 
-    /// What could be next, the most promising last.
+    /// Returns the candidates for the next step, the most promising last.
     fn candidates(&self) -> Vec<Pick> {
         let (ready, until) = self.ready();
         let met = |at: &usize| self.returned[*at].needs.met_by(self.value);
@@ -289,14 +289,14 @@ impl Search {
             .into_iter()
             .filter(met)
             .filter(|at| !self.owed || self.returned[*at].needs != Precondition::Nothing);
-        // What was called first is most likely to have happened first.
+        // The earliest invocation most likely took effect first.
         let mut returned: Vec<Pick> = returned.map(Pick::Returned).collect();
         returned.reverse();
         next.append(&mut returned);
         next
     }
 
-    /// What did not return and could be next.
+    /// Returns the indeterminate operations that could be next.
     fn openings(&self, until: Nanos) -> Vec<Pick> {
         let mut seen = Vec::new();
         let mut picks = Vec::new();
@@ -318,7 +318,7 @@ impl Search {
     }
 }
 
-/// What stands for an operation in the hash of a set.
+/// Returns an operation's contribution to the hash of a set.
 fn mark(pick: Pick) -> u128 {
     let seed = match pick {
         Pick::Returned(at) => 2 * at,
@@ -403,7 +403,7 @@ mod tests {
         assert_eq!(search(&[write], &mut 0), SearchResult::OutOfSteps);
     }
 
-    /// Every order there is, one after the other.
+    /// Brute force: tries every permutation.
     fn by_trial(steps: &[Step], taken: &mut Vec<bool>, value: Value) -> bool {
         let untaken =
             |taken: &[bool]| -> Vec<usize> { (0..steps.len()).filter(|at| !taken[*at]).collect() };
@@ -441,7 +441,7 @@ mod tests {
                     leaves,
                     ..step(
                         operation,
-                        // Calls and returns are never at the same time.
+                        // Invocations and completions never coincide.
                         2 * called,
                         rng.random_bool(0.7)
                             .then(|| 2 * (called + rng.random_range(0..8)) + 1),

@@ -15,10 +15,10 @@ use crate::verdict::{Judgement, Violation};
 /// The checker's name.
 pub const CHECKER: &str = "real time";
 
-/// Reads that are compared.
+/// The fact that counts compared reads.
 const READS: &str = "linearizable reads ordered";
 
-/// So many of them count a member as one that was read.
+/// Number of reads from which a member counts as read.
 const ENOUGH: usize = 10;
 
 /// Judges a history. Facts: `writes ordered`, `linearizable reads ordered`, `members that were read`, `headers compared`.
@@ -33,7 +33,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// Whether every write is newer, and every read not older, than what was known when it was called.
+/// Checks that every write is newer, and every read no older, than the highest revision known at its invocation.
 fn against_the_floor(history: &History, judgement: &mut Judgement) {
     let known = KnownRevisions::of(history);
     let mut reads: BTreeMap<Member, usize> = BTreeMap::new();
@@ -73,10 +73,10 @@ fn against_the_floor(history: &History, judgement: &mut Judgement) {
     judgement.count("members that were read", read.count());
 }
 
-/// What the headers of one member have shown so far.
+/// The highest values in one member's response headers so far.
 #[derive(Debug, Default)]
 struct HighWaterMarks {
-    /// When it was last started or ended.
+    /// When the member last started or exited.
     since: Nanos,
     revision: i64,
     term: u64,
@@ -89,11 +89,11 @@ enum Moment<'a> {
     Called(&'a Operation),
     Returned(&'a Operation, &'a Answer),
     Restarted(Member),
-    /// Another member is about to start in its place.
+    /// A new member is about to start on this machine.
     Replaced(Member),
 }
 
-/// Whether the headers of each member stay what they were and do not go back from when it is started until it ends.
+/// Checks that the IDs in a member's headers are stable, and that the headers never go back within one process lifetime.
 fn per_member(history: &History, judgement: &mut Judgement) {
     let mut moments: Vec<(Nanos, u8, Moment<'_>)> = Vec::new();
     for step in &history.members {
@@ -122,7 +122,7 @@ fn per_member(history: &History, judgement: &mut Judgement) {
         match moment {
             Moment::Restarted(member) => {
                 let shown = members.entry(member).or_default();
-                // Until then the one before may have answered.
+                // Until then, the previous member may have responded.
                 let is_another = replaced.remove(&member);
                 *shown = HighWaterMarks {
                     since: at,

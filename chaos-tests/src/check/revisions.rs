@@ -46,7 +46,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// The acknowledged writes, by the revision that each says it made.
+/// Indexes the acknowledged writes by their reported revision.
 fn claims<'a>(
     history: &'a History,
     judgement: &mut Judgement,
@@ -76,7 +76,7 @@ fn claims<'a>(
     claims
 }
 
-/// An operation in a few words.
+/// Describes an operation briefly.
 fn named(operation: &Operation) -> String {
     format!(
         "{} {} of client {} at member {}",
@@ -87,7 +87,7 @@ fn named(operation: &Operation) -> String {
     )
 }
 
-/// The replay of the log, revision by revision.
+/// Replays the event log against the model.
 struct Replay<'a> {
     history: &'a History,
     claims: &'a BTreeMap<i64, Vec<&'a Operation>>,
@@ -137,7 +137,7 @@ impl<'a> Replay<'a> {
         self.model
     }
 
-    /// Takes one revision of the log.
+    /// Replays one revision.
     fn step(&mut self, seen: &Revision) {
         let base = self.model.revision();
         let revision = base + 1;
@@ -159,7 +159,7 @@ impl<'a> Replay<'a> {
         self.model.push(changes);
     }
 
-    /// The changes of a revision as they have to be, by key, value and lease of its events.
+    /// Derives the expected changes of a revision from the keys, values and leases of its events.
     fn changes(&mut self, base: i64, seen: &Revision) -> Vec<Change> {
         let mut draft = self.model.draft(base);
         for event in &seen.events {
@@ -200,7 +200,7 @@ impl<'a> Replay<'a> {
         draft.into_changes()
     }
 
-    /// Judges an acknowledged write against the revision that it says it made.
+    /// Checks an acknowledged write against its reported revision.
     fn judge_claim(&mut self, claim: &Operation, base: i64, changes: &[Change], seen: &Revision) {
         let mut draft = self.model.draft(base);
         let evaluated = effects::evaluate(&claim.request, &mut draft);
@@ -232,7 +232,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// Says which operations of unknown outcome happened, and which revisions nothing explains.
+    /// Attributes revisions to indeterminate operations, and reports those that remain unexplained.
     fn settle(&mut self, witness: &EventLog) {
         let settled = self.explanations.settle();
         self.judgement
@@ -258,8 +258,7 @@ impl<'a> Replay<'a> {
         }
     }
 
-    /// What is known of a revision that nothing explains: of the operations that put its values, and of leases that were
-    /// revoked by it.
+    /// Describes an unexplained revision: the operations that put its values, and the leases that it revoked.
     fn hint(&self, events: &[Event], revision: i64) -> (String, Vec<u64>) {
         let values: BTreeSet<&Bytes> = events
             .iter()
@@ -313,7 +312,7 @@ impl<'a> Replay<'a> {
     }
 }
 
-/// Whether recipes made these changes. What they send is not taken down.
+/// Returns whether recipes made these changes. Their requests are not recorded.
 fn are_of_recipes(changes: &[Change]) -> bool {
     let is_one = |key: &[u8]| {
         let mut prefixes = recipes::PREFIXES.iter();
@@ -326,7 +325,7 @@ fn is_put(event: &Event) -> bool {
     event.r#type == 0
 }
 
-/// Compares every answer that made no revision with the state at its revision.
+/// Compares every response that created no revision with the model at its revision.
 fn compare_answers(history: &History, model: &Model, judgement: &mut Judgement) {
     let mut later = 0;
     for (operation, answer) in history.answered() {

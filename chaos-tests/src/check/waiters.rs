@@ -18,7 +18,7 @@ use crate::history::{History, Nanos, Operation, Outcome, Request, nanos};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::{election, lock};
 
-/// How soon is soon.
+/// Time that the server may take to notify a waiter or to remove its key.
 const SOON: Duration = Duration::from_secs(5);
 
 /// The checker's name.
@@ -28,7 +28,7 @@ pub const CHECKER: &str = "waiters";
 const PROMISE: &str = "Waiters are served in create-revision order; a crashed or cancelled waiter leaves no key behind and \
                        wakes only its successor.";
 
-/// Judges all who waited for locks and elections.
+/// Judges the waiters of all locks and elections.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let witness = event_log::gather(history);
@@ -81,7 +81,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// Nobody holds while somebody who was created before it is certainly there.
+/// Checks that no waiter is granted the lock while an earlier key certainly exists.
 fn turns(
     judgement: &mut Judgement,
     history: &History,
@@ -138,12 +138,12 @@ fn turns(
     }
 }
 
-/// Whether the place may be the one that the call waited in.
+/// Returns whether the key may be the one with which the call waited.
 fn may_be_of(op: &Operation, place: &Waiter, timing: &Timing) -> bool {
     timing.not_before(place.token) <= op.returned && timing.known(place.token) >= op.called
 }
 
-/// A call is answered soon after its key became the first.
+/// Checks that a call returns soon after its key reaches the head of the queue.
 fn told_soon(judgement: &mut Judgement, op: &Operation, place: &Waiter, timing: &Timing) {
     let Some(first) = place.first.map(|first| timing.known(first)) else {
         return;
@@ -160,7 +160,7 @@ fn told_soon(judgement: &mut Judgement, op: &Operation, place: &Waiter, timing: 
         None => op.returned,
     };
     let late = from + nanos(SOON);
-    // Nobody could say that a wait is stuck that was given up before, or where the next trouble comes before.
+    // A wait cannot be called stuck if it is cancelled or disturbed before its deadline.
     let is_over = matches!(op.outcome, Outcome::Ok(_)) || op.returned > late;
     let is_judged = is_over && late < timing.calm_until(op.returned);
     let fact = "waits judged for being stuck";
@@ -176,7 +176,7 @@ fn told_soon(judgement: &mut Judgement, op: &Operation, place: &Waiter, timing: 
     }
 }
 
-/// The key of a wait that was given up goes soon.
+/// Checks that the key of a cancelled wait is deleted soon.
 fn taken_away(
     judgement: &mut Judgement,
     op: &Operation,
@@ -188,7 +188,7 @@ fn taken_away(
         return;
     }
     judgement.count("waits given up", 1);
-    // One that became first at the last moment may have been answered.
+    // A waiter that reached the head at the last moment may have been granted the lock.
     if place
         .first
         .is_some_and(|first| timing.not_before(first) <= op.returned)

@@ -24,7 +24,7 @@ use crate::history::Member;
 use crate::workload::auth;
 use crate::workload::users;
 
-/// Where a member is reached: makes a connection of its own at each call, over a network or in memory.
+/// Opens connections to members, over a network or in memory.
 #[derive(Clone)]
 pub struct Dial {
     open: Arc<Open>,
@@ -37,31 +37,31 @@ type Open = dyn Fn(Member, &str) -> BoxFuture<'static, io::Result<Stream>> + Sen
 /// A connection, over a network or in memory.
 pub type Stream = Box<dyn Io>;
 
-/// What comes and goes on a connection.
+/// A bidirectional byte stream.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Io for S {}
 
-/// Connects to a server as anybody would.
+/// Opens a plain TCP connection.
 pub async fn tcp(address: impl ToSocketAddrs) -> io::Result<Stream> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     Ok(Box::new(stream))
 }
 
-/// How a cluster knows its users.
+/// The authentication method of a cluster.
 #[derive(Debug, Clone, Default)]
 pub enum Users {
-    /// There are none: clients don't have to say who they are.
+    /// Authentication is disabled.
     #[default]
     Nobody,
-    /// By the certificates with which they connect.
+    /// Client certificates.
     Certificates,
-    /// By tokens, which they get for their passwords.
+    /// Tokens obtained with passwords.
     Tokens(Tokens),
 }
 
-/// The tokens of users, which all connections of a user share.
+/// The login tokens, each shared by all connections of its user.
 #[derive(Debug, Clone, Default)]
 pub struct Tokens(Arc<Mutex<BTreeMap<String, HeaderValue>>>);
 
@@ -76,7 +76,8 @@ impl Users {
 }
 
 impl Dial {
-    /// Dials a member by `open`, which is also told the user who does: nobody, as long as there are none.
+    /// Creates a dialer from `open`, which receives the member and the user. The user is empty while authentication is
+    /// disabled.
     pub fn new<F>(open: impl Fn(Member, &str) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = io::Result<Stream>> + Send + 'static,
@@ -87,18 +88,18 @@ impl Dial {
         }
     }
 
-    /// The same for a cluster that knows its users in this way.
+    /// Sets the authentication method.
     #[must_use]
     pub fn with_users(self, users: Users) -> Self {
         Self { users, ..self }
     }
 
-    /// How the cluster knows its users.
+    /// Returns the authentication method.
     pub fn users(&self) -> &Users {
         &self.users
     }
 
-    /// The user as whom clients of a workload call.
+    /// Returns the user of a workload's clients.
     pub fn user_of(&self, workload: &'static str) -> &'static str {
         match self.users {
             Users::Nobody => "",
@@ -106,12 +107,12 @@ impl Dial {
         }
     }
 
-    /// Connects a user to `member`, for a client of another make.
+    /// Opens a raw connection to `member`, for other client libraries.
     pub fn connect(&self, member: Member, user: &str) -> BoxFuture<'static, io::Result<Stream>> {
         (self.open)(member, user)
     }
 
-    /// A new connection of a user to `member`, made at its first call.
+    /// Returns a new lazy connection of `user` to `member`.
     pub fn channel(&self, member: Member, user: &str) -> Connection {
         let login = match &self.users {
             Users::Tokens(tokens) => Some(Login {
@@ -141,7 +142,7 @@ impl fmt::Debug for Dial {
     }
 }
 
-/// A connection of a user, who logs in where that is needed.
+/// A user's connection, which logs in when necessary.
 #[derive(Debug, Clone)]
 pub struct Connection {
     channel: Channel,
@@ -168,7 +169,7 @@ impl Service<Request<Body>> for Connection {
             return self.channel.call(request).boxed();
         };
         let other = self.channel.clone();
-        // The one that is ready.
+        // Use the channel that was polled ready.
         let mut channel = std::mem::replace(&mut self.channel, other.clone());
         async move {
             let token = match login.token(other).await {
@@ -189,7 +190,7 @@ impl Service<Request<Body>> for Connection {
 }
 
 impl Login {
-    /// The user's token; none while clients don't have to say who they are.
+    /// Returns the user's token, or `None` while authentication is disabled.
     async fn token(&self, channel: Channel) -> Result<Option<HeaderValue>, Status> {
         let Tokens(tokens) = &self.tokens;
         let known = tokens.lock().get(&self.user).cloned();
@@ -212,7 +213,7 @@ impl Login {
         }
     }
 
-    /// A member does not know the token: it was started anew since, or the token's time is over.
+    /// Discards a token that a member rejected, because it expired or the member restarted.
     fn forget(&self, token: Option<HeaderValue>) {
         let Tokens(tokens) = &self.tokens;
         let mut tokens = tokens.lock();
@@ -222,7 +223,7 @@ impl Login {
     }
 }
 
-/// Whether an answer says that it does not know who asks.
+/// Returns whether a response rejects the caller's token.
 fn is_unknown(headers: &HeaderMap) -> bool {
     let status = Status::from_header_map(headers);
     status.is_some_and(|status| status.code() == Code::Unauthenticated)

@@ -12,18 +12,18 @@ use pb::response_op::Response as OpAnswer;
 use super::range::{answer, number};
 use super::{Change, Model, covers};
 
-/// Why a request is refused whole, with nothing changed.
+/// Why a request is rejected without any change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// It keeps the value or the lease of a key that there is not.
+    /// The request reuses the value or lease of a key that does not exist.
     KeyNotFound,
-    /// It reads a revision that there is not yet.
+    /// The request reads a future revision.
     FutureRevision,
 }
 
-/// The state after a revision, and what a request changes in it so far.
+/// The state at a revision, plus the changes that a request has made so far.
 ///
-/// The headers inside of answers are not set: of these only the revision of the whole is promised.
+/// Nested response headers are not set, because only the outer revision is guaranteed.
 #[derive(Debug)]
 pub struct Draft<'a> {
     model: &'a Model,
@@ -42,12 +42,12 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// What was changed, in order.
+    /// Returns the changes in order.
     pub fn into_changes(self) -> Vec<Change> {
         self.changes
     }
 
-    /// A key as it is now.
+    /// Returns the current state of a key.
     pub fn get(&self, key: &[u8]) -> Option<&KeyValue> {
         match self.over.get(key) {
             Some(changed) => changed.as_ref(),
@@ -55,7 +55,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Sets a key, and says what it is now.
+    /// Writes a key and returns its new state.
     pub fn set(&mut self, key: &Bytes, value: Bytes, lease: i64) -> KeyValue {
         let revision = self.base + 1;
         let (create_revision, version) = self
@@ -74,7 +74,7 @@ impl<'a> Draft<'a> {
         kv
     }
 
-    /// Removes a key, and says what it was.
+    /// Deletes a key and returns its previous state.
     pub fn remove(&mut self, key: &Bytes) -> Option<KeyValue> {
         let was = self.get(key).cloned()?;
         self.over.insert(key.clone(), None);
@@ -153,14 +153,14 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Evaluates a transaction: all comparisons, also those of transactions inside, on the state before any of its effects.
+    /// Evaluates a transaction. All comparisons, including nested ones, see the state before any of its writes.
     pub fn txn(&mut self, request: &pb::TxnRequest) -> Result<pb::TxnResponse, Refusal> {
         let mut branches = Vec::new();
         self.decide(request, &mut branches);
         self.perform(request, &mut branches.into_iter())
     }
 
-    /// Which branch each transaction takes, this one first, then those in its branch as they come.
+    /// Decides the branch of this transaction and of the nested ones, in pre-order.
     fn decide(&self, request: &pb::TxnRequest, branches: &mut Vec<bool>) {
         let succeeded = request.compare.iter().all(|compare| self.holds(compare));
         branches.push(succeeded);
@@ -198,7 +198,7 @@ impl<'a> Draft<'a> {
         })
     }
 
-    /// Whether a comparison holds: for every key it is about, and for a missing one if there is none.
+    /// Evaluates a comparison for every key in its range, or for a missing key if the range is empty.
     fn holds(&self, compare: &pb::Compare) -> bool {
         let kvs = self.scan(&compare.key, &compare.range_end);
         if kvs.is_empty() {

@@ -15,15 +15,15 @@ use bytes::Bytes;
 pub use draft::{Draft, Refusal};
 pub use range::{SortKey, sort_keys};
 
-/// The revision of a store that nothing was ever written to.
+/// The revision of an empty store.
 pub const FIRST_REVISION: i64 = 1;
 
 /// A change of one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// It has this value now.
+    /// The key was written.
     Put(KeyValue),
-    /// It is gone.
+    /// The key was deleted.
     Delete(Bytes),
 }
 
@@ -37,14 +37,14 @@ impl Change {
     }
 }
 
-/// What a key was from a revision on; nothing, if it was deleted then.
+/// The state of a key from a revision on, which is `None` after a deletion.
 #[derive(Debug, Clone)]
 struct Version {
     from: i64,
     kv: Option<KeyValue>,
 }
 
-/// A store with all of its history.
+/// An MVCC store that is never compacted.
 #[derive(Debug, Clone, Default)]
 pub struct Model {
     keys: BTreeMap<Bytes, Vec<Version>>,
@@ -53,7 +53,7 @@ pub struct Model {
 }
 
 impl Model {
-    /// A store that nothing was ever written to.
+    /// Creates an empty store.
     pub fn new() -> Self {
         Self::default()
     }
@@ -63,7 +63,7 @@ impl Model {
         FIRST_REVISION + i64::try_from(self.revisions.len()).unwrap_or(i64::MAX - FIRST_REVISION)
     }
 
-    /// Adds a revision made of these changes, in this order, and says which it is.
+    /// Appends a revision with these changes, and returns its number.
     pub fn push(&mut self, changes: Vec<Change>) -> i64 {
         let from = self.revision() + 1;
         for change in &changes {
@@ -78,7 +78,7 @@ impl Model {
         from
     }
 
-    /// What a revision changed, in order. Nothing for a revision that there is not.
+    /// Returns the changes of a revision in order, or none if it does not exist.
     pub fn changes(&self, revision: i64) -> &[Change] {
         usize::try_from(revision - FIRST_REVISION - 1)
             .ok()
@@ -86,12 +86,12 @@ impl Model {
             .map_or(&[], Vec::as_slice)
     }
 
-    /// A key after a revision.
+    /// Returns a key as of `revision`.
     pub fn get(&self, key: &[u8], revision: i64) -> Option<&KeyValue> {
         at(self.keys.get(key)?, revision)
     }
 
-    /// The keys from `key` to `end`, in the API's reading of the two, after a revision, in order.
+    /// Returns the keys in the range of `key` and `end` as of `revision`, in order.
     pub fn scan<'a>(
         &'a self,
         key: &'a [u8],
@@ -104,7 +104,7 @@ impl Model {
             .filter_map(move |(_, versions)| at(versions, revision))
     }
 
-    /// A request about to be evaluated on the state after `revision`.
+    /// Starts evaluating a request against the state at `revision`.
     pub fn draft(&self, revision: i64) -> Draft<'_> {
         Draft::new(self, revision)
     }
@@ -115,10 +115,10 @@ fn at(versions: &[Version], revision: i64) -> Option<&KeyValue> {
     versions[..after].last()?.kv.as_ref()
 }
 
-/// From which key to which.
+/// The bounds of a key range.
 type Span<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
-/// The keys that a `key` and a `range_end` mean; `None` for no key at all.
+/// Converts `key` and `range_end` to bounds. Returns `None` for an empty range.
 fn span<'a>(key: &'a [u8], end: &'a [u8]) -> Option<Span<'a>> {
     match end {
         [] => Some((Bound::Included(key), Bound::Included(key))),
@@ -128,7 +128,7 @@ fn span<'a>(key: &'a [u8], end: &'a [u8]) -> Option<Span<'a>> {
     }
 }
 
-/// Whether `key` and `range_end` mean `candidate` among others.
+/// Returns whether the range of `key` and `end` contains `candidate`.
 pub fn covers(key: &[u8], end: &[u8], candidate: &[u8]) -> bool {
     match end {
         [] => key == candidate,

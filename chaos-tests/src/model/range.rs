@@ -5,7 +5,7 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use pb::range_request::{SortOrder, SortTarget};
 
-/// What a sorted range is sorted by. The order of keys that are equal in it is not promised.
+/// The field by which a range is sorted. The order of ties is unspecified.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SortKey {
     /// Keys and values.
@@ -14,7 +14,7 @@ pub enum SortKey {
     Number(i64),
 }
 
-/// Answers `request` of the keys it is about, which come in order. The header is not set.
+/// Builds the response to `request` from the keys in its range, given in key order. The header is not set.
 pub(super) fn answer(request: &pb::RangeRequest, kvs: Vec<KeyValue>) -> pb::RangeResponse {
     let count = number(kvs.len());
     if request.count_only {
@@ -31,8 +31,7 @@ pub(super) fn answer(request: &pb::RangeRequest, kvs: Vec<KeyValue>) -> pb::Rang
     if filtered {
         kvs.retain(|kv| passes(request, kv));
     }
-    // Unless it is told an order or a filter, the store reads no further than one key past the limit, and what is sorted
-    // is only that.
+    // Without a sort order or a filter, the store reads only one key past the limit, and sorts only what it read.
     if let Some(limit) = limit
         && request.sort_order() == SortOrder::None
         && !filtered
@@ -100,14 +99,14 @@ fn sort_key(target: SortTarget, kv: &KeyValue) -> SortKey {
     }
 }
 
-/// What each key of an answer to `request` is sorted by.
+/// Returns the sort key of each pair in a response to `request`.
 pub fn sort_keys(request: &pb::RangeRequest, kvs: &[KeyValue]) -> Vec<SortKey> {
     kvs.iter()
         .map(|kv| sort_key(request.sort_target(), kv))
         .collect()
 }
 
-/// A length as it stands in messages.
+/// Converts a length to the integer type of protobuf messages.
 pub(super) fn number(length: usize) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
 }

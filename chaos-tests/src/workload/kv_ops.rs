@@ -6,7 +6,7 @@ use pb::compare::{CompareResult, CompareTarget, TargetUnion};
 use pb::range_request::{SortOrder, SortTarget};
 use pb::request_op::Request as Op;
 
-/// The end of the range of all keys that begin with `prefix`, which does not end in `0xff`.
+/// Returns the range end for `prefix`, which must not end in `0xff`.
 pub fn prefix_end(prefix: &str) -> Bytes {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
@@ -23,7 +23,7 @@ pub fn get(key: &str) -> pb::RangeRequest {
     }
 }
 
-/// A read of all keys that begin with `prefix`, in the order in which they were created.
+/// A read of all keys under `prefix`, sorted by create revision.
 pub fn by_creation(prefix: &str) -> pb::RangeRequest {
     pb::RangeRequest {
         key: Bytes::copy_from_slice(prefix.as_bytes()),
@@ -52,7 +52,7 @@ pub fn created_before(prefix: &str, revision: i64) -> pb::RangeRequest {
     }
 }
 
-/// A write of a key that lives by `lease`; by none if that is 0.
+/// A put with `lease`, or without a lease if that is 0.
 pub fn put(key: &str, value: impl Into<Bytes>, lease: i64) -> pb::PutRequest {
     pb::PutRequest {
         key: Bytes::copy_from_slice(key.as_bytes()),
@@ -62,7 +62,7 @@ pub fn put(key: &str, value: impl Into<Bytes>, lease: i64) -> pb::PutRequest {
     }
 }
 
-/// The end of one key.
+/// A deletion of one key.
 pub fn delete(key: &str) -> pb::DeleteRangeRequest {
     pb::DeleteRangeRequest {
         key: Bytes::copy_from_slice(key.as_bytes()),
@@ -70,7 +70,7 @@ pub fn delete(key: &str) -> pb::DeleteRangeRequest {
     }
 }
 
-/// That a key was created at `revision`; that it is absent if that is 0.
+/// A comparison that the key was created at `revision`, or is absent if that is 0.
 pub fn created_at(key: &str, revision: i64) -> pb::Compare {
     pb::Compare {
         result: CompareResult::Equal as i32,
@@ -97,7 +97,7 @@ pub fn txn<const C: usize, const S: usize, const F: usize>(
     }
 }
 
-/// What the reads of a transaction gave, in their order.
+/// Returns the results of a transaction's reads, in order.
 pub fn ranges(answer: pb::TxnResponse) -> Vec<pb::RangeResponse> {
     let answers = answer.responses.into_iter();
     let ranges = answers.filter_map(|answer| match answer.response {

@@ -18,15 +18,15 @@ use crate::history::{Answer, Outcome, Request};
 
 /// Workload name in histories.
 pub const LOCK: &str = "lock";
-/// Where the lines are: `lock/line/<lock>/<lease in hex>`.
+/// Prefix of the wait queues: `lock/line/<lock>/<lease in hex>`.
 pub const LINES: &str = "lock/line/";
-/// Where the guarded records are: `lock/data/<lock>`, with `<token>/<client>/<serial>` as the value.
+/// Prefix of the guarded records: `lock/data/<lock>`, with the value `<token>/<client>/<serial>`.
 pub const RECORDS: &str = "lock/data/";
 
 /// Contenders of one lock.
 const CONTENDERS: u32 = 6;
 
-/// Contends for locks until the load is to end.
+/// Contends for locks until the workload must stop.
 pub async fn run(context: Context, clients: u32) {
     let locks = clients.div_ceil(CONTENDERS).max(1);
     let resources = Resources::of(LOCK);
@@ -41,7 +41,7 @@ pub async fn run(context: Context, clients: u32) {
     while contenders.join_next().await.is_some() {}
 }
 
-/// A lock, as something to contend for.
+/// The lock variant of the contender protocol.
 struct Lock;
 
 impl Contended for Lock {
@@ -70,7 +70,7 @@ impl Contended for Lock {
             Some(Outcome::Failed(_)) => return Attempt::Not,
             _ => return Attempt::Unclear,
         }
-        // The answer does not tell the token.
+        // The response does not include the fencing token.
         let key = contender.key(session);
         let from = contender.context.recorder.now();
         for _ in 0..5 {

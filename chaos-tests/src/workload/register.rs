@@ -20,13 +20,13 @@ pub const REGISTER: &str = "register";
 /// Clients that share keys.
 pub const GROUP: u32 = 8;
 
-/// Keys that a group has at a time.
+/// Keys that a group uses at a time.
 pub const KEYS: usize = 4;
 
-/// Operations on a set of keys before the group goes on to the next; each may be about all of them.
+/// Operations on one set of keys before the group moves to the next set. Each operation may touch all keys of the set.
 pub const PER_KEYS: u64 = 900;
 
-/// Runs `clients` clients until the load is to end.
+/// Runs `clients` clients until the workload must stop.
 pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     let mut made = Arc::default();
@@ -39,7 +39,7 @@ pub async fn run(context: Context, clients: u32) {
     while tasks.join_next().await.is_some() {}
 }
 
-/// Where the keys of a group begin, after it has made so many operations.
+/// Returns the key prefix of a group that has made `made` operations.
 pub fn prefix(group: u32, made: u64) -> String {
     format!("{REGISTER}/{group}/{:06}/", made / PER_KEYS)
 }
@@ -66,7 +66,7 @@ async fn work(mut context: Context, number: u32, made: Arc<AtomicU64>) {
     }
 }
 
-/// Whether a client goes to another member after this.
+/// Decides whether the client switches to another member.
 fn moves(rng: &mut SmallRng, outcome: &Outcome) -> bool {
     rng.random_bool(match outcome {
         Outcome::Ok(_) => 0.01,

@@ -12,10 +12,9 @@ use super::Context;
 use crate::client::Client;
 use crate::history::{Answer, Nanos, Outcome, Recorder, nanos};
 
-/// A lease and the process that renews it.
+/// A lease and the task that renews it.
 ///
-/// Its deadline is reckoned as a careful client does: from when the last renewal that was answered was sent, not from when
-/// the answer came.
+/// The deadline counts from when the last acknowledged renewal was sent, not from when its response arrived.
 #[derive(Debug)]
 pub struct Session {
     lease: i64,
@@ -27,7 +26,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Asks for a lease of `seconds` and begins to renew it. `None` if the lease was not certainly granted.
+    /// Grants a lease of `seconds` and starts renewing it. Returns `None` unless the grant was acknowledged.
     pub async fn open(
         context: &Context,
         client: &mut Client,
@@ -35,7 +34,7 @@ impl Session {
         seconds: i64,
         rng: &mut SmallRng,
     ) -> Option<Self> {
-        // Its own number is known even when the answer is lost; the server draws one as well now and then.
+        // A client-chosen ID is known even if the response is lost. Sometimes the server chooses the ID.
         let id = if rng.random_bool(0.2) {
             0
         } else {
@@ -75,22 +74,22 @@ impl Session {
         self.lease
     }
 
-    /// The time to live that was granted.
+    /// The granted TTL.
     pub fn ttl(&self) -> Duration {
         self.ttl
     }
 
-    /// Until when its client may count on the lease if no further renewal is answered; 0 if the server said that it is gone.
+    /// Returns the time until which the lease is valid without further renewals, or 0 if the server reported it gone.
     pub fn deadline(&self) -> Nanos {
         *self.deadline.borrow()
     }
 
-    /// Whether the lease certainly still lives.
+    /// Returns whether the lease is certainly still valid.
     pub fn is_alive(&self) -> bool {
         self.recorder.now() < self.deadline()
     }
 
-    /// Waits until the lease may have ended.
+    /// Waits until the lease may have expired.
     pub async fn lost(&self) {
         let mut deadline = self.deadline.clone();
         loop {
@@ -107,15 +106,15 @@ impl Session {
         }
     }
 
-    /// Renews it no more, as a client that was stopped would. What it held is not given back.
+    /// Stops renewing without releasing anything, like a paused client.
     pub async fn freeze(&mut self) {
-        // Nobody listens any more if the lease is gone.
+        // The renewer has already exited if the lease is gone.
         let _ = self.renewing.send(false);
-        // A renewal that is under way is waited for, so that the deadline is the last.
+        // Wait for a renewal in flight, so that the deadline is final.
         let _ = (&mut self.renewals).await;
     }
 
-    /// Ends the lease, and everything that lives by it.
+    /// Revokes the lease, which deletes its keys.
     pub async fn close(mut self, client: &mut Client) {
         if !self.renewals.is_finished() {
             self.freeze().await;
@@ -124,7 +123,7 @@ impl Session {
     }
 }
 
-/// The process that renews a lease.
+/// The task that renews a lease.
 struct Renewer {
     client: Client,
     members: u64,

@@ -21,19 +21,19 @@ use crate::history::{Member, nanos};
 /// Workload name in histories.
 pub const WITNESS: &str = "witness";
 
-/// The revision of a store that nothing was written to: there is nothing to see before the one after it.
+/// The revision of an empty store, which has no events.
 const EMPTY: i64 = 1;
 
-/// How the status begins with which a witness gives up a stream on which nothing comes any more.
+/// Prefix of the error with which a witness abandons a silent stream.
 pub const SILENCE: &str = "nothing heard for";
 
 /// The pause before a broken watch is opened again.
 const REOPEN: Duration = Duration::from_millis(100);
 
-/// How far the witnesses of a run are, together: one of them has seen this revision. Cheap to clone.
+/// The highest revision that any witness has seen. Cheap to clone.
 ///
-/// Who compacts keeps behind it. A witness that compaction overtakes goes on from the compact revision, so that its hole ends
-/// before what another has seen; by that, there is no revision that nobody saw.
+/// Compactions stay behind it. A witness that a compaction overtakes resumes at the compact revision, which another witness has
+/// already seen, so the merged log has no gaps.
 #[derive(Debug, Clone)]
 pub struct Witnessed(watch::Sender<i64>);
 
@@ -52,7 +52,7 @@ impl Witnessed {
         });
     }
 
-    /// Waits until `revision` was seen. False if it was not after `call_timeout`.
+    /// Waits until a witness has seen `revision`. Returns false after `call_timeout`.
     pub async fn has(&self, revision: i64, call_timeout: Duration) -> bool {
         let mut seen = self.0.subscribe();
         let seen = seen.wait_for(|seen| *seen >= revision);
@@ -60,7 +60,7 @@ impl Witnessed {
     }
 }
 
-/// The witnesses of a run. They go on after the load has ended, until [`Witnesses::stop`]; dropping them ends them, too.
+/// The witnesses of a run. They outlive the workloads, until [`Witnesses::stop`] or drop.
 #[derive(Debug)]
 pub struct Witnesses {
     tasks: JoinSet<()>,
@@ -69,7 +69,7 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// Starts one at every member.
+    /// Starts a witness at every member.
     pub fn start(context: &Context) -> Self {
         let (stop, stopped) = watch::channel(false);
         let mut tasks = JoinSet::new();
@@ -82,16 +82,16 @@ impl Witnesses {
         Self { tasks, stop, seen }
     }
 
-    /// The last whole revision that each has seen, by members in their order.
+    /// Returns the last complete revision of each witness, in member order.
     pub fn seen(&self) -> Vec<(Member, i64)> {
         let seen = self.seen.iter().map(|seen| *seen.borrow());
         (1..).zip(seen).collect()
     }
 
-    /// Waits until the witnesses at `members` have seen everything up to and including `revision`, and returns those that
-    /// have not after `call_timeout`, with how far they came.
+    /// Waits up to `call_timeout` for the witnesses at `members` to see `revision`, and returns those that lag with their
+    /// progress.
     ///
-    /// Ask for a revision that something was written at: nothing else tells a witness that it is there.
+    /// `revision` must have events, since nothing else advances a witness.
     pub async fn reach(
         &mut self,
         members: &[Member],
@@ -112,14 +112,14 @@ impl Witnesses {
         late
     }
 
-    /// Ends all of them.
+    /// Stops all witnesses.
     pub async fn stop(mut self) {
         self.stop.send_replace(true);
         while self.tasks.join_next().await.is_some() {}
     }
 }
 
-/// Watches everything at `member` until `stop` turns true, and says in `seen` how far it is.
+/// Watches all keys at `member` until `stop` turns true, and publishes the progress in `seen`.
 pub async fn run(
     context: Context,
     member: Member,
@@ -130,7 +130,7 @@ pub async fn run(
     let mut next = EMPTY;
     while !*stop.borrow() {
         follow(&context, member, watcher, &mut next, &mut stop, &seen).await;
-        // An error means that the run is gone, which ends the loop too.
+        // An error means that the run was dropped, which also ends the loop.
         let _ = tokio::time::timeout(REOPEN, stop.wait_for(|stop| *stop)).await;
         if stop.has_changed().is_err() {
             break;
@@ -153,7 +153,7 @@ async fn follow(
     };
     let mut asked = false;
     loop {
-        // One that was asked how far it is gets more time, so that a silence that a busy host explains is no long one.
+        // A progress request gets more time, so that a busy host is not mistaken for a dead stream.
         let call_timeout = context.call_timeout * if asked { 2 } else { 1 };
         let received = tokio::select! {
             biased;
@@ -180,7 +180,7 @@ async fn follow(
                     return;
                 }
             }
-            // A member that was cut off or lost its power leaves a connection that never says anything again.
+            // A partition or power failure leaves a connection that stays silent forever.
             Ok(None) if asked => {
                 let silence = nanos(context.call_timeout * 3) / 1_000_000;
                 let status = format!("{SILENCE} {silence} ms");

@@ -5,142 +5,142 @@ use std::time::Duration;
 
 use crate::history::{Answer, History, Member, Nanos, Operation, Outcome, Request, nanos};
 
-/// An answer that promises that a lease lives for its time to live from when it was called.
+/// An acknowledged grant or renewal, which guarantees the TTL from its invocation.
 #[derive(Debug, Clone, Copy)]
 pub struct Promise {
     /// The operation.
     pub op: u64,
     /// The member that answered.
     pub member: Member,
-    /// When it was called.
+    /// Invocation time.
     pub called: Nanos,
-    /// When it was answered.
+    /// Completion time.
     pub returned: Nanos,
-    /// Until when the lease has to live.
+    /// The time before which the lease must not expire.
     pub until: Nanos,
 }
 
-/// A request to revoke it.
+/// A request to revoke the lease.
 #[derive(Debug, Clone, Copy)]
 pub struct Revocation {
     /// The operation.
     pub op: u64,
-    /// When it was called.
+    /// Invocation time.
     pub called: Nanos,
-    /// When it returned.
+    /// Completion time.
     pub returned: Nanos,
-    /// The revision of the answer, if it was answered with success.
+    /// The response's revision, if the request succeeded.
     pub acknowledged: Option<i64>,
 }
 
-/// An answer that it is gone.
+/// A response that shows the lease as gone.
 #[derive(Debug, Clone, Copy)]
 pub struct SeenGone {
     /// The operation.
     pub op: u64,
-    /// When it was called.
+    /// Invocation time.
     pub called: Nanos,
-    /// When it was answered.
+    /// Completion time.
     pub returned: Nanos,
 }
 
-/// An answer that it is there.
+/// A response that shows the lease as alive.
 #[derive(Debug, Clone, Copy)]
 pub struct RemainingTtl {
     /// The operation.
     pub op: u64,
     /// The member that answered.
     pub member: Member,
-    /// When it was called.
+    /// Invocation time.
     pub called: Nanos,
-    /// When it was answered.
+    /// Completion time.
     pub returned: Nanos,
-    /// The seconds that are left.
+    /// Remaining TTL in seconds.
     pub ttl: i64,
-    /// What it was granted for, where the answer says so.
+    /// The granted TTL, if the response includes it.
     pub granted_ttl: Option<i64>,
 }
 
-/// Since when a lease is known to be gone.
+/// The first proof that a lease is gone.
 #[derive(Debug, Clone, Copy)]
 pub struct KnownGone {
-    /// Since when.
+    /// Time of the proof.
     pub at: Nanos,
-    /// What shows it.
+    /// The operation that proves it.
     pub op: u64,
-    /// In words.
+    /// A description of the proof.
     pub how: &'static str,
 }
 
-/// Everything about one lease.
+/// All operations on one lease ID.
 #[derive(Debug, Default)]
 pub struct Account {
-    /// Its time to live in seconds, as granted.
+    /// The granted TTL in seconds.
     pub ttl: Option<i64>,
-    /// The longest time to live, in seconds, that its number was, or may have been, given out with.
+    /// The longest TTL, in seconds, with which the ID was or may have been granted.
     pub longest_ttl: i64,
-    /// Grants that were acknowledged: more than one if its number was given out again.
+    /// Acknowledged grants. There are several if the ID was reused.
     pub grants: Vec<Promise>,
     /// Renewals that were acknowledged.
     pub renewals: Vec<Promise>,
-    /// When grants and renewals of unknown outcome were called and given up.
+    /// Start and end of each indeterminate grant or renewal.
     pub maybe_renewed: Vec<(Nanos, Nanos)>,
-    /// Requests to revoke it that were, or may have been, carried out.
+    /// Revocations that took effect, or may have.
     pub revocations: Vec<Revocation>,
-    /// Answers that it is gone.
+    /// Responses that show the lease as gone.
     pub gone: Vec<SeenGone>,
-    /// Answers that it is there.
+    /// Responses that show the lease as alive.
     pub left: Vec<RemainingTtl>,
-    /// Grants of unknown outcome under its number.
+    /// Number of indeterminate grants of this ID.
     maybe_granted: usize,
 }
 
 impl Account {
-    /// Whether its number was certainly given out once only.
+    /// Returns whether the ID was certainly granted only once.
     pub fn is_single(&self) -> bool {
         self.grants.len() + self.maybe_granted <= 1
     }
 
-    /// What promised that it lives, of all that was called before `at`.
+    /// Returns the grants and renewals that were invoked before `at`.
     pub fn promises_by(&self, at: Nanos) -> impl Iterator<Item = &Promise> {
         let all = self.grants.iter().chain(&self.renewals);
         all.filter(move |promise| promise.called < at)
     }
 
-    /// Until when it has to live by what was called before `at`. `None` if nothing was promised, or its number was given
-    /// out again, so that it is not known which one is meant.
+    /// Returns the deadline that follows from the operations invoked before `at`. `None` if there are none or the ID was
+    /// reused.
     pub fn promised_by(&self, at: Nanos) -> Option<Nanos> {
         let until = self.promises_by(at).map(|promise| promise.until).max();
         until.filter(|_| self.maybe_granted == 0)
     }
 
-    /// The same by what was answered before `at`.
+    /// Like [`Account::promised_by`], for the operations that completed before `at`.
     pub fn promised_before(&self, at: Nanos) -> Option<Nanos> {
         let answered = self.promises_by(at).filter(|promise| promise.returned < at);
         let until = answered.map(|promise| promise.until).max();
         until.filter(|_| self.maybe_granted == 0)
     }
 
-    /// Whether its grant was acknowledged before `at`.
+    /// Returns whether the grant was acknowledged before `at`.
     pub fn was_granted_by(&self, at: Nanos) -> bool {
         self.grants.first().is_some_and(|grant| grant.returned < at)
     }
 
-    /// Whether a client had asked for its end before `at`.
+    /// Returns whether a revocation was invoked before `at`.
     pub fn may_be_revoked_by(&self, at: Nanos) -> bool {
         self.revocations
             .iter()
             .any(|revocation| revocation.called < at)
     }
 
-    /// The last time before `at` at which it may have been granted or renewed.
+    /// Returns the last time before `at` at which the lease may have been granted or renewed.
     pub fn last_renewed(&self, at: Nanos) -> Option<Nanos> {
         let promises = self.promises_by(at).map(|promise| promise.returned);
         let maybe = self.maybe_renewed.iter().filter(|(called, _)| *called < at);
         promises.chain(maybe.map(|(_, returned)| *returned)).max()
     }
 
-    /// Since when it is known to be gone for good.
+    /// Returns the first proof that the lease is gone for good.
     pub fn known_gone(&self) -> Option<KnownGone> {
         if !self.is_single() {
             return None;
@@ -162,7 +162,7 @@ impl Account {
     }
 }
 
-/// All leases of a history by their numbers.
+/// Groups the lease operations of a history by lease ID.
 pub fn accounts(history: &History) -> BTreeMap<i64, Account> {
     let mut accounts = BTreeMap::new();
     for op in &history.operations {

@@ -25,17 +25,17 @@ use crate::history::{Answer, History, Member, MemberEvent, Nanos, nanos};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 
-/// What a lease may live on beyond its time, where nothing is wrong.
+/// How long a lease may outlive its TTL in the absence of faults.
 #[derive(Debug, Clone, Copy)]
 pub struct Slack {
-    /// The election timeout: what a new leader adds to the time of every lease.
+    /// The election timeout, by which a new leader extends every lease.
     pub election: Duration,
-    /// For looking at deadlines now and then, and for a busy machine.
+    /// Allowance for the expiry check's interval and for a busy machine.
     pub other: Duration,
 }
 
 impl Slack {
-    /// What servers with this election timeout are given.
+    /// Returns the slack for servers with this election timeout.
     pub fn of_election(election: Duration) -> Self {
         let other = Duration::from_secs(3);
         Self { election, other }
@@ -86,7 +86,7 @@ impl Judge {
         self.judgement.violated(violation);
     }
 
-    /// No number is given out twice while the first one who has it can count on it.
+    /// Checks that no lease ID is granted again while its first holder can rely on it.
     fn grants(&mut self) {
         for (id, account) in &self.accounts {
             self.judgement.count("granted", account.grants.len());
@@ -151,7 +151,7 @@ impl Judge {
         self.judgement.count("survived a leader change", survivals);
     }
 
-    /// Answers that say that a lease is gone come late enough, and those that say that it is there early enough.
+    /// Checks that no response shows a lease as gone too early, or as alive too late.
     fn sightings(&mut self) {
         let mut violations = Vec::new();
         for (id, account) in &self.accounts {
@@ -182,12 +182,12 @@ impl Judge {
         self.judgement.violations.extend(violations);
     }
 
-    /// By when a lease that was there at `at` had to be gone, if it was too late then.
+    /// Returns the deadline of a lease that was alive at `at`, if that deadline had passed.
     fn late(&self, account: &Account, at: Nanos) -> Option<Nanos> {
         self.due(account, at).filter(|until| at > *until)
     }
 
-    /// By when a lease that was there at `at` has to be gone, if nothing goes wrong until then.
+    /// Returns the deadline of a lease that was alive at `at`, provided that no disturbance intervenes.
     fn due(&self, account: &Account, at: Nanos) -> Option<Nanos> {
         let calm = self.timing.calm_since(at)?;
         let renewed = account.last_renewed(at)?;
@@ -196,7 +196,7 @@ impl Judge {
         Some(renewed.max(calm) + nanos(ttl) + self.slack.nanos())
     }
 
-    /// What the log of events says of leases: when their keys went, and that they went together.
+    /// Checks in the event log when the keys of each lease were deleted, and that they were deleted together.
     fn log(&mut self, witness: &EventLog, deleters: &Deleters) {
         let mut leases: BTreeMap<i64, BTreeSet<Bytes>> = BTreeMap::new();
         let mut lease_of: BTreeMap<Bytes, i64> = BTreeMap::new();
@@ -276,7 +276,7 @@ impl Judge {
         }
     }
 
-    /// What is wrong with a revision by which `gone` went, of all the keys of a lease, if that was not the end of the lease.
+    /// Returns the violation, if any, in a revision that deleted the keys `gone` of a lease without being that lease's end.
     fn not_its_end(
         &self,
         lease: i64,
@@ -304,7 +304,7 @@ impl Judge {
         })
     }
 
-    /// The revisions by which leases were revoked, the leases, and the operations that did it.
+    /// Returns the revision, lease and operation of each revocation.
     fn revoked(&self) -> Vec<(i64, i64, u64)> {
         let single = self
             .accounts
@@ -318,7 +318,7 @@ impl Judge {
             .collect()
     }
 
-    /// The keys of a lease went at `revision`, and no client deleted them.
+    /// Checks an expiry: the keys of a lease were deleted at `revision`, and not by a client.
     fn end(&mut self, lease: i64, revision: i64) {
         let Some(account) = self.accounts.get(&lease) else {
             return;
@@ -340,7 +340,7 @@ impl Judge {
                 .violated(early(lease, known, until).by(renewal).at_revision(revision));
         }
         let at = self.timing.not_before(revision);
-        // Where the next trouble comes before it would be late, nobody could say that it is.
+        // An expiry cannot be called late if a disturbance precedes its deadline.
         let due = self.due(account, at);
         let is_judged = due.is_some_and(|until| until < self.timing.calm_until(at));
         let fact = "ends judged for being late";
@@ -355,7 +355,7 @@ impl Judge {
         }
     }
 
-    /// Keys that are there after the last event, though their leases had to be gone.
+    /// Reports keys that remain after the last event although their leases were overdue.
     fn what_is_left(&mut self, leases: &BTreeMap<i64, BTreeSet<Bytes>>, last: i64) {
         let at = self.timing.not_before(last + 1);
         let mut violations = Vec::new();
@@ -377,7 +377,7 @@ impl Judge {
         self.judgement.violations.extend(violations);
     }
 
-    /// What members say is left of a lease is no less than was promised, no more than could be, and of the right whole.
+    /// Checks that each reported TTL lies within its bounds and names the right granted TTL.
     fn times_to_live(&mut self) {
         let mut violations = Vec::new();
         for (id, account) in &self.accounts {
@@ -416,7 +416,7 @@ impl Judge {
         self.judgement.violations.extend(violations);
     }
 
-    /// The member that granted a lease lists it as long as it is certainly there.
+    /// Checks that the member that granted a lease lists it while it certainly exists.
     fn lists(&mut self, history: &History) {
         let mut violations = Vec::new();
         let starts: Vec<(Member, Nanos)> = history
@@ -431,7 +431,7 @@ impl Judge {
             };
             let listed: BTreeSet<i64> = list.leases.iter().map(|lease| lease.id).collect();
             for (id, account) in &self.accounts {
-                // Its number may have been given out again since, by a member that this one lags behind.
+                // A member that is ahead of this one may have granted the ID again.
                 let grants = account.grants.iter();
                 let last = grants
                     .filter(|grant| grant.called < op.returned)
@@ -444,7 +444,7 @@ impl Judge {
                     .promised_before(op.called)
                     .is_some_and(|until| op.returned < until)
                     && !account.may_be_revoked_by(op.returned);
-                // A member that was started anew may not have caught up with what it said before.
+                // A restarted member may still be behind its earlier responses.
                 let is_caught_up = |(member, at): &(Member, Nanos)| {
                     *member != op.member || *at < granted.called || op.returned < *at
                 };
@@ -473,7 +473,7 @@ fn early(lease: i64, at: Nanos, until: Nanos) -> Violation {
     Violation::new(what).at(at)
 }
 
-/// Keys, separated.
+/// Formats a list of keys.
 fn named(keys: &BTreeSet<Bytes>) -> String {
     let keys: Vec<_> = keys
         .iter()
@@ -579,7 +579,8 @@ mod tests {
         })
     }
 
-    /// How many ends are judged where a lease of two seconds ends in time, and there is trouble from `trouble` on.
+    /// Counts the expiries checked for lateness when a lease of two seconds expires on time and a disturbance starts at
+    /// `trouble`.
     fn judged_for_being_late(trouble: Nanos) -> u64 {
         let key = |mod_revision, lease| KeyValue {
             key: "lease/a".into(),
