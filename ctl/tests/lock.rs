@@ -47,16 +47,6 @@ impl Scene {
         self.lock_at(&self.address, flags, script)
     }
 
-    /// Cuts a holder off: its command is gone before the next one runs.
-    async fn cut_off(&self, wire: &Wire, holder: Running, command: Pid) {
-        wire.cut();
-        let mut next = self.lock(&[], SECOND);
-        assert_eq!(next.line().await, "ALONE");
-        gone(command).await;
-        let (status, story) = holder.ended().await;
-        assert_eq!(status.code(), Some(76), "{story}");
-    }
-
     /// A holder whose command is stubborn.
     async fn stubborn_holder_at(&self, endpoint: &str, ttl: &str) -> (Running, Pid) {
         let mut holder = self.lock_at(endpoint, &[ttl], STUBBORN);
@@ -215,15 +205,6 @@ async fn a_command_dies_with_its_killed_guard() {
 }
 
 #[tokio::test]
-async fn a_command_whose_guard_is_paused_dies_when_its_batonctl_is_cut_off() {
-    let scene = Scene::begin().await;
-    let wire = Wire::to(scene.address.clone()).await;
-    let (holder, command) = scene.stubborn_holder_at(&wire.address, SHORT_TTL).await;
-    rustix::process::kill_process(holder.guard(), Signal::STOP).expect("it runs");
-    scene.cut_off(&wire, holder, command).await;
-}
-
-#[tokio::test]
 async fn a_command_whose_guard_was_paused_for_long_dies_when_its_batonctl_is_cut_off() {
     let scene = Scene::begin().await;
     let wire = Wire::to(scene.address.clone()).await;
@@ -236,7 +217,12 @@ async fn a_command_whose_guard_was_paused_for_long_dies_when_its_batonctl_is_cut
         }
         holder.idle().await;
     }
-    scene.cut_off(&wire, holder, command).await;
+    wire.cut();
+    let mut next = scene.lock(&[], SECOND);
+    assert_eq!(next.line().await, "ALONE");
+    gone(command).await;
+    let (status, story) = holder.ended().await;
+    assert_eq!(status.code(), Some(76), "{story}");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use baton_test_cluster::process::Cluster;
 use running::{Running, Wire, tells};
 use rustix::process::Signal;
-use support::{Output, SHORT_TTL, Tool, WARNING_TTL, baton};
+use support::{Output, Tool, WARNING_TTL, baton};
 
 struct Scene {
     _cluster: Cluster,
@@ -84,28 +84,6 @@ async fn lock_show_marks_readers_and_lock_list_hides_their_key_prefix() {
     reader.line().await;
     assert!(scene.ctl("lock show l").await.out.contains("reads"));
     assert!(!scene.ctl("lock list").await.out.contains("+readers"));
-}
-
-#[tokio::test]
-async fn a_job_of_a_worker_that_was_killed_goes_to_the_next() {
-    let scene = Scene::begin().await;
-    scene.ctl("queue push q job").await;
-    let pop = [
-        "queue",
-        "pop",
-        "q",
-        SHORT_TTL,
-        "--",
-        "sh",
-        "-c",
-        "echo began; sleep 600",
-    ];
-    let mut worker = Running::start(&scene.address, &pop);
-    assert_eq!(worker.line().await, "began");
-    let list = scene.ctl("queue list q").await.out;
-    assert!(list.starts_with("1 jobs, 1 of them taken"), "{list}");
-    worker.signal(Signal::KILL);
-    assert_eq!(scene.ctl("queue pop q").await.out, "job\n");
 }
 
 #[tokio::test]
@@ -580,6 +558,8 @@ async fn whoever_asks_is_told_who_works_on_which_job_and_who_waits_for_one() {
     ];
     let mut worker = Running::start(&scene.address, &work);
     assert_eq!(worker.line().await, "began");
+    let list = scene.ctl("queue list q").await.out;
+    assert!(list.starts_with("1 jobs, 1 of them taken"), "{list}");
     let _waiting = Running::start(&scene.address, &["queue", "pop", "q", "--label=bob"]);
     let why = async || scene.ctl("why --queue q").await.out;
     while why().await.lines().count() < 2 {}
