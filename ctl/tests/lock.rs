@@ -1,6 +1,6 @@
 //! End-to-end tests of `batonctl lock` and `batonctl elect`: signals, exit codes, lost connections and process supervision.
 
-#[path = "support/running.rs"]
+#[path = "support/background.rs"]
 mod running;
 mod support;
 

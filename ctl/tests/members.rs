@@ -1,6 +1,6 @@
 //! `batonctl member replace`: replacing a cluster member with one command.
 
-#[path = "support/running.rs"]
+#[path = "support/background.rs"]
 mod running;
 mod support;
 

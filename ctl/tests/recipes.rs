@@ -2,7 +2,7 @@
 //!
 //! Behaviour that `batonctl` shares with other interfaces is tested in `conformance/`.
 
-#[path = "support/running.rs"]
+#[path = "support/background.rs"]
 mod running;
 mod support;
 

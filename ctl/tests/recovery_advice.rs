@@ -1,6 +1,6 @@
 //! Follows the recovery steps that `batond` prints when it refuses to start or exits on an error.
 
-#[path = "support/running.rs"]
+#[path = "support/background.rs"]
 mod running;
 mod support;
 

@@ -1,6 +1,6 @@
 //! Error messages and timeouts when a server is suspended or unreachable.
 
-#[path = "support/running.rs"]
+#[path = "support/background.rs"]
 mod running;
 mod support;
 
