@@ -2,8 +2,6 @@
 
 mod support;
 
-use std::path::PathBuf;
-
 use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseLeasesRequest, PutRequest};
 use baton_proto::log::StoredLease;
 use baton_proto::v1::baton_client::BatonClient;
@@ -17,7 +15,7 @@ use baton_proto::v1::{
 use baton_snapshot::{Database, bucket};
 use baton_test_cluster::process::{Cluster, Member, poll_again};
 use prost::Message;
-use support::{LIMIT, Tool, baton, restore};
+use support::{LIMIT, Tool, baton, lenient, restore, save};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Streaming};
 
@@ -92,19 +90,16 @@ async fn guarded_write(member: &Member, token: i64) -> Code {
     written.map_or_else(|status| status.code(), |_| Code::Ok)
 }
 
-async fn save(cluster: &Cluster) -> PathBuf {
-    let file = cluster.directory().join("backup");
-    let line = format!("snapshot save {}", file.display());
-    let address = cluster.members[0].address();
-    let output = Tool::batonctl().run(&address, &line, "").await;
-    assert_eq!(output.code, Some(0), "{output}");
-    file
-}
-
 /// Saves a backup of `source`, and starts a single member from it without safeguards.
 async fn restored(source: &Cluster) -> Cluster {
     let mut copy = Cluster::new(&baton(), 1).expect("a directory");
-    restore(&Tool::batonctl(), &copy.members[0], &save(source).await, "").await;
+    restore(
+        &Tool::batonctl(),
+        &copy.members[0],
+        &save(&Tool::batonctl(), source).await,
+        "",
+    )
+    .await;
     restart(&mut copy.members[0], &[]).await;
     copy
 }
@@ -113,7 +108,6 @@ async fn restart(member: &mut Member, flags: &[&str]) {
     member.kill();
     let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
     member.start_with(&flags).expect("the member starts");
-    // `Member::serves` would be satisfied by the server log of the previous start.
     let serving = async {
         while member.client().revision().await.is_err() {
             assert!(member.is_running(), "{}", member.log_tail());
@@ -200,7 +194,7 @@ fn assert_warns(text: &str) {
 async fn a_restore_with_safeguards_repeats_no_token_number_or_hold() {
     let source = Cluster::start(&baton(), 1).await.expect("a cluster");
     let (held, _stream) = surviving_writes(&source.members[0]).await;
-    let file = save(&source).await;
+    let file = save(&Tool::batonctl(), &source).await;
     let issued = lost_writes(&source.members[0], held.fencing_token).await;
 
     let mut copy = Cluster::new(&baton(), 3).expect("a directory");
@@ -243,7 +237,7 @@ async fn a_forced_cluster_with_safeguards_repeats_no_token_number_or_hold() {
 #[tokio::test]
 async fn a_restore_without_safeguards_warns() {
     let source = Cluster::start(&baton(), 1).await.expect("a cluster");
-    let file = save(&source).await;
+    let file = save(&Tool::batonctl(), &source).await;
     for (name, flags) in [("plain", ""), ("safe", RESTORE_SAFEGUARDS)] {
         let (file, data_dir) = (file.display(), source.directory().join(name));
         let line = format!(
@@ -272,8 +266,7 @@ async fn a_forced_start_without_safeguards_warns_and_they_can_be_added() {
 
 #[tokio::test]
 async fn leftover_force_flags_change_nothing_until_a_start_without_them() {
-    let program = baton().flag("--strict-reconfig-check=false");
-    let mut cluster = Cluster::start(&program, 1).await.expect("a cluster");
+    let mut cluster = Cluster::start(&lenient(), 1).await.expect("a cluster");
     let member = &mut cluster.members[0];
     count(member, 10, None).await;
     restart(member, &FORCE_SAFEGUARDS).await;
@@ -315,7 +308,7 @@ async fn a_restore_keeps_millisecond_ttls() {
     let copy = restored(&source).await;
     hold(&copy.members[0], Some(&held)).await;
 
-    let backup = Database::open(&save(&copy).await).expect("a backup");
+    let backup = Database::open(&save(&Tool::batonctl(), &copy).await).expect("a backup");
     let mut leases = backup.rows(bucket::LEASE).expect("leases");
     let (_, lease) = leases.next().expect("a lease").expect("a row");
     let lease = StoredLease::decode(lease).expect("a lease");

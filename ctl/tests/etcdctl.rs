@@ -7,7 +7,7 @@ mod support;
 
 use baton_test_cluster::dns::Dns;
 use baton_test_cluster::process::{Cluster, Program};
-use support::{LONG_TIMEOUT, Lines, Output, Tool, baton};
+use support::{LONG_TIMEOUT, Lines, Output, Server, Tool, baton};
 
 /// What `batonctl` prints otherwise than Debian's etcdctl 3.4, and why. The text is a line of the script.
 const INTENDED: &[(&str, &str)] = &[
@@ -390,8 +390,8 @@ agree! {
 /// The shapes of etcdctl 3.6, where it differs from 3.4.
 #[tokio::test]
 async fn what_is_newer_is_printed_as_newer_ones_print_it() {
-    let mut cluster = Cluster::start(&baton(), 1).await.expect("it starts");
-    let address = cluster.members[0].address();
+    let server = Server::start().await;
+    let address = server.address.clone();
     let tool = Tool::batonctl();
     let txn = "\nput k v\nget k --keys-only\ndel none\n\n\n";
     for (line, input, text) in [
@@ -447,13 +447,12 @@ async fn what_is_newer_is_printed_as_newer_ones_print_it() {
             "{line}: {text:?} is missing: {outcome}"
         );
     }
-    cluster.members[0].kill();
 }
 
 #[tokio::test]
 async fn a_token_logs_in_instead_of_a_user() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
-    let address = cluster.members[0].address();
+    let server = Server::start().await;
+    let address = server.address.clone();
     let tool = Tool::batonctl();
     for line in ["user add root:secret", "auth enable"] {
         let output = tool.run(&address, line, "").await;
@@ -484,8 +483,8 @@ async fn a_flag_that_is_in_the_environment_as_well_is_refused() {
 
 #[tokio::test]
 async fn check_datascale_tells_how_much_memory_its_keys_took_and_leaves_none() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
-    let address = cluster.members[0].address();
+    let server = Server::start().await;
+    let address = server.address.clone();
     let check = &format!("{LONG_TIMEOUT} check datascale --prefix=p/ --auto-compact");
     let checked = Tool::batonctl().run(&address, check, "").await;
     assert_eq!(checked.code, Some(0), "{checked}");
@@ -504,8 +503,8 @@ async fn check_datascale_tells_how_much_memory_its_keys_took_and_leaves_none() {
 
 #[tokio::test]
 async fn flags_come_from_the_environment_under_either_name() {
-    let mut cluster = Cluster::start(&baton(), 1).await.expect("it starts");
-    let address = cluster.members[0].address();
+    let server = Server::start().await;
+    let address = server.address.clone();
     for prefix in ["BATONCTL", "ETCDCTL"] {
         let outcome = Tool::batonctl()
             .with(&format!("{prefix}_ENDPOINTS"), &address)
@@ -516,7 +515,6 @@ async fn flags_come_from_the_environment_under_either_name() {
         assert_eq!((outcome.code, outcome.err.as_str()), (Some(0), ""));
         assert!(outcome.out.contains("\"Count\" : 0"), "{outcome}");
     }
-    cluster.members[0].kill();
 }
 
 #[tokio::test]
@@ -540,15 +538,15 @@ async fn an_endpoint_that_nobody_serves_is_named_with_what_to_do() {
 
 #[tokio::test]
 async fn endpoints_are_found_in_dns() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
-    let address = cluster.members[0].address();
+    let server = Server::start().await;
+    let address = server.address.clone();
     let port = address.rsplit(':').next().expect("a port");
     let port = port.parse().expect("a number");
     let dns = Dns::start([("_etcd-client._tcp.baton.test", vec![("localhost", port)])]);
     let dns = dns.await.expect("a DNS server");
     let get = async |line: &str| {
-        let server = format!("--discovery-srv-nameserver={} {line}", dns.address());
-        Tool::batonctl().run_without_endpoint(&server).await
+        let line = format!("--discovery-srv-nameserver={} {line}", dns.address());
+        Tool::batonctl().run_without_endpoint(&line).await
     };
     let put = get("--discovery-srv=baton.test put k v").await;
     assert_eq!(put.out, "OK\n", "{put}");

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use baton_client::{Client, Credentials, Delete, Get, Options, Put, Refusal};
 use baton_recipes::{Config, Error, Group, Instance, Schedule, Service, Session};
-use baton_test_cluster::process::Cluster;
-use support::{Output, Tool, baton};
+use support::{Output, Server, Tool};
 
 /// For each kind of recipe, commands that succeed in this order on a recipe called `NAME`.
 #[rustfmt::skip]
@@ -28,21 +27,20 @@ const USES: &[(&str, &[&str])] = &[
 ];
 
 /// A server with authentication enabled, and the users `a` and `b`, each with an empty role of the same name.
-struct Scene(Cluster);
+struct AuthServer(Server);
 
-impl Scene {
-    async fn begin() -> Self {
-        let program = baton().flag("--bcrypt-cost=4");
-        let scene = Self(Cluster::start(&program, 1).await.expect("it starts"));
+impl AuthServer {
+    async fn start() -> Self {
+        let server = Self(Server::start().await);
         for name in ["root", "a", "b"] {
-            scene.ok("", &format!("user add {name}:pw")).await;
-            scene.ok("", &format!("role add {name}")).await;
-            scene
+            server.ok("", &format!("user add {name}:pw")).await;
+            server.ok("", &format!("role add {name}")).await;
+            server
                 .ok("", &format!("user grant-role {name} {name}"))
                 .await;
         }
-        scene.ok("", "auth enable").await;
-        scene
+        server.ok("", "auth enable").await;
+        server
     }
 
     async fn run(&self, user: &str, line: &str) -> Output {
@@ -50,9 +48,7 @@ impl Scene {
             "" => line.to_owned(),
             user => format!("--user={user}:pw {line}"),
         };
-        Tool::batonctl()
-            .run(&self.0.members[0].address(), &line, "")
-            .await
+        self.0.ctl(&line).await
     }
 
     async fn ok(&self, user: &str, line: &str) -> String {
@@ -85,7 +81,7 @@ impl Scene {
             }),
             ..Options::default()
         };
-        let client = Client::with_options([self.0.members[0].address()], options);
+        let client = Client::with_options([&self.0.address], options);
         let session = Session::builder(&client.expect("a client")).label(user);
         session
             .ttl(Duration::from_secs(60))
@@ -97,26 +93,26 @@ impl Scene {
 
 #[tokio::test]
 async fn a_named_grant_covers_that_recipe_and_no_similar_name() {
-    let scene = Scene::begin().await;
-    scene.ok("root", "history --keep=10").await;
+    let server = AuthServer::start().await;
+    server.ok("root", "history --keep=10").await;
     for (kind, lines) in USES {
-        scene.grant(&format!("a {kind} {kind}s")).await;
+        server.grant(&format!("a {kind} {kind}s")).await;
         for line in *lines {
-            scene
+            server
                 .ok("a", &line.replace("NAME", &format!("{kind}s")))
                 .await;
-            scene
+            server
                 .denied("a", &line.replace("NAME", &format!("{kind}s2")))
                 .await;
         }
-        scene.revoke(&format!("a {kind} {kind}s")).await;
-        scene
+        server.revoke(&format!("a {kind} {kind}s")).await;
+        server
             .denied("a", &lines[0].replace("NAME", &format!("{kind}s")))
             .await;
     }
     assert_eq!(
-        scene.ok("root", "role get a").await,
-        scene
+        server.ok("root", "role get a").await,
+        server
             .ok("root", "role get b")
             .await
             .replace("Role b", "Role a")
@@ -125,13 +121,13 @@ async fn a_named_grant_covers_that_recipe_and_no_similar_name() {
 
 #[tokio::test]
 async fn a_prefix_grant_for_all_kinds_covers_the_names_with_that_prefix() {
-    let scene = Scene::begin().await;
-    scene.grant("a all --prefix team.").await;
+    let server = AuthServer::start().await;
+    server.grant("a all --prefix team.").await;
     for (kind, lines) in USES {
-        scene
+        server
             .ok("a", &lines[0].replace("NAME", &format!("team.{kind}")))
             .await;
-        scene
+        server
             .denied("a", &lines[0].replace("NAME", &format!("team2.{kind}")))
             .await;
     }
@@ -139,13 +135,13 @@ async fn a_prefix_grant_for_all_kinds_covers_the_names_with_that_prefix() {
 
 #[tokio::test]
 async fn revoking_a_grant_keeps_what_the_other_grants_need() {
-    let scene = Scene::begin().await;
-    scene.grant("a lock x").await;
-    scene.grant("a election x").await;
-    scene.revoke("a election x").await;
-    scene.ok("a", "lock x -- true").await;
-    scene.denied("a", "elect x v --priority=1 -- true").await;
-    let again = scene.run("root", "role revoke-recipe a election x").await;
+    let server = AuthServer::start().await;
+    server.grant("a lock x").await;
+    server.grant("a election x").await;
+    server.revoke("a election x").await;
+    server.ok("a", "lock x -- true").await;
+    server.denied("a", "elect x v --priority=1 -- true").await;
+    let again = server.run("root", "role revoke-recipe a election x").await;
     assert!(again.err.contains("grants are: lock \"x\""), "{again}");
 }
 
@@ -166,10 +162,10 @@ async fn names_that_would_grant_more_than_one_recipe_are_refused() {
 #[tokio::test]
 async fn two_teams_that_share_a_lock_see_each_other_and_can_request_its_release()
 -> Result<(), Error> {
-    let scene = Scene::begin().await;
-    scene.grant("a lock shared").await;
-    scene.grant("b lock shared").await;
-    let (a, b) = (scene.session("a").await, scene.session("b").await);
+    let server = AuthServer::start().await;
+    server.grant("a lock shared").await;
+    server.grant("b lock shared").await;
+    let (a, b) = (server.session("a").await, server.session("b").await);
     let guard = a.mutex("shared").lock().await?;
     let holder = b.mutex("shared").inspect().await?.holder;
     assert_eq!(holder.expect("a holder").label, "a");
@@ -182,7 +178,7 @@ async fn two_teams_that_share_a_lock_see_each_other_and_can_request_its_release(
 
 #[tokio::test]
 async fn the_library_works_with_named_grants() -> Result<(), Error> {
-    let scene = Scene::begin().await;
+    let server = AuthServer::start().await;
     for grant in [
         "election e/1",
         "double-barrier d",
@@ -191,9 +187,9 @@ async fn the_library_works_with_named_grants() -> Result<(), Error> {
         "group g",
         "service s",
     ] {
-        scene.grant(&format!("a {grant}")).await;
+        server.grant(&format!("a {grant}")).await;
     }
-    let session = scene.session("a").await;
+    let session = server.session("a").await;
     let client = session.client().clone();
     let session = Session::builder(&client).resume(session.detach()).await?;
 
@@ -230,10 +226,10 @@ async fn the_library_works_with_named_grants() -> Result<(), Error> {
 
 #[tokio::test]
 async fn a_team_cannot_read_or_disturb_the_session_of_another() -> Result<(), Error> {
-    let scene = Scene::begin().await;
-    scene.grant("a lock of-a").await;
-    scene.grant("b lock of-b").await;
-    let (a, b) = (scene.session("a").await, scene.session("b").await);
+    let server = AuthServer::start().await;
+    server.grant("a lock of-a").await;
+    server.grant("b lock of-b").await;
+    let (a, b) = (server.session("a").await, server.session("b").await);
     let _guard = a.mutex("of-a").lock().await?;
     let (lease, key) = (a.id().lease(), format!("baton.recipes/sessions/{}", a.id()));
     let client = b.client();

@@ -2,41 +2,19 @@
 //!
 //! Behaviour that `batonctl` shares with other interfaces is tested in `conformance/`.
 
-#[path = "support/background.rs"]
-mod running;
 mod support;
 
 use std::collections::BTreeSet;
 
-use baton_test_cluster::process::Cluster;
-use running::{Running, Wire, tells};
 use rustix::process::Signal;
-use support::{Output, Tool, WARNING_TTL, baton};
-
-struct Scene {
-    _cluster: Cluster,
-    address: String,
-}
-
-impl Scene {
-    async fn begin() -> Self {
-        let program = baton().flag("--unsafe-no-fsync").flag("--bcrypt-cost=4");
-        let cluster = Cluster::start(&program, 1).await.expect("it starts");
-        Self {
-            address: cluster.members[0].address(),
-            _cluster: cluster,
-        }
-    }
-
-    async fn ctl(&self, line: &str) -> Output {
-        Tool::batonctl().run(&self.address, line, "").await
-    }
-}
+use support::background::Running;
+use support::proxy::Wire;
+use support::{Server, Tool, WARNING_TTL};
 
 /// The conformance suite covers what these commands do.
 #[tokio::test]
 async fn commands_print_their_results_and_exit_with_75_after_a_timeout() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     for (line, code, printed) in [
         ("barrier close b", 0, "Barrier b closed\n"),
         ("barrier wait b --timeout=10ms", 75, ""),
@@ -58,61 +36,61 @@ async fn commands_print_their_results_and_exit_with_75_after_a_timeout() {
         ("put e/1 leader", 0, "OK\n"),
         ("elect e late --priority=0 --timeout=10ms -- true", 75, ""),
     ] {
-        let output = scene.ctl(line).await;
+        let output = server.ctl(line).await;
         assert_eq!((output.code, &*output.out), (Some(code), printed), "{line}");
     }
 }
 
 #[tokio::test]
 async fn queue_commands_read_jobs_from_standard_input_and_print_them() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     for push in ["queue push q --lines", "queue push q"] {
-        Tool::batonctl().run(&scene.address, push, "a\nb").await;
+        Tool::batonctl().run(&server.address, push, "a\nb").await;
     }
-    scene.ctl("queue pop q --attempts=1 -- false").await;
-    assert!(scene.ctl("queue list q").await.out.contains("1 dead"));
-    assert_eq!(scene.ctl("queue pop q").await.out, "b\n");
-    assert_eq!(scene.ctl("queue pop q").await.out, "a\nb\n");
-    assert_eq!(scene.ctl("queue revive q").await.out, "1 jobs are back\n");
+    server.ctl("queue pop q --attempts=1 -- false").await;
+    assert!(server.ctl("queue list q").await.out.contains("1 dead"));
+    assert_eq!(server.ctl("queue pop q").await.out, "b\n");
+    assert_eq!(server.ctl("queue pop q").await.out, "a\nb\n");
+    assert_eq!(server.ctl("queue revive q").await.out, "1 jobs are back\n");
 }
 
 #[tokio::test]
 async fn lock_show_marks_readers_and_lock_list_hides_their_key_prefix() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     let read = ["lock", "--read", "l", "--", "sh", "-c", "echo; sleep 600"];
-    let mut reader = Running::start(&scene.address, &read);
+    let mut reader = Running::start(&server.address, &read);
     reader.line().await;
-    assert!(scene.ctl("lock show l").await.out.contains("reads"));
-    assert!(!scene.ctl("lock list").await.out.contains("+readers"));
+    assert!(server.ctl("lock show l").await.out.contains("reads"));
+    assert!(!server.ctl("lock list").await.out.contains("+readers"));
 }
 
 #[tokio::test]
 async fn a_semaphore_lets_so_many_commands_in_each_with_a_slot_of_its_own() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     let script = "echo $BATON_SEMAPHORE_SLOTS; sleep 600";
     let hold = ["semaphore", "s", "--limit=2", "--", "sh", "-c", script];
-    let mut holders = [(); 2].map(|()| Running::start(&scene.address, &hold));
+    let mut holders = [(); 2].map(|()| Running::start(&server.address, &hold));
     let mut slots = Vec::new();
     for holder in &mut holders {
         slots.push(holder.line().await);
     }
     slots.sort();
     assert_eq!(slots, ["0", "1"]);
-    let full = scene.ctl("semaphore s --try -- true").await;
+    let full = server.ctl("semaphore s --try -- true").await;
     assert_eq!(full.code, Some(75), "{full}");
     assert!(full.err.contains("2 of 2 permits are taken"), "{full}");
-    let limit = scene.ctl("semaphore limit s 3").await;
+    let limit = server.ctl("semaphore limit s 3").await;
     assert_eq!(limit.code, Some(0), "{limit}");
-    let free = scene.ctl("semaphore s --try -- true").await;
+    let free = server.ctl("semaphore s --try -- true").await;
     assert_eq!(free.code, Some(0), "{free}");
-    let shown = scene.ctl("semaphore show s").await.out;
+    let shown = server.ctl("semaphore show s").await.out;
     assert!(shown.starts_with("2 of 3 permits are taken\n"), "{shown}");
 }
 
 #[tokio::test]
 async fn a_service_is_found_while_its_command_runs_and_no_longer_once_that_is_asked_to_end() {
-    let scene = Scene::begin().await;
-    let list = async || scene.ctl("service list s").await.out;
+    let server = Server::start().await;
+    let list = async || server.ctl("service list s").await.out;
     assert_eq!(list().await, "No instances of \"s\"\n");
     // When it is asked to end, it is no longer found.
     let script =
@@ -128,7 +106,7 @@ async fn a_service_is_found_while_its_command_runs_and_no_longer_once_that_is_as
         "-c",
         script,
     ];
-    let mut running = Running::start(&scene.address, &register);
+    let mut running = Running::start(&server.address, &register);
     assert_eq!(running.line().await, "began");
     while !list().await.contains("a:1") {}
     let shown = list().await;
@@ -144,47 +122,47 @@ async fn a_service_is_found_while_its_command_runs_and_no_longer_once_that_is_as
 
 #[tokio::test]
 async fn a_mirror_in_the_background_of_a_script_ends_with_sigint() {
-    let scene = Scene::begin().await;
-    scene.ctl("put from/a 1").await;
+    let server = Server::start().await;
+    server.ctl("put from/a 1").await;
     let script = "trap '' INT; exec \"$BATONCTL\" make-mirror --prefix from/ --dest-prefix to/ \
          \"$BATONCTL_ENDPOINTS\"";
-    let mirror = Running::start_program("sh", &scene.address, &["-c", script]);
-    while scene.ctl("get to/a").await.out.is_empty() {}
-    scene.ctl("put from/b 1").await;
-    while scene.ctl("get to/b").await.out.is_empty() {}
+    let mirror = Running::start_program("sh", &server.address, &["-c", script]);
+    while server.ctl("get to/a").await.out.is_empty() {}
+    server.ctl("put from/b 1").await;
+    while server.ctl("get to/b").await.out.is_empty() {}
     mirror.signal(Signal::INT);
     let (status, story) = mirror.ended().await;
     assert_eq!(status.code(), Some(130), "{story}");
     // One that goes on there hears of what was deleted meanwhile.
     let next = story.split("--rev=").nth(1).expect("a revision");
-    scene.ctl("del from/a").await;
+    server.ctl("del from/a").await;
     let next = format!("--rev={}", next.trim());
     let flags = ["make-mirror", &next, "--prefix=from/", "--dest-prefix=to/"];
-    let _mirror = Running::start(&scene.address, &[&flags[..], &[&scene.address]].concat());
-    while !scene.ctl("get to/a").await.out.is_empty() {}
+    let _mirror = Running::start(&server.address, &[&flags[..], &[&server.address]].concat());
+    while !server.ctl("get to/a").await.out.is_empty() {}
 }
 
 /// Each can be written, but not all of them at once.
 #[tokio::test]
 async fn a_mirror_copies_values_that_no_request_can_carry_together() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     let value = "x".repeat(900_000);
     for key in ["from/a", "from/b", "from/c"] {
         let line = format!("put {key}");
-        let put = Tool::batonctl().run(&scene.address, &line, &value).await;
+        let put = Tool::batonctl().run(&server.address, &line, &value).await;
         assert_eq!(put.code, Some(0), "{put}");
     }
-    let flags = ["--prefix=from/", "--dest-prefix=to/", &scene.address];
-    let mirror = Running::start(&scene.address, &[&["make-mirror"], &flags[..]].concat());
-    while scene.ctl("get to/ --prefix --keys-only").await.out != "to/a\n\nto/b\n\nto/c\n\n" {
+    let flags = ["--prefix=from/", "--dest-prefix=to/", &server.address];
+    let mirror = Running::start(&server.address, &[&["make-mirror"], &flags[..]].concat());
+    while server.ctl("get to/ --prefix --keys-only").await.out != "to/a\n\nto/b\n\nto/c\n\n" {
         assert!(!mirror.story().contains("Error"), "{}", mirror.story());
     }
 }
 
 #[tokio::test]
 async fn a_command_that_takes_too_long_for_its_job_is_asked_to_end_and_then_made_to() {
-    let scene = Scene::begin().await;
-    scene.ctl("queue push q job").await;
+    let server = Server::start().await;
+    server.ctl("queue push q job").await;
     let script = "trap 'echo asked' TERM; while :; do sleep 0.01; done";
     let pop = [
         "queue",
@@ -199,25 +177,25 @@ async fn a_command_that_takes_too_long_for_its_job_is_asked_to_end_and_then_made
         "-c",
         script,
     ];
-    let mut worker = Running::start(&scene.address, &pop);
+    let mut worker = Running::start(&server.address, &pop);
     assert_eq!(worker.line().await, "asked");
     // A `batonctl` that is running may kill the command before its supervisor does, without this message.
     worker.signal(Signal::STOP);
     let kill = "the time limit is over: killing the command (SIGKILL)";
-    tells(&worker, kill).await;
+    worker.wait_for_stderr(kill).await;
     worker.signal(Signal::CONT);
     let (status, story) = worker.ended().await;
     assert_eq!(status.code(), Some(76), "{story}");
     assert!(!story.contains("lock"), "{story}");
-    let dead = scene.ctl("queue dead q").await.out;
+    let dead = server.ctl("queue dead q").await.out;
     assert!(dead.contains("not done within 6s"), "{dead}");
 }
 
 #[tokio::test]
 async fn who_can_lose_something_is_told_what_it_is() {
-    let scene = Scene::begin().await;
-    scene.ctl("queue push q job").await;
-    let wire = Wire::to(scene.address.clone()).await;
+    let server = Server::start().await;
+    server.ctl("queue push q job").await;
+    let wire = Wire::to(server.address.clone()).await;
     let mut holders = Vec::new();
     for (held, take) in [
         ("permits", &["semaphore", "s"][..]),
@@ -232,13 +210,13 @@ async fn who_can_lose_something_is_told_what_it_is() {
     wire.cut();
     for (held, holder) in holders {
         let warning = format!("stopping the command before the {held} can be lost");
-        tells(&holder, &warning).await;
+        holder.wait_for_stderr(&warning).await;
     }
 }
 
 #[tokio::test]
 async fn a_command_runs_when_it_is_time_until_the_process_is_asked_to_end() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     let arguments = [
         "run",
         "--singleton",
@@ -249,7 +227,7 @@ async fn a_command_runs_when_it_is_time_until_the_process_is_asked_to_end() {
         "-c",
     ];
     let script = "echo \"$BATON_CRON_TIME\"; exec sleep 600";
-    let mut running = Running::start(&scene.address, &[&arguments[..], &[script]].concat());
+    let mut running = Running::start(&server.address, &[&arguments[..], &[script]].concat());
     assert!(running.line().await.ends_with('Z'));
     running.signal(Signal::TERM);
     let (status, story) = running.ended().await;
@@ -258,7 +236,7 @@ async fn a_command_runs_when_it_is_time_until_the_process_is_asked_to_end() {
 
 #[tokio::test]
 async fn a_leader_that_is_asked_to_hand_over_stops_its_command_before_the_successor_leads() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     let stand = |value, script| {
         let arguments = [
             "elect",
@@ -272,39 +250,39 @@ async fn a_leader_that_is_asked_to_hand_over_stops_its_command_before_the_succes
             "-c",
             script,
         ];
-        Running::start(&scene.address, &arguments)
+        Running::start(&server.address, &arguments)
     };
     // When it is asked to end, it still leads.
     let ask = "trap '\"$BATONCTL\" put --fence last words; exit' TERM; echo leading; while :; do sleep 0.01; done";
     let mut old = stand("old", ask);
     assert_eq!(old.line().await, "leading");
     let better = stand("better", "echo leading");
-    tells(&better, "held by").await;
+    better.wait_for_stderr("held by").await;
     let mut new = stand("new", "echo leading; exec sleep 600");
-    tells(&new, "held by").await;
+    new.wait_for_stderr("held by").await;
     // A candidate with a priority may print that before its key exists.
     let list = "get baton.recipes/candidates/e/ --prefix --print-value-only";
     loop {
-        let values = scene.ctl(list).await.out;
+        let values = server.ctl(list).await.out;
         if values.contains("better") && values.contains("new") {
             break;
         }
     }
-    let nobody = scene.ctl("elect --hand-over e nobody").await;
+    let nobody = server.ctl("elect --hand-over e nobody").await;
     assert_eq!(nobody.code, Some(1), "{nobody}");
-    let handed = scene.ctl("elect --hand-over e new").await;
+    let handed = server.ctl("elect --hand-over e new").await;
     assert_eq!(handed.out, "new leads e\n", "{handed}");
     assert_eq!(old.line().await, "OK");
     let (status, story) = old.ended().await;
     assert_eq!(status.code(), Some(76), "{story}");
     assert_eq!(new.line().await, "leading");
-    let plain = Running::start(&scene.address, &["elect", "e", "plain"]);
-    tells(&plain, "held by").await;
-    let refused = scene.ctl("elect --hand-over e better").await;
+    let plain = Running::start(&server.address, &["elect", "e", "plain"]);
+    plain.wait_for_stderr("held by").await;
+    let refused = server.ctl("elect --hand-over e better").await;
     assert!(refused.err.contains("without a priority"), "{refused}");
     plain.signal(Signal::TERM);
     plain.ended().await;
-    let forced = scene.ctl("elect --hand-over --force e better").await;
+    let forced = server.ctl("elect --hand-over --force e better").await;
     assert_eq!(forced.code, Some(0), "{forced}");
     let (status, story) = better.ended().await;
     assert_eq!(status.code(), Some(0), "{story}");
@@ -312,25 +290,27 @@ async fn a_leader_that_is_asked_to_hand_over_stops_its_command_before_the_succes
 
 #[tokio::test]
 async fn who_holds_a_lock_hears_that_somebody_wants_it_and_releases_it_if_told_to_yield() {
-    let scene = Scene::begin().await;
-    let nobody = scene.ctl("lock release l --ask").await;
+    let server = Server::start().await;
+    let nobody = server.ctl("lock release l --ask").await;
     assert_eq!(nobody.code, Some(1), "{nobody}");
     let hold = |flags: &[&str]| {
         let command = ["--", "sh", "-c", "echo began; exec sleep 600"];
         let arguments = [&["lock", "l"][..], flags, &command].concat();
-        Running::start(&scene.address, &arguments)
+        Running::start(&server.address, &arguments)
     };
     let mut keeps = hold(&[]);
     assert_eq!(keeps.line().await, "began");
     for why in ["first", "second"] {
-        let asked = scene.ctl(&format!("lock release l --ask={why}")).await;
+        let asked = server.ctl(&format!("lock release l --ask={why}")).await;
         assert_eq!(asked.out, "Asked the holder of l to release it\n");
-        tells(&keeps, &format!("somebody asks for the lock \"l\": {why}")).await;
+        keeps
+            .wait_for_stderr(&format!("somebody asks for the lock \"l\": {why}"))
+            .await;
     }
     keeps.signal(Signal::TERM);
     let mut yields = hold(&["--yield"]);
     assert_eq!(yields.line().await, "began");
-    scene.ctl("lock release l --ask").await;
+    server.ctl("lock release l --ask").await;
     let (status, story) = yields.ended().await;
     assert_eq!(status.code(), Some(76), "{story}");
     assert!(story.contains("gave up the lock \"l\""), "{story}");
@@ -338,26 +318,26 @@ async fn who_holds_a_lock_hears_that_somebody_wants_it_and_releases_it_if_told_t
 
 #[tokio::test]
 async fn whoever_asks_why_hears_of_a_deadlock() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     let mut leases = Vec::new();
     for _ in 0..2 {
-        let granted = scene.ctl("lease grant 600").await.out;
+        let granted = server.ctl("lease grant 600").await.out;
         let id = granted.split(' ').nth(1).expect("an id");
         // In keys, ids have no zeros in front.
         leases.push(id.trim_start_matches('0').to_owned());
     }
     let line = |lock: &'static str, lease: &str, who: &'static str| {
         let put = format!("put --lease={lease} {lock}/{lease} {who}");
-        let scene = &scene;
-        async move { assert_eq!(scene.ctl(&put).await.out, "OK\n") }
+        let server = &server;
+        async move { assert_eq!(server.ctl(&put).await.out, "OK\n") }
     };
     line("p", &leases[0], "ann").await;
     line("q", &leases[1], "bob").await;
     line("q", &leases[0], "ann").await;
-    let why = scene.ctl("why p").await.out;
+    let why = server.ctl("why p").await.out;
     assert!(!why.contains("Deadlock"), "{why}");
     line("p", &leases[1], "bob").await;
-    let why = scene.ctl("why p").await.out;
+    let why = server.ctl("why p").await.out;
     let (_, deadlock) = why.split_once("Deadlock: ").expect("it says so");
     for wait in ["waits for \"q\", where bob", "waits for \"p\", where ann"] {
         assert!(deadlock.contains(wait), "{why}");
@@ -366,22 +346,22 @@ async fn whoever_asks_why_hears_of_a_deadlock() {
 
 #[tokio::test]
 async fn an_instance_that_is_drained_is_shown_as_such_until_that_is_undone() {
-    let scene = Scene::begin().await;
-    let nobody = scene.ctl("service drain s a:1").await;
+    let server = Server::start().await;
+    let nobody = server.ctl("service drain s a:1").await;
     assert_eq!(nobody.code, Some(1), "{nobody}");
-    let mut watch = Running::start(&scene.address, &["service", "watch", "s"]);
+    let mut watch = Running::start(&server.address, &["service", "watch", "s"]);
     let register = ["service", "register", "s", "a:1", "--metadata=zone=x"];
-    let instance = Running::start(&scene.address, &register);
+    let instance = Running::start(&server.address, &register);
     assert_eq!(watch.line().await, "ready a:1");
     for (line, shown) in [
         ("service drain s a:1", "draining a:1"),
         ("service drain s a:1 --undo", "ready a:1"),
     ] {
-        let changed = scene.ctl(line).await;
+        let changed = server.ctl(line).await;
         assert_eq!(changed.code, Some(0), "{changed}");
         assert_eq!(watch.line().await, shown);
-        assert!(scene.ctl("service list s").await.out.contains("zone=x"));
-        let picked = scene.ctl("service pick s").await;
+        assert!(server.ctl("service list s").await.out.contains("zone=x"));
+        let picked = server.ctl("service pick s").await;
         let expected = match shown {
             "ready a:1" => (Some(0), "a:1\n"),
             _ => (Some(75), ""),
@@ -394,25 +374,25 @@ async fn an_instance_that_is_drained_is_shown_as_such_until_that_is_undone() {
 
 #[tokio::test]
 async fn who_follows_a_prefix_is_told_all_values_whenever_they_change() {
-    let scene = Scene::begin().await;
-    let mut follow = Running::start(&scene.address, &["follow", "c/"]);
+    let server = Server::start().await;
+    let mut follow = Running::start(&server.address, &["follow", "c/"]);
     assert_eq!(follow.line().await, "{}");
-    scene.ctl("put c/b 1").await;
+    server.ctl("put c/b 1").await;
     assert_eq!(follow.line().await, r#"{"b":"1"}"#);
     let both = "\nput c/a \"2 \\\"\"\ndel c/b\n\n\n";
-    Tool::batonctl().run(&scene.address, "txn", both).await;
+    Tool::batonctl().run(&server.address, "txn", both).await;
     assert_eq!(follow.line().await, r#"{"a":"2 \""}"#);
 }
 
 #[tokio::test]
 async fn a_member_is_in_its_group_while_its_command_runs() {
-    let scene = Scene::begin().await;
-    assert_eq!(scene.ctl("group list g").await.out, "Nobody is in g\n");
-    let mut watch = Running::start(&scene.address, &["group", "watch", "g"]);
+    let server = Server::start().await;
+    assert_eq!(server.ctl("group list g").await.out, "Nobody is in g\n");
+    let mut watch = Running::start(&server.address, &["group", "watch", "g"]);
     let join = ["group", "join", "g", "a", "busy", "--", "sleep", "600"];
-    let member = Running::start(&scene.address, &join);
+    let member = Running::start(&server.address, &join);
     assert_eq!(watch.line().await, "joined a busy");
-    let listed = scene.ctl("group list g -w json").await.out;
+    let listed = server.ctl("group list g -w json").await.out;
     assert_eq!(
         listed,
         "{\"name\":\"g\",\"members\":[{\"member\":\"a\",\"value\":\"YnVzeQ==\"}]}\n"
@@ -425,70 +405,70 @@ async fn a_member_is_in_its_group_while_its_command_runs() {
 
 #[tokio::test]
 async fn a_member_whose_command_ends_at_once_leaves_its_group() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     for _ in 0..5 {
-        assert_eq!(scene.ctl("group join g m -- true").await.code, Some(0));
-        assert_eq!(scene.ctl("group list g").await.out, "Nobody is in g\n");
+        assert_eq!(server.ctl("group join g m -- true").await.code, Some(0));
+        assert_eq!(server.ctl("group list g").await.out, "Nobody is in g\n");
     }
 }
 
 #[tokio::test]
 async fn a_timeout_of_0_takes_what_is_free() {
-    let scene = Scene::begin().await;
-    scene.ctl("queue push q job").await;
+    let server = Server::start().await;
+    server.ctl("queue push q job").await;
     for line in [
         "lock l --timeout=0 -- echo got",
         "semaphore s --timeout=0 --limit=1 -- echo got",
         "queue pop q --timeout=0 -- echo got",
     ] {
         let tool = Tool::batonctl();
-        let output = tool.run_until_session_opens(&scene.address, line).await;
+        let output = tool.run_until_session_opens(&server.address, line).await;
         assert_eq!((output.code, &*output.out), (Some(0), "got\n"), "{output}");
     }
 }
 
 #[tokio::test]
 async fn a_command_that_is_to_run_once_runs_until_it_succeeds_and_never_again() {
-    let scene = Scene::begin().await;
-    let failed = scene.ctl("once w -q -- false").await;
+    let server = Server::start().await;
+    let failed = server.ctl("once w -q -- false").await;
     assert_eq!(failed.code, Some(1), "{failed}");
     let script = "echo began; exec sleep 600";
-    let mut first = Running::start(&scene.address, &["once", "w", "--", "sh", "-c", script]);
+    let mut first = Running::start(&server.address, &["once", "w", "--", "sh", "-c", script]);
     assert_eq!(first.line().await, "began");
-    let given_up = scene.ctl("once w --timeout=10ms -- echo again").await;
+    let given_up = server.ctl("once w --timeout=10ms -- echo again").await;
     assert_eq!((given_up.code, &*given_up.out), (Some(75), ""));
     first.signal(Signal::TERM);
     let (status, story) = first.ended().await;
     assert_eq!(status.code(), Some(143), "{story}");
     for printed in ["done\n", "", ""] {
-        let output = scene.ctl("once w -- echo done").await;
+        let output = server.ctl("once w -- echo done").await;
         assert_eq!((output.code, &*output.out), (Some(0), printed), "{output}");
     }
-    assert_eq!(scene.ctl("once status w").await.out, "w is done\n");
-    assert_eq!(scene.ctl("once forget w").await.code, Some(0));
-    assert_eq!(scene.ctl("once w -- echo again").await.out, "again\n");
+    assert_eq!(server.ctl("once status w").await.out, "w is done\n");
+    assert_eq!(server.ctl("once forget w").await.code, Some(0));
+    assert_eq!(server.ctl("once w -- echo again").await.out, "again\n");
 }
 
 #[tokio::test]
 async fn whoever_waits_for_work_goes_on_with_another_session_when_its_own_is_lost() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     let leases = async |count: usize| loop {
-        let list = scene.ctl("lease list").await.out;
+        let list = server.ctl("lease list").await.out;
         let leases: BTreeSet<String> = list.lines().skip(1).map(str::to_owned).collect();
         if leases.len() == count {
             return leases;
         }
     };
     let script = "trap 'exit 0' TERM; echo began; while :; do sleep 0.01; done";
-    let mut first = Running::start(&scene.address, &["once", "w", "--", "sh", "-c", script]);
+    let mut first = Running::start(&server.address, &["once", "w", "--", "sh", "-c", script]);
     assert_eq!(first.line().await, "began");
     let working = leases(1).await;
-    let waiter = Running::start(&scene.address, &["once", "w", "--", "echo", "again"]);
+    let waiter = Running::start(&server.address, &["once", "w", "--", "echo", "again"]);
     // Revoking the lease while the session is still being opened would fail the command.
-    tells(&waiter, "waiting until").await;
+    waiter.wait_for_stderr("waiting until").await;
     let both = leases(2).await;
     let lost = both.difference(&working).next().expect("the waiter's");
-    scene.ctl(&format!("lease revoke {lost}")).await;
+    server.ctl(&format!("lease revoke {lost}")).await;
     while leases(2).await == both {}
     first.signal(Signal::TERM);
     let (status, story) = first.ended().await;
@@ -500,28 +480,28 @@ async fn whoever_waits_for_work_goes_on_with_another_session_when_its_own_is_los
 
 #[tokio::test]
 async fn everyone_is_given_what_the_one_command_printed() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     for line in [
         "once w --share -- echo first",
         "once w --share -- echo second",
     ] {
-        let output = scene.ctl(line).await;
+        let output = server.ctl(line).await;
         assert_eq!(
             (output.code, &*output.out),
             (Some(0), "first\n"),
             "{output}"
         );
     }
-    let more = scene
+    let more = server
         .ctl("once m --share -- head -c 1048577 /dev/zero")
         .await;
     assert_eq!((more.code, &*more.out), (Some(1), ""), "{}", more.err);
-    assert_eq!(scene.ctl("once status m").await.out, "m is not done\n");
+    assert_eq!(server.ctl("once status m").await.out, "m is not done\n");
 }
 
 #[tokio::test]
 async fn commands_run_only_as_often_as_their_rate_allows() {
-    let scene = Scene::begin().await;
+    let server = Server::start().await;
     for (line, code, out) in [
         ("rate r --limit=2 --per=1h -- echo sent", 0, "sent\n"),
         ("rate r --limit=2 --per=1h", 0, ""),
@@ -534,17 +514,17 @@ async fn commands_run_only_as_often_as_their_rate_allows() {
         ("rate other --limit=2 -- false", 1, ""),
         ("rate other --limit=2 -- no-such-program", 127, ""),
     ] {
-        let output = scene.ctl(line).await;
+        let output = server.ctl(line).await;
         assert_eq!((output.code, &*output.out), (Some(code), out), "{output}");
     }
 }
 
 #[tokio::test]
 async fn whoever_asks_is_told_who_works_on_which_job_and_who_waits_for_one() {
-    let scene = Scene::begin().await;
-    let nobody = scene.ctl("why --queue q").await.out;
+    let server = Server::start().await;
+    let nobody = server.ctl("why --queue q").await.out;
     assert_eq!(nobody, "Nobody has a job of \"q\", or waits for one\n");
-    let job = scene.ctl("queue push q job").await.out;
+    let job = server.ctl("queue push q job").await.out;
     let script = "echo began; exec sleep 600";
     let work = [
         "queue",
@@ -556,12 +536,12 @@ async fn whoever_asks_is_told_who_works_on_which_job_and_who_waits_for_one() {
         "-c",
         script,
     ];
-    let mut worker = Running::start(&scene.address, &work);
+    let mut worker = Running::start(&server.address, &work);
     assert_eq!(worker.line().await, "began");
-    let list = scene.ctl("queue list q").await.out;
+    let list = server.ctl("queue list q").await.out;
     assert!(list.starts_with("1 jobs, 1 of them taken"), "{list}");
-    let _waiting = Running::start(&scene.address, &["queue", "pop", "q", "--label=bob"]);
-    let why = async || scene.ctl("why --queue q").await.out;
+    let _waiting = Running::start(&server.address, &["queue", "pop", "q", "--label=bob"]);
+    let why = async || server.ctl("why --queue q").await.out;
     while why().await.lines().count() < 2 {}
     let told = why().await;
     let [has, waits] = told.lines().collect::<Vec<_>>()[..] else {

@@ -1,21 +1,14 @@
 //! Follows the recovery steps that `batond` prints when it refuses to start or exits on an error.
 
-#[path = "support/background.rs"]
-mod running;
 mod support;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
-use running::{Running, tells};
-use support::{LIMIT, LONG_TIMEOUT, Output, Tool, baton, etcd, restore};
-
-/// Members may come and go before they have been connected for seconds.
-fn lenient() -> Program {
-    baton().flag("--strict-reconfig-check=false")
-}
+use baton_test_cluster::process::{Cluster, Member, poll_again};
+use support::background::Running;
+use support::{LIMIT, LONG_TIMEOUT, Output, Tool, baton, etcd, lenient, lose_disk, restore, save};
 
 /// Has the member start, which has to end with a message, and returns that.
 async fn last_words(member: &mut Member, flags: &[String]) -> String {
@@ -52,14 +45,8 @@ async fn batonctl(member: &Member, line: &str) -> Output {
 
 /// Saves a backup of a cluster that has the key `k`.
 async fn backup(cluster: &Cluster) -> PathBuf {
-    let file = cluster.directory().join("backup");
     batonctl(&cluster.members[0], "put k v").await;
-    batonctl(
-        &cluster.members[0],
-        &format!("snapshot save {}", file.display()),
-    )
-    .await;
-    file
+    save(&Tool::batonctl(), cluster).await
 }
 
 async fn has_the_key(member: &Member) {
@@ -149,7 +136,7 @@ async fn one_of_several_that_lost_what_it_acknowledged_is_replaced() {
         let command = advised(&message, "member replace", &[("NAME", "m2")]);
         let words: Vec<&str> = command.split(' ').chain([LONG_TIMEOUT]).collect();
         let replacing = Running::start(&cluster.members[0].address(), &words);
-        tells(&replacing, "waiting for it").await;
+        replacing.wait_for_stderr("waiting for it").await;
         let _ = fs::remove_dir_all(&data);
         cluster.members[2].start().expect("it can be run");
         let (status, story) = replacing.ended().await;
@@ -317,8 +304,7 @@ async fn members_restored_from_different_backups_come_together_from_the_same_one
     while !fs::read_to_string(&log).is_ok_and(|log| log.contains(advice)) {
         poll_again().await;
     }
-    cluster.members[1].kill();
-    fs::remove_dir_all(cluster.members[1].data_directory()).expect("removed");
+    lose_disk(&mut cluster.members[1]);
     restore(&Tool::batonctl(), &cluster.members[1], &file, "").await;
     cluster.members[1].start().expect("it can be run");
     cluster.ready().await.expect("both serve");
@@ -378,8 +364,8 @@ async fn the_data_of_an_etcd_is_taken_over() {
     theirs.ready().await.expect("it starts once more");
     let file = theirs.directory().join("backup");
     let name = file.display().to_string();
-    let save = advised(&message, "snapshot save", &[("FILE", &name)]);
-    batonctl(&theirs.members[0], &save).await;
+    let line = advised(&message, "snapshot save", &[("FILE", &name)]);
+    batonctl(&theirs.members[0], &line).await;
     theirs.members[0].terminate().await.expect("it leaves");
     restore_as_advised(&message, &mut ours, &file).await;
 }

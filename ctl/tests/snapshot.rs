@@ -3,7 +3,7 @@
 mod support;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::pin::pin;
 
 use baton_proto::authpb::permission::Type;
@@ -14,13 +14,13 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::{AddGuardRequest, Guard, ListGuardsRequest};
 use baton_snapshot::{Change, Contents, Database, bucket};
 use baton_test_cluster::client::Client;
-use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
+use baton_test_cluster::process::{Cluster, Program, poll_again};
 use bytes::Bytes;
 use pb::auth_client::AuthClient;
 use pb::request_op::Request;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use support::{LIMIT, LONG_TIMEOUT, Tool, baton, etcd, restore};
+use support::{LIMIT, LONG_TIMEOUT, Tool, baton, etcd, lenient, lose_disk, restore, save};
 use tonic::transport::Channel;
 
 /// What a server answers to everything it can be asked about its content.
@@ -213,15 +213,6 @@ async fn restored(program: &Program, count: usize, tool: &Tool, snapshot: &Path)
     cluster
 }
 
-async fn save(tool: &Tool, member: &Member, directory: &Path) -> PathBuf {
-    let file = directory.join("backup.db");
-    let line = format!("{LONG_TIMEOUT} snapshot save {}", file.display());
-    let outcome = tool.run(&member.address(), &line, "").await;
-    assert_eq!(outcome.code, Some(0), "{outcome}");
-    assert!(outcome.out.contains("Snapshot saved at "), "{outcome}");
-    file
-}
-
 async fn status(tool: &Tool, snapshot: &Path) -> String {
     let line = format!("snapshot status {} -w json", snapshot.display());
     let outcome = tool.run_without_endpoint(&line).await;
@@ -244,7 +235,7 @@ async fn etcd_goes_on_from_a_backup_of_baton() {
     let older = fill(&client, 1).await;
     guard(&client).await.expect("it has guards");
     let expected = Content::of(&client, &older).await;
-    let file = save(&etcdctl, &source.members[0], source.directory()).await;
+    let file = save(&etcdctl, &source).await;
     assert_eq!(
         hash_and_revision(&status(&etcdctl, &file).await),
         hash_and_revision(&status(&Tool::batonctl(), &file).await)
@@ -288,7 +279,7 @@ async fn baton_goes_on_from_backups_of_etcd_and_of_baton() {
         let older = fill(&client, 2).await;
         let has_guard = guard(&client).await.is_ok();
         let expected = Content::of(&client, &older).await;
-        let file = save(&Tool::batonctl(), &source.members[0], source.directory()).await;
+        let file = save(&Tool::batonctl(), &source).await;
 
         let mut copy = restored(&baton(), 3, &Tool::batonctl(), &file).await;
         for member in &copy.members {
@@ -350,7 +341,7 @@ async fn a_backup_made_while_writes_go_on_is_of_one_revision() {
     let batonctl = Tool::batonctl();
     let saving = async {
         begun.notified().await;
-        save(&batonctl, &source.members[0], source.directory()).await
+        save(&batonctl, &source).await
     };
     let file = tokio::select! {
         () = writing => unreachable!("it has no end"),
@@ -378,7 +369,7 @@ async fn a_raised_revision_is_never_seen_to_go_back() {
     let source = Cluster::start(&baton(), 1).await.expect("it starts");
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
-    let file = save(&Tool::batonctl(), &source.members[0], source.directory()).await;
+    let file = save(&Tool::batonctl(), &source).await;
     let before = client.revision().await.expect("a revision");
 
     let mut copy = Cluster::new(&baton(), 1).expect("a directory");
@@ -407,12 +398,11 @@ async fn a_member_of_a_restored_cluster_that_lost_its_disk_is_refused_and_can_be
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
     let tool = Tool::batonctl();
-    let file = save(&tool, &source.members[0], source.directory()).await;
+    let file = save(&tool, &source).await;
     let mut copy = restored(&baton(), 3, &tool, &file).await;
     let address = copy.members[0].address();
     let lost = &mut copy.members[2];
-    lost.kill();
-    std::fs::remove_dir_all(lost.data_directory()).expect("its disk is gone");
+    lose_disk(lost);
     lost.start().expect("it runs");
     let ended = lost.ended(LIMIT).await;
     assert!(!ended.expect("it is refused").success());
@@ -443,7 +433,7 @@ async fn a_first_start_that_was_killed_begins_anew() {
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
     let expected = Content::of(&client, &[]).await;
-    let file = save(&Tool::batonctl(), &source.members[0], source.directory()).await;
+    let file = save(&Tool::batonctl(), &source).await;
     // What the first start makes, in this order.
     for begun in [
         "LOCK",
@@ -614,8 +604,7 @@ async fn the_newest_of_many_backups_are_kept() {
 
 #[tokio::test]
 async fn a_backup_names_the_members_that_never_come_back() {
-    let program = baton().flag("--strict-reconfig-check=false");
-    let source = Cluster::start(&program, 1).await.expect("it starts");
+    let source = Cluster::start(&lenient(), 1).await.expect("it starts");
     let mut members = source.members[0].client().cluster();
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:1".to_owned()],
@@ -625,7 +614,7 @@ async fn a_backup_names_the_members_that_never_come_back() {
     let id = added.into_inner().member.expect("a member").id;
     let remove = pb::MemberRemoveRequest { id };
     members.member_remove(remove).await.expect("it is removed");
-    let file = save(&Tool::batonctl(), &source.members[0], source.directory()).await;
+    let file = save(&Tool::batonctl(), &source).await;
     let backup = Database::open(&file).expect("it opens");
     let removed = backup.rows(bucket::MEMBERS_REMOVED).expect("rows");
     let removed: Vec<_> = removed.collect::<Result<_, _>>().expect("rows");

@@ -1,17 +1,14 @@
 //! Error messages and timeouts when a server is suspended or unreachable.
 
-#[path = "support/background.rs"]
-mod running;
 mod support;
 
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, poll_again};
 use futures_util::future::join_all;
-use running::{Running, tells};
 use rustix::process::Signal;
+use support::background::Running;
+use support::proxy::truncating;
 use support::{Tool, baton};
-use tokio::io::AsyncReadExt;
-use tokio::net::{TcpListener, TcpStream};
 
 /// For commands that retry until they time out. One attempt must complete, because the message reports its error.
 const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
@@ -50,34 +47,6 @@ async fn a_member_that_is_suspended_ends_every_command_with_what_to_do() {
     assert!(!left.any(|name| name.starts_with("backup")));
 }
 
-/// An address that passes so many bytes of the server's answers on each connection, and then closes it, or says no more.
-async fn passes(server: String, bytes: u64, then_closes: bool) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let address = listener.local_addr().expect("its address").to_string();
-    tokio::spawn(async move {
-        while let Ok((client, _)) = listener.accept().await {
-            let server = TcpStream::connect(&server).await.expect("it listens");
-            tokio::spawn(async move {
-                let (mut from_client, mut to_client) = client.into_split();
-                let (from_server, mut to_server) = server.into_split();
-                let requests = tokio::io::copy(&mut from_client, &mut to_server);
-                let answers = async {
-                    let mut answers = from_server.take(bytes);
-                    let _ = tokio::io::copy(&mut answers, &mut to_client).await;
-                    if !then_closes {
-                        std::future::pending::<()>().await;
-                    }
-                };
-                tokio::select! {
-                    _ = requests => {}
-                    () = answers => {}
-                }
-            });
-        }
-    });
-    address
-}
-
 #[tokio::test]
 async fn a_snapshot_that_does_not_arrive_leaves_no_part_of_a_file() {
     let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
@@ -93,14 +62,14 @@ async fn a_snapshot_that_does_not_arrive_leaves_no_part_of_a_file() {
     let part = cluster.directory().join("backup.part");
     let name = file.to_str().expect("a name");
 
-    let address = passes(member.address(), 2 << 20, true).await;
+    let address = truncating(member.address(), 2 << 20, true).await;
     let save = Running::start(&address, &["snapshot", "save", name]);
     let (status, story) = save.ended().await;
     assert_eq!(status.code(), Some(5), "{story}");
     assert!(story.contains("try again"), "{story}");
     assert!(!part.exists() && !file.exists());
 
-    let address = passes(member.address(), 2 << 20, false).await;
+    let address = truncating(member.address(), 2 << 20, false).await;
     let save = Running::start(&address, &["snapshot", "save", name]);
     while !part.exists() {
         poll_again().await;
@@ -123,9 +92,9 @@ async fn a_watch_says_that_nobody_serves_it_and_goes_on_when_somebody_does() {
     let mut event = async || [watch.line().await, watch.line().await, watch.line().await];
     assert_eq!(event().await, ["PUT", "k", "1"]);
     cluster.members[0].kill();
-    tells(&watch, "the watch broke off").await;
+    watch.wait_for_stderr("the watch broke off").await;
     cluster.members[0].start().expect("it starts");
-    tells(&watch, "the watch goes on").await;
+    watch.wait_for_stderr("the watch goes on").await;
     cluster.ready().await.expect("it serves");
     cluster.members[0]
         .client()

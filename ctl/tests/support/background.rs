@@ -1,17 +1,14 @@
-//! Test fixtures: background `batonctl` processes, and a TCP proxy that simulates a network partition.
-
-#![allow(dead_code, reason = "each test program uses a part of it")]
+//! Background `batonctl` processes, and inspection of their children through `/proc`.
 
 use std::process::{ExitStatus, Stdio};
 use std::sync::{Arc, Mutex};
 
+use baton_test_cluster::process::poll_again;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, Lines};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, ChildStdout, Command};
-use tokio::sync::watch;
 
-use crate::support::LIMIT;
+use super::LIMIT;
 
 /// A `batonctl` under way.
 pub struct Running {
@@ -65,12 +62,28 @@ impl Running {
         self.err.lock().expect("no panic").clone()
     }
 
+    /// Waits until standard error contains `text`.
+    pub async fn wait_for_stderr(&self, text: &str) {
+        let printed = async {
+            while !self.story().contains(text) {
+                poll_again().await;
+            }
+        };
+        let printed = tokio::time::timeout(LIMIT, printed).await;
+        printed.unwrap_or_else(|_| panic!("{text:?} was not printed: {}", self.story()));
+    }
+
     /// The next line of its standard output.
     pub async fn line(&mut self) -> String {
         let line = tokio::time::timeout(LIMIT, self.out.next_line()).await;
         let line = line.unwrap_or_else(|_| panic!("it prints nothing: {}", self.story()));
         line.expect("a line")
             .unwrap_or_else(|| panic!("it ended: {}", self.story()))
+    }
+
+    /// Reads the next line of standard output as a PID.
+    pub async fn read_pid(&mut self) -> Pid {
+        Pid::from_raw(self.line().await.parse().expect("a pid")).expect("a pid")
     }
 
     pub fn pid(&self) -> Pid {
@@ -94,7 +107,7 @@ impl Running {
     pub async fn idle(&self) {
         let idle = async {
             while state(self.pid()) != Some('S') {
-                baton_test_cluster::process::poll_again().await;
+                poll_again().await;
             }
         };
         tokio::time::timeout(LIMIT, idle).await.expect("it sleeps");
@@ -125,7 +138,7 @@ fn state(pid: Pid) -> Option<char> {
 pub async fn gone(pid: Pid) {
     let wait = async {
         while state(pid).is_some_and(|state| state != 'Z') {
-            baton_test_cluster::process::poll_again().await;
+            poll_again().await;
         }
     };
     tokio::time::timeout(LIMIT, wait).await.expect("it ends");
@@ -133,61 +146,4 @@ pub async fn gone(pid: Pid) {
 
 pub fn signal_group(leader: Pid, signal: Signal) {
     let _ = kill_process_group(leader, signal);
-}
-
-/// A wire to a server. Cut, what is connected stays so and carries nothing any more; nobody else can connect.
-pub struct Wire {
-    pub address: String,
-    cut: watch::Sender<bool>,
-}
-
-/// Waits until a story has this text.
-pub async fn tells(running: &Running, text: &str) {
-    let told = async {
-        while !running.story().contains(text) {
-            baton_test_cluster::process::poll_again().await;
-        }
-    };
-    let told = tokio::time::timeout(LIMIT, told).await;
-    told.unwrap_or_else(|_| panic!("{text:?} is not told: {}", running.story()));
-}
-
-impl Wire {
-    pub async fn to(server: String) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("its address").to_string();
-        let (cut, is_cut) = watch::channel(false);
-        tokio::spawn(async move {
-            while let Ok((mut client, _)) = listener.accept().await {
-                let server = server.clone();
-                let mut is_cut = is_cut.clone();
-                tokio::spawn(async move {
-                    if *is_cut.borrow() {
-                        return;
-                    }
-                    let Ok(mut server) = TcpStream::connect(server).await else {
-                        return;
-                    };
-                    tokio::select! {
-                        biased;
-                        _ = is_cut.wait_for(|cut| *cut) => {}
-                        _ = tokio::io::copy_bidirectional(&mut client, &mut server) => return,
-                    }
-                    // Both ends stay open, and hear nothing.
-                    std::future::pending::<()>().await;
-                    drop((client, server));
-                });
-            }
-        });
-        Self { address, cut }
-    }
-
-    pub fn cut(&self) {
-        self.cut.send_replace(true);
-    }
-
-    /// New connections reach the server again.
-    pub fn mend(&self) {
-        self.cut.send_replace(false);
-    }
 }

@@ -2,11 +2,14 @@
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
+pub mod background;
+pub mod proxy;
+
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use baton_test_cluster::process::{Member, Program};
+use baton_test_cluster::process::{Cluster, Member, Program};
 use baton_test_cluster::skip;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
@@ -48,6 +51,47 @@ pub fn etcd() -> Option<Program> {
         skip("etcd is not installed");
     }
     program
+}
+
+/// Like [`baton`], but accepts membership changes before the members have been connected for five seconds.
+pub fn lenient() -> Program {
+    baton().flag("--strict-reconfig-check=false")
+}
+
+/// A single-member cluster for tests that never restart it.
+pub struct Server {
+    pub cluster: Cluster,
+    pub address: String,
+}
+
+impl Server {
+    pub async fn start() -> Self {
+        let program = baton().flag("--unsafe-no-fsync").flag("--bcrypt-cost=4");
+        let cluster = Cluster::start(&program, 1).await.expect("a cluster");
+        let address = cluster.members[0].address();
+        Self { cluster, address }
+    }
+
+    /// Runs `batonctl` against this server.
+    pub async fn ctl(&self, line: &str) -> Output {
+        Tool::batonctl().run(&self.address, line, "").await
+    }
+}
+
+/// Kills a member and deletes its data directory.
+pub fn lose_disk(member: &mut Member) {
+    member.kill();
+    std::fs::remove_dir_all(member.data_directory()).expect("a data directory");
+}
+
+/// Saves a snapshot of the first member with `tool`, and returns its path.
+pub async fn save(tool: &Tool, cluster: &Cluster) -> PathBuf {
+    let file = cluster.directory().join("backup.db");
+    let line = format!("{LONG_TIMEOUT} snapshot save {}", file.display());
+    let output = tool.run(&cluster.members[0].address(), &line, "").await;
+    assert_eq!(output.code, Some(0), "{output}");
+    assert!(output.out.contains("Snapshot saved at "), "{output}");
+    file
 }
 
 /// Has `tool` restore a snapshot into the data directory of a member, with `more` flags.
