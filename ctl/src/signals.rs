@@ -84,6 +84,11 @@ impl Signals {
     }
 }
 
+/// The exit code of a process that ended because of a signal.
+pub fn code_of(signal: Signal) -> u8 {
+    u8::try_from(128 + signal.as_raw()).unwrap_or(255)
+}
+
 fn is_end(signal: Signal) -> bool {
     matches!(
         signal,

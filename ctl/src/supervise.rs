@@ -176,6 +176,14 @@ pub async fn run(
     }
 }
 
+/// Describes why a command was stopped.
+pub fn why(reason: Option<LossReason>) -> String {
+    reason.map_or_else(
+        || "no renewal was answered in time".to_owned(),
+        |reason| reason.to_string(),
+    )
+}
+
 /// Reports when renewals start to fail and when they recover.
 pub fn report_renewals(
     reporter: Reporter,

@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_recipes::Barrier as Gate;
 use clap::Subcommand;
 
-use super::hold::{seconds, within};
+use super::timeout::{seconds, within};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output;

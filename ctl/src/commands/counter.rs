@@ -2,7 +2,7 @@
 
 use clap::Subcommand;
 
-use super::hold::with_session;
+use super::session::with_session;
 use crate::context::Context;
 use crate::error::Result;
 use crate::output::{self, json_line};

@@ -12,14 +12,15 @@ use bytes::Bytes;
 use clap::Args;
 use futures_util::StreamExt;
 
-use super::hold::{
-    HAND_OVER, Holding, Options, SHORT, Words, close, code_of, who, with_session, within,
-};
+use super::hold::blockers::who;
+use super::hold::{HAND_OVER, Holding, Words};
+use super::session::{Options, SHORT, close, with_session};
+use super::timeout::within;
 use super::{stray, text};
 use crate::context::Context;
 use crate::error::{Failure, LOST, Result};
 use crate::output::{self, Column, Reply, complain, json_line, table_or_columns, word};
-use crate::signals::Signals;
+use crate::signals::{Signals, code_of};
 use crate::supervise::Reporter;
 use crate::supervisor::HoldKind;
 

@@ -4,11 +4,10 @@ use baton_recipes::{Cache, Snapshot};
 use baton_recipes_core::config::setting;
 use clap::Args;
 
-use super::hold::code_of;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::json_line;
-use crate::signals::Signals;
+use crate::signals::{Signals, code_of};
 
 /// Print all values under a prefix as JSON, and again on every change
 #[derive(Args, Debug)]

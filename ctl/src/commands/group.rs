@@ -8,12 +8,12 @@ use baton_recipes::{Group as Named, GroupMembers, MemberEvent};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 
-use super::hold::{code_of, seconds};
 use super::presence::{FAREWELL, while_there};
+use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
-use crate::signals::Signals;
+use crate::signals::{Signals, code_of};
 use crate::supervise::Reporter;
 
 /// Join, list and watch groups of live processes

@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_recipes::CountdownLatch;
 use clap::{Args, Subcommand};
 
-use super::hold::{seconds, within};
+use super::timeout::{seconds, within};
 use crate::context::Context;
 use crate::error::Result;
 use crate::output::{self, json_line};

@@ -11,7 +11,9 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_recipes::{LockInfo, Token, Waiter};
 use clap::{Args, Subcommand};
 
-use super::hold::{Holding, Options, Words, who};
+use super::hold::blockers::who;
+use super::hold::{Holding, Words};
+use super::session::Options;
 use super::stray::{self, name_of};
 use super::text;
 use crate::context::Context;

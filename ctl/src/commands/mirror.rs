@@ -9,13 +9,12 @@ use baton_proto::mvccpb::event::EventType;
 use bytes::Bytes;
 use clap::Args;
 
-use super::hold::code_of;
 use super::{bytes, text};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, complain};
-use crate::signals::Signals;
+use crate::signals::{Signals, code_of};
 
 /// Continuously replicate keys to another cluster
 #[derive(Args, Debug)]

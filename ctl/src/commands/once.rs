@@ -13,14 +13,14 @@ use tokio::net::unix::pipe;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::hold::{Options, close, code_of, why, with_session};
+use super::session::{Options, close, with_session};
 use super::text;
 use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
 use crate::go;
 use crate::output::{self, json_line};
-use crate::signals::Signals;
-use crate::supervise::{self, Exit, Reporter, Task};
+use crate::signals::{Signals, code_of};
+use crate::supervise::{self, Exit, Reporter, Task, why};
 use crate::supervisor::HoldKind;
 
 /// Run a one-time task, such as a migration, on one of several machines

@@ -10,9 +10,8 @@ use futures_util::FutureExt;
 use futures_util::future::FusedFuture;
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::hold::code_of;
 use crate::error::{Failure, Result};
-use crate::signals::Signals;
+use crate::signals::{Signals, code_of};
 
 /// Timeout for deregistration, which delays forwarding a termination signal to the command.
 pub const FAREWELL: Duration = Duration::from_secs(2);

@@ -14,13 +14,14 @@ use clap::{Args, Subcommand};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 
-use super::hold::{Options, close, seconds, why, with_session};
+use super::session::{Options, close, with_session};
+use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
 use crate::go;
 use crate::output::{self, Column, json_line, table_or_columns};
-use crate::signals::Signals;
-use crate::supervise::{self, Exit, Reporter, Task, TimeLimit};
+use crate::signals::{Signals, code_of};
+use crate::supervise::{self, Exit, Reporter, Task, TimeLimit, why};
 use crate::supervisor::HoldKind;
 
 /// Push and process jobs in a queue with at-least-once delivery
@@ -238,7 +239,7 @@ impl Pop {
         };
         let popped = tokio::select! {
             popped = self.wait(&session) => popped,
-            signal = signals.end() => Err(Failure::silent(super::hold::code_of(signal))),
+            signal = signals.end() => Err(Failure::silent(code_of(signal))),
         };
         let done = match popped {
             Ok(job) => {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use baton_recipes::RateLimiter;
 use clap::Args;
 
-use super::hold::{seconds, within};
+use super::timeout::{seconds, within};
 use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::output::flush_stderr;

@@ -7,11 +7,11 @@ use std::time::Duration;
 use baton_recipes::{CronRun, Missed, Schedule, Session};
 use clap::{Args, ValueEnum};
 
-use super::hold::{Options, code_of, why};
+use super::session::Options;
 use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::signals::Signals;
-use crate::supervise::{self, Exit, Reporter, Task};
+use crate::signals::{Signals, code_of};
+use crate::supervise::{self, Exit, Reporter, Task, why};
 use crate::supervisor::HoldKind;
 
 /// Run a cron job on one of several machines

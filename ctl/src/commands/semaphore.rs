@@ -5,7 +5,8 @@ use std::ffi::OsString;
 use baton_recipes::Session;
 use clap::{Args, Subcommand};
 
-use super::hold::{Held, Holding, Options, Words};
+use super::hold::{Held, Holding, Words};
+use super::session::{Options, SHORT};
 use super::text;
 use crate::context::Context;
 use crate::error::{Failure, Result};
@@ -96,7 +97,7 @@ impl Semaphore {
             Some(What::Show { name }) => (name, None),
             Some(What::Limit { name, limit }) => (name, Some(limit)),
         };
-        let session = Session::open(&context.client, super::hold::SHORT).await?;
+        let session = Session::open(&context.client, SHORT).await?;
         let done = match session.semaphore(&name, limit.unwrap_or(1)) {
             Err(error) => Err(error.into()),
             Ok(semaphore) => match limit {

@@ -6,12 +6,12 @@ use std::time::Duration;
 use baton_recipes::{Instance, Registration, Service as Named, Status};
 use clap::{Args, Subcommand};
 
-use super::hold::{code_of, seconds};
 use super::presence::{FAREWELL, while_there};
+use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
-use crate::signals::Signals;
+use crate::signals::{Signals, code_of};
 use crate::supervise::Reporter;
 
 /// Register and discover service instances

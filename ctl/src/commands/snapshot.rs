@@ -11,14 +11,13 @@ use std::time::{Duration, SystemTime};
 use baton_snapshot::{Arriving, Database, Restored, Safeguards, Summary};
 use clap::{Args, Subcommand};
 
-use super::hold::code_of;
 use super::member::check_url;
 use crate::context::Context;
 use crate::error::{Failure, INTERRUPTED, Result};
 use crate::go;
 use crate::output::{self, Reply, complain};
 use crate::progress::{Progress, waiting};
-use crate::signals::Signals;
+use crate::signals::{Signals, code_of};
 
 /// Prefix and suffix around the timestamp in the names of the files that `--every` creates.
 const NAME: (&str, &str) = ("snapshot-", ".db");

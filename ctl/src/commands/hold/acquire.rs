@@ -1,0 +1,170 @@
+//! Waits for a hold, and reports progress and the outcome.
+
+use std::time::Duration;
+
+use baton_recipes::{Acquire, Error, Hold, Position};
+use tokio::sync::oneshot;
+
+use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied};
+use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::go;
+use crate::output::word;
+use crate::signals::code_of;
+use crate::supervise::{Reporter, report_renewals};
+
+/// Interval between progress reports while waiting.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+impl Holding<'_> {
+    /// Waits in the queue and reports progress.
+    pub async fn wait<G>(&mut self, acquire: Acquire<G>) -> Result<Held>
+    where
+        G: From<Hold> + Into<Held> + 'static,
+    {
+        let (enqueued, position) = oneshot::channel();
+        let mut acquire = acquire.on_enqueued(move |position| {
+            let _ = enqueued.send(position);
+        });
+        if let Some(timeout) = self.options.timeout {
+            acquire = acquire.timeout(timeout);
+        }
+        self.wait_for(acquire.into_future(), position).await
+    }
+
+    /// Waits as a candidate with a priority, outside the queue, and reports progress.
+    pub async fn wait_beside<G: Into<Held>>(
+        &mut self,
+        acquiring: impl Future<Output = std::result::Result<G, Error>>,
+    ) -> Result<Held> {
+        let (enqueued, position) = oneshot::channel();
+        // The whole queue is ahead of such a candidate.
+        let _ = enqueued.send(Position(1));
+        let Some(limit) = self.options.timeout else {
+            return self.wait_for(acquiring, position).await;
+        };
+        let limited = async {
+            let acquired = tokio::time::timeout(limit, acquiring).await;
+            acquired.unwrap_or(Err(Error::TimedOut(limit)))
+        };
+        self.wait_for(limited, position).await
+    }
+
+    async fn wait_for<G: Into<Held>>(
+        &mut self,
+        acquiring: impl Future<Output = std::result::Result<G, Error>>,
+        mut position: oneshot::Receiver<Position>,
+    ) -> Result<Held> {
+        let mut state = self.session.state();
+        let mut in_jeopardy = false;
+        let place = format!("the place in line for {} {:?}", self.words.what, self.name);
+        let mut acquiring = std::pin::pin!(acquiring);
+        let mut in_line = false;
+        let mut told = String::new();
+        loop {
+            tokio::select! {
+                biased;
+                held = &mut acquiring => return match held {
+                    Ok(held) => Ok(self.tell_of(held.into())),
+                    Err(Error::TimedOut(waited)) => {
+                        let front = self.front().await.unwrap_or_default();
+                        self.close().await;
+                        Err(Failure::new(NOT_OBTAINED, format!(
+                            "{} {:?} was not obtained within {}{}",
+                            self.words.what, self.name, go::duration(waited), front.text
+                        )))
+                    }
+                    Err(Error::Lost(reason)) => {
+                        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.close()).await;
+                        Err(Failure::new(NOT_OBTAINED, format!(
+                            "{} {:?} was not obtained, and the place in line is lost: {reason}",
+                            self.words.what, self.name
+                        ))
+                        .passing())
+                    }
+                    Err(error) => {
+                        let is_denied = is_denied(&error);
+                        let mut failure = Failure::from(error);
+                        if is_denied && in_line {
+                            // Closing the session would be denied too, because the key is attached to its lease.
+                            failure.text.push_str(&format!(
+                                ": the permission for {:?} was revoked, so the place in line stays until its TTL of {} is \
+                                 over. To let others pass it now, somebody with the permission can remove it: see batonctl \
+                                 lock show {}",
+                                self.name,
+                                go::duration(self.session.ttl()),
+                                word(self.name)
+                            ));
+                        } else {
+                            self.close().await;
+                        }
+                        Err(failure)
+                    }
+                },
+                Ok(()) = state.changed() => {
+                    let state = *state.borrow_and_update();
+                    report_renewals(self.story, state, &place, &mut in_jeopardy);
+                }
+                Ok(ahead) = &mut position, if !in_line => {
+                    in_line = true;
+                    if ahead.0 > 0 {
+                        self.tell_of_line(&mut told).await;
+                    }
+                }
+                () = tokio::time::sleep(PROGRESS_INTERVAL), if !told.is_empty() => self.tell_of_line(&mut told).await,
+                signal = self.signals.end() => {
+                    self.story.tell(format_args!("gave up waiting for {} {:?}", self.words.what, self.name));
+                    self.close().await;
+                    return Err(Failure::silent(code_of(signal)));
+                }
+            }
+        }
+    }
+
+    /// Returns the result of a try, or fails with exit code 75.
+    pub async fn take<G: Into<Held>>(
+        &self,
+        tried: std::result::Result<Option<G>, Error>,
+    ) -> Result<Held> {
+        if let Ok(Some(guard)) = tried {
+            return Ok(self.tell_of(guard.into()));
+        }
+        let front = self.front().await.unwrap_or_default();
+        self.close().await;
+        tried?;
+        Err(Failure::new(
+            NOT_OBTAINED,
+            format!(
+                "{} {:?} is not free{}",
+                self.words.what, self.name, front.text
+            ),
+        ))
+    }
+
+    fn tell_of(&self, held: Held) -> Held {
+        self.story.tell(format_args!(
+            "{} {:?} with token {}",
+            self.words.got,
+            self.name,
+            held.grant().token()
+        ));
+        held
+    }
+
+    async fn tell_of_line(&self, told: &mut String) {
+        let Some(front) = self.front().await else {
+            return;
+        };
+        let text = format!(
+            "waiting for {} {:?}{}",
+            self.words.what, self.name, front.text
+        );
+        if *told != text {
+            // A foreign key may block the queue forever, so report it even with `--quiet`.
+            let story = Reporter {
+                quiet: self.story.quiet && !front.is_blocked,
+            };
+            story.tell(&text);
+            *told = text;
+        }
+    }
+}

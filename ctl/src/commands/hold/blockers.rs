@@ -1,0 +1,92 @@
+//! Describes the holders and waiters that block an acquisition.
+
+use std::time::Duration;
+
+use baton_recipes::{LockInfo, Waiter};
+
+use super::Holding;
+use crate::commands::stray;
+use crate::output::on_one_line;
+
+/// Timeout for reads that only feed messages. The message is dropped if it elapses, so it must outlast a busy server.
+const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A description of the holders and waiters ahead.
+#[derive(Debug, Default)]
+pub struct Front {
+    /// The suffix to append to a message.
+    pub text: String,
+    /// Whether a foreign key is among them.
+    pub is_blocked: bool,
+}
+
+impl Holding<'_> {
+    /// Describes the holders and waiters ahead, if any.
+    pub async fn front(&self) -> Option<Front> {
+        // Diagnostics must not delay the acquisition.
+        tokio::time::timeout(DIAGNOSTICS_TIMEOUT, self.look())
+            .await
+            .ok()?
+    }
+
+    async fn look(&self) -> Option<Front> {
+        if let Some(semaphore) = &self.semaphore {
+            let line = semaphore.inspect().await.ok()?;
+            let taken: u32 = line.holders.iter().map(|holder| holder.permits).sum();
+            let holder = line.holders.first()?;
+            let who = match on_one_line(&holder.label) {
+                label if label.is_empty() => format!("session {}", holder.session),
+                label => label,
+            };
+            let others = match line.holders.len() {
+                1 => String::new(),
+                count => format!(" and {} more", count - 1),
+            };
+            let text = format!(
+                ": {taken} of {} permits are taken by {who}{others}",
+                line.limit
+            );
+            return Some(Front {
+                text,
+                is_blocked: false,
+            });
+        }
+        let line = LockInfo::read(&self.context.client, &self.name.into()).await;
+        let line = line.ok()?;
+        let front: Vec<&Waiter> = line.in_front_of(self.session.id()).collect();
+        let [holder, between @ ..] = &front[..] else {
+            return None;
+        };
+        let mut parts = Vec::new();
+        if holder.session.is_some() {
+            let between = match between.len() {
+                0 => String::new(),
+                1 => ", 1 other ahead of us".to_owned(),
+                count => format!(", {count} others ahead of us"),
+            };
+            parts.push(format!(
+                "held by {} (token {}){between}",
+                who(holder),
+                holder.token
+            ));
+        }
+        let stray = front.iter().find(|waiter| waiter.session.is_none());
+        if let Some(stray) = stray {
+            parts.push(stray::about(self.context, self.name, stray).await);
+        }
+        Some(Front {
+            text: format!(": {}", parts.join("; ")),
+            is_blocked: stray.is_some(),
+        })
+    }
+}
+
+/// Describes a holder or waiter.
+pub fn who(waiter: &Waiter) -> String {
+    match (on_one_line(&waiter.label), waiter.session) {
+        (label, None) if label.is_empty() => format!("no session: the key {:?}", waiter.key),
+        (label, None) => format!("{label}: the key {:?}", waiter.key),
+        (label, Some(session)) if label.is_empty() => format!("session {session}"),
+        (label, Some(_)) => label,
+    }
+}

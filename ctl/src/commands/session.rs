@@ -1,0 +1,127 @@
+//! Session options of the recipe commands, and opening and closing a session.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+use baton_recipes::{Error, Session};
+use clap::Args;
+
+use super::timeout::seconds;
+use crate::context::Context;
+use crate::error::{Failure, Result};
+use crate::go::{self, rounded};
+use crate::supervise::Reporter;
+
+/// The TTL of a session that holds nothing.
+pub const SHORT: Duration = Duration::from_secs(10);
+
+/// Upper bound on the default grace period.
+const DEFAULT_GRACE_MAX: Duration = Duration::from_secs(5);
+
+/// Options shared by all commands that acquire and hold something.
+#[derive(Args, Debug)]
+pub struct Options {
+    /// Lease TTL, after which an unrenewed hold is released: seconds, or a duration such as 1m30s. The server enforces
+    /// a minimum (2s by default)
+    #[arg(long, default_value = "10", value_name = "TIME", value_parser = seconds)]
+    pub ttl: Duration,
+    /// Give up waiting after this long and exit with code 75
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    pub timeout: Option<Duration>,
+    /// Time between SIGTERM and SIGKILL when the command must be stopped [default: a quarter of the TTL, at most 5s]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    pub grace: Option<Duration>,
+    /// Label that identifies this session to other clients [default: user, host, PID and command]
+    #[arg(long)]
+    pub label: Option<String>,
+    /// Let the command read from the terminal; its child processes are then not stopped with it
+    #[arg(long)]
+    pub foreground: bool,
+    /// Keep the command's background processes running after it exits
+    #[arg(long)]
+    pub leave: bool,
+    /// Print errors only
+    #[arg(short, long)]
+    pub quiet: bool,
+}
+
+impl Options {
+    /// Opens a session with this TTL and label, and reports if the server raised the TTL.
+    pub async fn open(
+        &self,
+        context: &Context,
+        command: &[OsString],
+    ) -> std::result::Result<Session, Error> {
+        let label = self.label.clone().unwrap_or_else(|| label(command));
+        let session = Session::builder(&context.client).ttl(self.ttl).label(label);
+        let session = session.open().await?;
+        if session.ttl() > self.ttl {
+            let story = Reporter { quiet: self.quiet };
+            story.tell(format_args!(
+                "the server has rounded --ttl={} up to {}",
+                go::duration(self.ttl),
+                go::duration(session.ttl())
+            ));
+        }
+        Ok(session)
+    }
+
+    /// Whether `--timeout` is 0, which is equivalent to `--try`.
+    pub fn never_waits(&self) -> bool {
+        self.timeout == Some(Duration::ZERO)
+    }
+
+    /// Returns the time between SIGTERM and SIGKILL, given how long the session is safe without renewals.
+    pub fn grace_of(&self, safe: Duration) -> Result<Duration> {
+        let Some(grace) = self.grace else {
+            return Ok((safe / 4).min(DEFAULT_GRACE_MAX));
+        };
+        if grace > safe / 2 {
+            return Err(Failure::arguments(format!(
+                "--grace={} leaves too little of the TTL, of which {} can be used for it: raise --ttl",
+                go::duration(grace),
+                go::duration(rounded(safe / 2))
+            )));
+        }
+        Ok(grace)
+    }
+}
+
+/// Runs a request in a temporary session.
+pub async fn with_session<T>(
+    context: &Context,
+    ask: impl AsyncFnOnce(&Session) -> std::result::Result<T, Error>,
+) -> Result<T> {
+    let session = Session::open(&context.client, SHORT).await?;
+    let answer = ask(&session).await;
+    close(context, session).await;
+    Ok(answer?)
+}
+
+/// Closes a session. If the server does not respond, the lease expires.
+pub async fn close(context: &Context, session: Session) {
+    let _ = tokio::time::timeout(context.flags.command_timeout, session.close()).await;
+}
+
+/// Returns the default session label, such as `alice@web1 pid 4711: ./report.sh`.
+fn label(command: &[OsString]) -> String {
+    let user = ["USER", "LOGNAME"]
+        .iter()
+        .find_map(|name| std::env::var(name).ok())
+        .unwrap_or_else(|| format!("uid {}", rustix::process::getuid().as_raw()));
+    let system = rustix::system::uname();
+    let host = system.nodename().to_string_lossy();
+    let mut label = format!("{user}@{host} pid {}", std::process::id());
+    if !command.is_empty() {
+        let words: Vec<_> = command
+            .iter()
+            .map(|word| String::from_utf8_lossy(word.as_bytes()))
+            .collect();
+        let words = words.join(" ");
+        let shown: String = words.chars().take(60).collect();
+        let more = if shown.len() < words.len() { "…" } else { "" };
+        label = format!("{label}: {shown}{more}");
+    }
+    label
+}
