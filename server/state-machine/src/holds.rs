@@ -9,8 +9,7 @@ use baton_proto::log::command::Op;
 use baton_proto::log::stored_hold::End;
 use baton_proto::log::{Command, StoredHold};
 use baton_recipes_core::RESERVED;
-use baton_recipes_core::wait_queue::keys;
-use baton_recipes_core::wait_queue::lock::READERS;
+use baton_recipes_core::wait_queue::{keys, lock};
 use bytes::Bytes;
 
 use crate::entry::with_value;
@@ -198,9 +197,5 @@ fn lock_of(event: &Event) -> Option<Bytes> {
     if name.starts_with(RESERVED.as_bytes()) || name.len() > NAME_BYTES_MAX {
         return None;
     }
-    // A reader's directory continues with `/+readers/` after the name of the lock.
-    let is_readers =
-        |part: &[u8]| matches!(part, [b'/', segment @ .., b'/'] if segment == READERS.as_bytes());
-    let end = name.windows(READERS.len() + 2).position(is_readers);
-    Some(Bytes::copy_from_slice(&name[..end.unwrap_or(name.len())]))
+    Some(Bytes::copy_from_slice(lock::strip_readers(name)))
 }
