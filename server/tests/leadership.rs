@@ -39,9 +39,9 @@ fn a_member_that_was_cut_off_does_not_unseat_the_leader_when_it_returns() {
             let leader = cluster.leader();
             let term = cluster.core(leader).unwrap().raft_status().term;
             let away = leader % MEMBERS + 1;
-            cluster.net.cut(|a, b| a == away || b == away);
+            cluster.isolate(away);
             tokio::time::sleep(20 * ELECTION).await;
-            cluster.net.cut(|_, _| false);
+            cluster.heal();
             tokio::time::sleep(5 * ELECTION).await;
             for (id, core) in cluster.cores() {
                 let status = core.raft_status();
@@ -82,7 +82,7 @@ fn a_member_that_is_cut_off_as_soon_as_it_is_elected_does_not_take_itself_for_a_
                 }
                 tokio::time::sleep(Duration::from_micros(50)).await;
             };
-            cluster.net.cut(|a, b| a == elected || b == elected);
+            cluster.isolate(elected);
             let mut leadership = cluster.core(elected).unwrap().leadership();
             let given_up = leadership.wait_for(|l| l.leader != elected);
             let given_up = tokio::time::timeout(5 * ELECTION, given_up).await;
@@ -97,7 +97,7 @@ fn leadership_that_went_to_another_member_than_was_asked_is_no_success() {
         let old = cluster.leader();
         let target = old % MEMBERS + 1;
         let other = cluster.core(target % MEMBERS + 1).unwrap();
-        cluster.net.cut(|a, b| [a, b].contains(&target));
+        cluster.isolate(target);
         let mut client = MaintenanceClient::new(services(&cluster, old));
         let request = MoveLeaderRequest { target_id: target };
         let moving = tokio::spawn(async move { client.move_leader(request).await });
@@ -110,7 +110,7 @@ fn leadership_that_went_to_another_member_than_was_asked_is_no_success() {
         let elected = leadership.wait_for(|l| l.leader != 0 && l.leader != old);
         let next = elected.await.expect("another leader").leader;
         assert_ne!(next, target);
-        cluster.net.cut(|a, b| [a, b].contains(&target));
+        cluster.isolate(target);
         let moved = moving.await.expect("an answer");
         moved.expect_err("another leads");
     });

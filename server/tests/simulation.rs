@@ -99,7 +99,7 @@ fn a_keepalive_that_a_leader_takes_along_is_answered_by_the_next_one() {
             requests.send(renew).await.unwrap();
             renewals.message().await.expect("a renewal");
 
-            cluster.net.cut(|a, b| a == lost || b == lost);
+            cluster.isolate(lost);
             requests.send(renew).await.unwrap();
             let answer = tokio::spawn(async move { renewals.message().await });
             let mut leadership = core.leadership();
@@ -262,7 +262,7 @@ impl Cluster {
             leader.propose(INTERNAL_CALLER, large).await.expect("a put");
         }
         let far = self.leader() % MEMBERS + 1;
-        self.net.cut(|a, b| a == far || b == far);
+        self.isolate(far);
         self.outrun(far).await;
         far
     }
@@ -281,7 +281,7 @@ fn a_member_on_a_slow_link_catches_up_after_one_snapshot_though_others_write() {
         // The state takes seconds, in which more is written than is kept of the log.
         cluster.net.set_rate(far, Some(200_000));
         cluster.keep_putting(20, ELECTION / 10);
-        cluster.net.cut(|_, _| false);
+        cluster.heal();
         tokio::time::sleep(15 * ELECTION).await;
         assert_eq!(cluster.net.snapshots(), 1);
         let lacks = cluster.lacks(far);
@@ -295,7 +295,7 @@ fn a_snapshot_that_takes_many_minutes_is_not_in_vain() {
         let far = cluster.leave_far_behind().await;
         cluster.net.set_rate(far, Some(2_400));
         cluster.keep_putting(4, ELECTION);
-        cluster.net.cut(|_, _| false);
+        cluster.heal();
         while cluster.net.snapshots() == 0 {
             tokio::time::sleep(ELECTION).await;
         }
@@ -318,7 +318,7 @@ impl Cluster {
     async fn crash_with_entries_of_its_own(&self) -> u64 {
         self.put(450).await;
         let alone = self.leader();
-        self.net.cut(|a, b| a == alone || b == alone);
+        self.isolate(alone);
         let writes = (0..10).map(|n| {
             let core = self.core(alone).unwrap();
             let put = PutRequest {
@@ -347,7 +347,7 @@ impl Cluster {
             assert!(written.is_err(), "no majority has it");
         }
         assert!(self.purged(alone).is_some());
-        self.net.cut(|_, _| false);
+        self.heal();
         alone
     }
 
@@ -425,29 +425,32 @@ fn a_member_that_lost_what_it_acknowledged_stops_and_its_leader_goes_on() {
     });
 }
 
+/// Grants leases that outlast any test.
+async fn grant_leases(core: &Core, ids: &[i64]) {
+    for &id in ids {
+        let grant = LeaseGrantRequest { id, ttl: 100_000 };
+        core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
+    }
+}
+
 /// A call on one member whose proposal is under way to the leader for a while, and whose caller goes away
 /// meanwhile; then `meanwhile` on the leader's line, and the proposal arrives. Gives the create revision of
 /// the key in the end.
 fn with_delayed_entrance<F: Future<Output = ()>>(
     meanwhile: impl FnOnce(WaitQueues, Core) -> F,
 ) -> Option<i64> {
-    let found = Arc::new(Mutex::new(None));
-    let told = found.clone();
     with_cluster(6, |cluster| async move {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
-        for id in [1, 2] {
-            let grant = LeaseGrantRequest { id, ttl: 100_000 };
-            core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
-        }
-        let line_of = |id: u64| cluster.members.lock()[&id].line.clone().unwrap();
-        let holder = line_of(leader)
+        grant_leases(&core, &[1, 2]).await;
+        let holder = cluster
+            .wait_queues(leader)
             .enter(&NOBODY, alone("job", 2), 2, None)
             .await
             .unwrap();
         holder.keep();
         let far = leader % MEMBERS + 1;
-        let line = line_of(far);
+        let line = cluster.wait_queues(far);
         cluster.net.cut(|a, b| a == far && b == leader);
         let entering = tokio::spawn(async move {
             line.enter(&NOBODY, alone("job", 1), 1, None)
@@ -456,13 +459,12 @@ fn with_delayed_entrance<F: Future<Output = ()>>(
         });
         tokio::time::sleep(ELECTION / 4).await;
         entering.abort();
-        meanwhile(line_of(leader), core.clone()).await;
-        cluster.net.cut(|_, _| false);
+        meanwhile(cluster.wait_queues(leader), core.clone()).await;
+        cluster.heal();
         tokio::time::sleep(20 * ELECTION).await;
         core.read_barrier().await.expect("it serves reads");
-        *told.lock() = core.state().read().create_revision(b"job/1");
-    });
-    *found.lock()
+        core.state().read().create_revision(b"job/1")
+    })
 }
 
 #[test]
@@ -499,19 +501,16 @@ fn a_call_that_was_never_heard_of_again_does_not_keep_the_key_of_a_later_one() {
     with_cluster(8, |cluster| async move {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
-        for id in [1, 2] {
-            let grant = LeaseGrantRequest { id, ttl: 100_000 };
-            core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
-        }
-        let line_of = |id: u64| cluster.members.lock()[&id].line.clone().unwrap();
-        let holder = line_of(leader)
+        grant_leases(&core, &[1, 2]).await;
+        let holder = cluster
+            .wait_queues(leader)
             .enter(&NOBODY, alone("job", 2), 2, None)
             .await
             .unwrap();
         let term = core.raft_status().term;
         let far = leader % MEMBERS + 1;
         cluster.net.cut(|a, b| a == far && b == leader);
-        let line = line_of(far);
+        let line = cluster.wait_queues(far);
         let entering = line.enter(&NOBODY, alone("job", 1), 1, None);
         assert!(
             tokio::time::timeout(ELECTION / 4, entering).await.is_err(),
@@ -519,7 +518,7 @@ fn a_call_that_was_never_heard_of_again_does_not_keep_the_key_of_a_later_one() {
         );
         // Long enough for the stream to break with the proposal in it.
         tokio::time::sleep(Duration::from_secs(4)).await;
-        cluster.net.cut(|_, _| false);
+        cluster.heal();
         let again = async {
             let entering = line.enter(&NOBODY, alone("job", 1), 1, None);
             tokio::time::timeout(60 * ELECTION, entering).await
@@ -539,18 +538,14 @@ fn calls_that_end_while_there_is_no_leader_leave_nothing_behind() {
     with_cluster(7, |cluster| async move {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
-        let grant = LeaseGrantRequest {
-            id: 1,
-            ttl: 100_000,
-        };
-        core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
+        grant_leases(&core, &[1]).await;
         cluster.net.cut(|_, _| true);
         let away = leader % MEMBERS + 1;
         let mut leadership = cluster.core(away).unwrap().leadership();
         leadership.wait_for(|l| l.leader == 0).await.unwrap();
         let tasks = tokio::runtime::Handle::current().metrics();
         let running = tasks.num_alive_tasks();
-        let line = cluster.members.lock()[&away].line.clone().unwrap();
+        let line = cluster.wait_queues(away);
         for number in 0..1000 {
             let (line, name) = (line.clone(), format!("job-{number}"));
             let entering = line.enter(&NOBODY, alone(&name, 1), 1, None);
@@ -561,7 +556,7 @@ fn calls_that_end_while_there_is_no_leader_leave_nothing_behind() {
         let left = tasks.num_alive_tasks().saturating_sub(running);
         assert!(left < 100, "{left} tasks go on for nobody");
         let before = core.state().read().revision();
-        cluster.net.cut(|_, _| false);
+        cluster.heal();
         tokio::time::sleep(20 * ELECTION).await;
         while core.read_barrier().await.is_err() {}
         assert_eq!(core.state().read().revision(), before);
@@ -573,23 +568,20 @@ fn a_waiter_whose_turn_came_in_a_snapshot_is_told_so() {
     with_cluster(5, |cluster| async move {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
-        for id in [1, 2] {
-            let grant = LeaseGrantRequest { id, ttl: 100_000 };
-            core.propose(INTERNAL_CALLER, grant).await.expect("a lease");
-        }
-        let line_of = |id: u64| cluster.members.lock()[&id].line.clone().unwrap();
-        let holder = line_of(leader)
+        grant_leases(&core, &[1, 2]).await;
+        let holder = cluster
+            .wait_queues(leader)
             .enter(&NOBODY, alone("job", 1), 1, None)
             .await
             .unwrap();
         let away = leader % MEMBERS + 1;
-        let line = line_of(away);
+        let line = cluster.wait_queues(away);
         let place = line.enter(&NOBODY, alone("job", 2), 2, None).await.unwrap();
         let waiting = tokio::spawn(async move { line.wait(&place).await });
-        cluster.net.cut(|a, b| a == away || b == away);
+        cluster.isolate(away);
         drop(holder);
         cluster.outrun(away).await;
-        cluster.net.cut(|_, _| false);
+        cluster.heal();
         let told = tokio::time::timeout(60 * ELECTION, waiting).await;
         told.expect("it is told")
             .unwrap()
@@ -669,7 +661,7 @@ fn an_observer_that_a_snapshot_overtook_is_told_every_leader_since_the_compactio
         candidates.comes(1).await;
         let mut observed = observe(&cluster, away).await;
         assert_eq!(told(&mut observed).await, 1);
-        cluster.net.cut(|a, b| a == away || b == away);
+        cluster.isolate(away);
         candidates.comes(2).await;
         candidates.goes(1).await;
         candidates.comes(3).await;
@@ -678,7 +670,7 @@ fn an_observer_that_a_snapshot_overtook_is_told_every_leader_since_the_compactio
         candidates.goes(3).await;
         candidates.compact(gone_at).await;
         cluster.outrun(away).await;
-        cluster.net.cut(|_, _| false);
+        cluster.heal();
         assert_eq!(told(&mut observed).await, 3);
         assert_eq!(told(&mut observed).await, 4);
         assert!(cluster.net.snapshots() > 0, "it needed no snapshot");

@@ -61,13 +61,7 @@ fn no_request_costs_more_than_it_did() {
 /// In the order of [`KEPT`].
 fn costs() -> [f64; 9] {
     let runtime = runtime(SEED);
-    let cluster = run(&runtime, async {
-        let cluster = Cluster::start(SEED).await;
-        for (_, core) in cluster.cores() {
-            while core.read_barrier().await.is_err() {}
-        }
-        cluster
-    });
+    let cluster = run(&runtime, Cluster::start(SEED));
     let leader = cluster.leader();
     let member = services(&cluster, leader % MEMBERS + 1);
 

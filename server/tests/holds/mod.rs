@@ -101,7 +101,7 @@ fn a_holder_counts_on_its_hold_no_longer_than_it_lasts_though_renewals_are_answe
         cluster.net.set_delay((LATE, LATE));
         let renewed = holder.next().await.expect("an answer");
         assert_eq!(renewed.event, None);
-        cluster.net.cut(|a, b| a == away || b == away);
+        cluster.isolate(away);
         cluster.net.set_delay((Duration::ZERO, Duration::ZERO));
         next.held().await.expect("it is free again");
         let counts_until = sent + Duration::from_millis(renewed.safe_until_ms);
@@ -148,10 +148,10 @@ fn a_hold_is_renewed_for_as_long_as_its_call_lasts_and_no_longer() {
         let held = timeout(10 * TTL, next.held()).await;
         assert!(held.is_err(), "it was not renewed");
         // The member can tell nobody that the call is over before its lease is.
-        cluster.net.cut(|a, b| a == member || b == member);
+        cluster.isolate(member);
         drop(holder);
         sleep(TTL / 2).await;
-        cluster.net.cut(|_, _| false);
+        cluster.heal();
         let held = timeout(TTL, next.held()).await;
         held.expect("nobody renews it").expect("its turn");
     });

@@ -7,15 +7,11 @@ use std::time::Duration;
 use batond::base::chaos::{Mutant, Point, arm, planted_once, point, reach, simulate};
 use tokio::time::Instant;
 
-use crate::ONE_AT_A_TIME;
+use crate::{ONE_AT_A_TIME, with_paused_clock};
 
 /// How long it takes to come past a point, where time stands still otherwise.
 fn time_at(point: Point) -> Duration {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build();
-    runtime.expect("a runtime").block_on(async {
+    with_paused_clock(async {
         let before = Instant::now();
         reach(point).await;
         before.elapsed()

@@ -1,6 +1,5 @@
 //! Tests of the mutants that affect replication, in a simulated cluster of five.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,15 +26,6 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, Member, all_keys, serve, with_cluster};
 use crate::{Cured, ONE_AT_A_TIME, is_broken_by};
-
-/// What `story` tells of a cluster from `seed` that serves.
-fn told<F: Future<Output = bool>>(seed: u64, story: impl FnOnce(Arc<Cluster>) -> F) -> bool {
-    let told = Cell::new(false);
-    with_cluster(seed, |cluster| async {
-        told.set(story(cluster).await);
-    });
-    told.get()
-}
 
 fn put_request(key: &str, lease: i64) -> pb::PutRequest {
     pb::PutRequest {
@@ -74,12 +64,6 @@ fn leader(cluster: &Cluster) -> Core {
     cluster.core(cluster.leader()).expect("it runs")
 }
 
-fn line(cluster: &Cluster) -> WaitQueues {
-    let leader = cluster.leader();
-    let line = cluster.members.lock()[&leader].line.clone();
-    line.expect("it runs")
-}
-
 /// Some member that does not lead.
 fn follower(cluster: &Cluster) -> u64 {
     cluster.leader() % MEMBERS + 1
@@ -88,9 +72,9 @@ fn follower(cluster: &Cluster) -> u64 {
 #[test]
 fn a_leader_that_is_cut_off_acknowledges_nothing() {
     is_broken_by(Mutant::AckBeforeQuorum, || {
-        told(1, |cluster| async move {
+        with_cluster(1, |cluster| async move {
             let cut_off = cluster.leader();
-            cluster.net.cut(|a, b| a == cut_off || b == cut_off);
+            cluster.isolate(cut_off);
             let core = leader(&cluster);
             let answer = core.propose(INTERNAL_CALLER, put_request("k", 0));
             let answer = tokio::time::timeout(Duration::from_millis(200), answer).await;
@@ -103,7 +87,7 @@ fn a_leader_that_is_cut_off_acknowledges_nothing() {
 fn what_was_acknowledged_is_on_the_disks_of_a_majority() {
     // Whatever three members are left with their disks, one of them has it.
     let survives = |seed| {
-        told(seed, |cluster| async move {
+        with_cluster(seed, |cluster| async move {
             let leader = cluster.leader();
             let core = cluster.core(leader).expect("it runs");
             for number in 0..20 {
@@ -132,10 +116,10 @@ fn what_was_acknowledged_is_on_the_disks_of_a_majority() {
 #[test]
 fn a_vote_that_was_granted_is_on_disk() {
     is_broken_by(Mutant::VoteNotSaved, || {
-        told(2, |cluster| async move {
+        with_cluster(2, |cluster| async move {
             let voter = follower(&cluster);
             // Who hears of a leader votes for nobody else.
-            cluster.net.cut(|a, b| a == voter || b == voter);
+            cluster.isolate(voter);
             tokio::time::sleep(5 * ELECTION).await;
             let vote = Vote {
                 term: 99,
@@ -201,7 +185,7 @@ async fn ask_for_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
 #[test]
 fn a_read_on_a_follower_sees_what_was_acknowledged_before() {
     is_broken_by(Mutant::ReadBeforeApply, || {
-        told(3, |cluster| async move {
+        with_cluster(3, |cluster| async move {
             let core = leader(&cluster);
             let reader = cluster.core(follower(&cluster)).expect("it runs");
             // What has to be sent again holds up its own stream alone, so that an answer may overtake what it is about.
@@ -224,7 +208,7 @@ fn a_read_on_a_follower_sees_what_was_acknowledged_before() {
 #[test]
 fn a_forwarded_put_takes_effect_once() {
     is_broken_by(Mutant::AppliedTwice, || {
-        told(4, |cluster| async move {
+        with_cluster(4, |cluster| async move {
             let core = cluster.core(follower(&cluster)).expect("it runs");
             let revision = put(&core, "k").await;
             core.read_barrier().await.expect("a read");
@@ -237,7 +221,7 @@ fn a_forwarded_put_takes_effect_once() {
 #[test]
 fn a_crash_between_two_writes_of_the_state_store_loses_nothing() {
     is_broken_by(Mutant::AppliedApart, || {
-        told(5, |cluster| async move {
+        with_cluster(5, |cluster| async move {
             let victim = follower(&cluster);
             let core = leader(&cluster);
             for number in 0..20 {
@@ -265,15 +249,15 @@ fn a_crash_between_two_writes_of_the_state_store_loses_nothing() {
 #[test]
 fn a_snapshot_brings_the_leases() {
     is_broken_by(Mutant::SnapshotWithoutLeases, || {
-        told(6, |cluster| async move {
+        with_cluster(6, |cluster| async move {
             let behind = follower(&cluster);
             let core = leader(&cluster);
             grant(&core, 7).await;
-            cluster.net.cut(|a, b| a == behind || b == behind);
+            cluster.isolate(behind);
             for number in 0..700 {
                 put(&core, &format!("{number}")).await;
             }
-            cluster.net.cut(|_, _| false);
+            cluster.heal();
             let behind = cluster.core(behind).expect("it runs");
             while behind.read_barrier().await.is_err() {}
             assert!(cluster.net.snapshots() > 0, "it had to get a snapshot");
@@ -286,10 +270,10 @@ fn a_snapshot_brings_the_leases() {
 #[test]
 fn a_member_that_catches_up_by_snapshot_under_load_equals_the_leader() {
     is_broken_by(Mutant::TornSnapshot, || {
-        told(14, |cluster| async move {
+        with_cluster(14, |cluster| async move {
             let behind = follower(&cluster);
             let core = leader(&cluster);
-            cluster.net.cut(|a, b| a == behind || b == behind);
+            cluster.isolate(behind);
             for number in 0..700 {
                 put(&core, &format!("{number}")).await;
             }
@@ -298,7 +282,7 @@ fn a_member_that_catches_up_by_snapshot_under_load_equals_the_leader() {
             cluster.disks(heir).hang_flusher(true);
             put(&core, "unflushed").await;
             core.transfer_leader(heir).await.expect("a new leader");
-            cluster.net.cut(|_, _| false);
+            cluster.heal();
             tokio::time::sleep(3 * ELECTION).await;
             cluster.disks(heir).hang_flusher(false);
             tokio::time::sleep(3 * ELECTION).await;
@@ -311,7 +295,7 @@ fn a_member_that_catches_up_by_snapshot_under_load_equals_the_leader() {
 #[test]
 fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
     is_broken_by(Mutant::RenewalBehindApply, || {
-        told(15, |cluster| async move {
+        with_cluster(15, |cluster| async move {
             let (id, core) = (cluster.leader(), leader(&cluster));
             // More values than the cache holds, so that the flusher applies their deletion.
             for number in 0..32 {
@@ -374,12 +358,12 @@ async fn watch_is_exact(cluster: Arc<Cluster>) -> bool {
 
 #[test]
 fn a_watch_from_the_past_misses_nothing() {
-    is_broken_by(Mutant::WatchGap, || told(7, watch_is_exact));
+    is_broken_by(Mutant::WatchGap, || with_cluster(7, watch_is_exact));
 }
 
 #[test]
 fn a_watch_from_the_past_repeats_nothing() {
-    is_broken_by(Mutant::WatchDuplicate, || told(7, watch_is_exact));
+    is_broken_by(Mutant::WatchDuplicate, || with_cluster(7, watch_is_exact));
 }
 
 /// One after another stands in line for `job`, with the leases 1, 2, ….
@@ -398,9 +382,9 @@ async fn stand(core: &Core, line: &WaitQueues, count: i64) -> Vec<Waiter> {
 #[test]
 fn a_waiter_whose_lease_ended_is_told_so() {
     is_broken_by(Mutant::LockUnchecked, || {
-        told(8, |cluster| async move {
+        with_cluster(8, |cluster| async move {
             let core = leader(&cluster);
-            let line = line(&cluster);
+            let line = cluster.wait_queues(cluster.leader());
             let places = stand(&core, &line, 2).await;
             revoke(&core, 2).await;
             revoke(&core, 1).await;
@@ -412,9 +396,9 @@ fn a_waiter_whose_lease_ended_is_told_so() {
 #[test]
 fn a_waiter_does_not_pass_the_holder_when_the_one_between_goes() {
     is_broken_by(Mutant::LockOutOfOrder, || {
-        told(9, |cluster| async move {
+        with_cluster(9, |cluster| async move {
             let core = leader(&cluster);
-            let line = line(&cluster);
+            let line = cluster.wait_queues(cluster.leader());
             let places = stand(&core, &line, 3).await;
             let turn = line.wait(&places[2]);
             let leaves = async {
@@ -434,9 +418,9 @@ fn a_waiter_does_not_pass_the_holder_when_the_one_between_goes() {
 #[test]
 fn a_waiter_that_goes_away_leaves_no_key_behind() {
     is_broken_by(Mutant::WaiterStays, || {
-        told(10, |cluster| async move {
+        with_cluster(10, |cluster| async move {
             let core = leader(&cluster);
-            let mut places = stand(&core, &line(&cluster), 2).await;
+            let mut places = stand(&core, &cluster.wait_queues(cluster.leader()), 2).await;
             let waiter = places.pop().expect("the second");
             let key = waiter.key().clone();
             drop(waiter);
@@ -474,7 +458,7 @@ fn new_member(id: u64) -> Kind {
 #[test]
 fn of_two_members_that_are_added_at_once_both_are_there() {
     is_broken_by(Mutant::MembersOvertaken, || {
-        told(11, |cluster| async move {
+        with_cluster(11, |cluster| async move {
             let core = leader(&cluster);
             settled(&cluster).await;
             let add = async |id, after| {
@@ -492,14 +476,14 @@ fn of_two_members_that_are_added_at_once_both_are_there() {
 #[test]
 fn a_member_that_was_away_while_it_was_removed_is_told_so() {
     is_broken_by(Mutant::RemovedVotes, || {
-        told(12, |cluster| async move {
+        with_cluster(12, |cluster| async move {
             settled(&cluster).await;
             let away = follower(&cluster);
-            cluster.net.cut(|a, b| a == away || b == away);
+            cluster.isolate(away);
             tokio::time::sleep(2 * ELECTION).await;
             let removed = leader(&cluster).change_members(Kind::Remove(away)).await;
             removed.expect("it is removed");
-            cluster.net.cut(|_, _| false);
+            cluster.heal();
             let mut told = cluster.core(away).expect("it runs").removed();
             let told = told.wait_for(|told| *told);
             tokio::time::timeout(10 * ELECTION, told).await.is_ok()
@@ -510,7 +494,7 @@ fn a_member_that_was_away_while_it_was_removed_is_told_so() {
 #[test]
 fn a_member_that_comes_to_a_cluster_does_not_lead_one_of_its_own() {
     is_broken_by(Mutant::JoinerFounds, || {
-        told(13, |cluster| async move {
+        with_cluster(13, |cluster| async move {
             let options = NodeOptions {
                 has_joined: true,
                 ..options(&cluster.config, MEMBERS + 1, MEMBERS, 13)
@@ -563,11 +547,11 @@ fn is_detected(mutant: Mutant, on_leader: bool) {
             core.member_id()
         } else {
             let victim = follower(&cluster);
-            cluster.net.cut(|a, b| a == victim || b == victim);
+            cluster.isolate(victim);
             put(&core, "k").await;
             tokio::time::sleep(ELECTION / 2).await;
             plant(Some(mutant));
-            cluster.net.cut(|_, _| false);
+            cluster.heal();
             victim
         };
         tokio::time::sleep(Duration::from_secs(10)).await;

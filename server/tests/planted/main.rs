@@ -10,6 +10,7 @@ mod points;
 mod services;
 
 use batond::base::chaos::{Mutant, plant};
+use batond::node::sim::runtime;
 use parking_lot::Mutex;
 
 /// A bug is in effect in the whole process, so one test at a time.
@@ -30,4 +31,9 @@ fn is_broken_by(mutant: Mutant, holds: impl Fn() -> bool) {
     assert!(holds(), "it holds without {}", mutant.name());
     plant(Some(mutant));
     assert!(!holds(), "{} breaks nothing", mutant.name());
+}
+
+/// Runs `future` on a clock that advances only while all tasks wait for timers.
+fn with_paused_clock<T>(future: impl Future<Output = T>) -> T {
+    runtime(0).block_on(future)
 }

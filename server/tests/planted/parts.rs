@@ -21,7 +21,7 @@ use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 use parking_lot::RwLock;
 
-use crate::is_broken_by;
+use crate::{is_broken_by, with_paused_clock};
 
 fn apply(state: &mut State, term: u64, op: Op) -> Applied {
     let command = Command {
@@ -174,7 +174,7 @@ fn leading(leases: impl IntoIterator<Item = (i64, u64)>) -> Lessor {
 #[test]
 fn a_new_leader_gives_a_lease_its_full_time() {
     is_broken_by(Mutant::NoLeaseExtension, || {
-        on_still_time(async {
+        with_paused_clock(async {
             let lessor = leading([(7, 60)]);
             let remaining = lessor.remaining(7).expect("it leads");
             remaining.is_some_and(|left| left >= Duration::from_secs(60))
@@ -182,20 +182,10 @@ fn a_new_leader_gives_a_lease_its_full_time() {
     });
 }
 
-/// Runs it while no time passes but what it waits for.
-fn on_still_time<T>(story: impl Future<Output = T>) -> T {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .expect("a runtime");
-    runtime.block_on(story)
-}
-
 #[test]
 fn the_end_of_a_lease_is_proposed_soon_after_its_time() {
     is_broken_by(Mutant::LateExpiry, || {
-        on_still_time(async {
+        with_paused_clock(async {
             let lessor = leading([(7, 2)]);
             let proposed = Cell::new(false);
             let ends = lessor.run(|_| {
@@ -224,7 +214,7 @@ fn a_lease_that_is_gone_is_not_renewed() {
 #[test]
 fn deadlines_follow_a_clock_that_never_jumps() {
     is_broken_by(Mutant::WallClockLeases, || {
-        on_still_time(async {
+        with_paused_clock(async {
             let lessor = leading([(7, 60)]);
             // By the wall clock no time passes here.
             tokio::time::advance(Duration::from_secs(100)).await;

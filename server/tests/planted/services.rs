@@ -1,7 +1,5 @@
 //! Tests of the mutants in the gRPC services, through their clients.
 
-use std::cell::Cell;
-use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::authpb::UserAddOptions;
@@ -17,16 +15,7 @@ use batond::base::chaos::Mutant;
 use tonic::Streaming;
 
 use crate::is_broken_by;
-use crate::sim_cluster::{Cluster, MEMBERS, services, with_cluster};
-
-/// What `story` tells of a cluster that serves.
-fn told<F: Future<Output = bool>>(story: impl FnOnce(Arc<Cluster>) -> F) -> bool {
-    let told = Cell::new(false);
-    with_cluster(1, |cluster| async {
-        told.set(story(cluster).await);
-    });
-    told.get()
-}
+use crate::sim_cluster::{MEMBERS, services, with_cluster};
 
 fn put(key: &str, value: Vec<u8>) -> pb::PutRequest {
     pb::PutRequest {
@@ -39,9 +28,9 @@ fn put(key: &str, value: Vec<u8>) -> pb::PutRequest {
 #[test]
 fn a_member_that_is_cut_off_answers_no_linearizable_read() {
     is_broken_by(Mutant::LocalReads, || {
-        told(|cluster| async move {
+        with_cluster(1, |cluster| async move {
             let cut_off = cluster.leader() % MEMBERS + 1;
-            cluster.net.cut(|a, b| a == cut_off || b == cut_off);
+            cluster.isolate(cut_off);
             let request = pb::RangeRequest {
                 key: "k".into(),
                 ..Default::default()
@@ -91,7 +80,7 @@ async fn watch(
 #[test]
 fn the_events_of_one_revision_come_together() {
     is_broken_by(Mutant::SplitEvents, || {
-        told(|cluster| async move {
+        with_cluster(1, |cluster| async move {
             let routes = services(&cluster, cluster.leader());
             let puts = ["a", "b"].map(|key| pb::RequestOp {
                 request: Some(pb::request_op::Request::RequestPut(put(key, vec![]))),
@@ -120,7 +109,7 @@ fn the_events_of_one_revision_come_together() {
 #[test]
 fn progress_is_not_told_ahead_of_events() {
     is_broken_by(Mutant::ProgressAhead, || {
-        told(|cluster| async move {
+        with_cluster(1, |cluster| async move {
             let routes = services(&cluster, cluster.leader());
             let mut kv = KvClient::new(routes.clone());
             // More than one response holds.
@@ -149,7 +138,7 @@ fn progress_is_not_told_ahead_of_events() {
 #[test]
 fn an_observer_is_told_every_leader() {
     is_broken_by(Mutant::ObserveSkips, || {
-        told(|cluster| async move {
+        with_cluster(1, |cluster| async move {
             let routes = services(&cluster, cluster.leader());
             let mut kv = KvClient::new(routes.clone());
             kv.put(put("e/1", vec![1])).await.expect("a put");
@@ -180,7 +169,7 @@ fn an_observer_is_told_every_leader() {
 #[test]
 fn a_watch_ends_with_the_right_to_it() {
     is_broken_by(Mutant::WatchOutlivesRight, || {
-        told(|cluster| async move {
+        with_cluster(1, |cluster| async move {
             // There are users once all members have said what they know.
             for id in 1..=MEMBERS {
                 let take = || cluster.members.lock().get_mut(&id)?.node.take();

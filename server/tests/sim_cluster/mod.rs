@@ -55,6 +55,7 @@ pub fn config() -> Config {
 }
 
 impl Cluster {
+    /// Starts all members and waits until each serves linearizable reads.
     pub async fn start(seed: u64) -> Arc<Self> {
         let delay = (Duration::from_micros(200), Duration::from_millis(5));
         let member = |id| Member {
@@ -73,6 +74,9 @@ impl Cluster {
         });
         for id in 1..=MEMBERS {
             cluster.start_member(id).await;
+        }
+        for (_, core) in cluster.cores() {
+            while core.read_barrier().await.is_err() {}
         }
         cluster
     }
@@ -124,6 +128,21 @@ impl Cluster {
         if let Some(node) = node {
             node.kill().await;
         }
+    }
+
+    /// Partitions a member from all others, replacing any previous partition.
+    pub fn isolate(&self, id: u64) {
+        self.net.cut(|from, to| from == id || to == id);
+    }
+
+    /// Removes all partitions.
+    pub fn heal(&self) {
+        self.net.cut(|_, _| false);
+    }
+
+    pub fn wait_queues(&self, id: u64) -> WaitQueues {
+        let queues = self.members.lock()[&id].line.clone();
+        queues.expect("the member is running")
     }
 
     pub fn disks(&self, id: u64) -> Disks {
@@ -196,15 +215,10 @@ fn services_of(cluster: &Cluster, member: u64) -> Services {
     )
 }
 
-/// Starts a whole cluster from `seed` and runs `story` on it once it serves.
-pub fn with_cluster<F: Future<Output = ()>>(seed: u64, story: impl FnOnce(Arc<Cluster>) -> F) {
-    runtime(seed).block_on(seeded(seed, async {
-        let cluster = Cluster::start(seed).await;
-        for (_, core) in cluster.cores() {
-            while core.read_barrier().await.is_err() {}
-        }
-        story(cluster).await;
-    }));
+/// Starts a cluster from `seed` and runs `scenario` on it.
+pub fn with_cluster<F: Future>(seed: u64, scenario: impl FnOnce(Arc<Cluster>) -> F) -> F::Output {
+    let run = async { scenario(Cluster::start(seed).await).await };
+    runtime(seed).block_on(seeded(seed, run))
 }
 
 pub fn all_keys(core: &Core) -> BTreeMap<String, i64> {

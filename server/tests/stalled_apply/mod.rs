@@ -166,7 +166,7 @@ fn a_stalled_leader_without_quorum_renews_nothing() {
     with_cluster(7, async |cluster| {
         let leader = cluster.leader();
         stall(&cluster, leader, |_| {}).await;
-        cluster.net.cut(|from, to| from == leader || to == leader);
+        cluster.isolate(leader);
         assert_eq!(renew(&cluster, leader, LEASE).await, None);
     });
 }

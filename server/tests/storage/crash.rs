@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use batond::node::sim::runtime;
 use batond::storage::SimDisk;
 use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Vote};
 use bytes::Bytes;
@@ -206,12 +207,7 @@ fn after_any_crash_the_log_holds_what_was_acknowledged() {
         let disk = SimDisk::new(seed);
         let mut expected = vec![Model::default()];
         for _ in 0..6 {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_time()
-                .start_paused(true)
-                .build()
-                .expect("runtime");
-            let (models, acknowledged) = runtime.block_on(live(&disk, &expected, &mut rng));
+            let (models, acknowledged) = runtime(seed).block_on(live(&disk, &expected, &mut rng));
             expected = models[acknowledged..].to_vec();
         }
     }

@@ -1,5 +1,6 @@
 //! Corruption tests of the WAL: it must either recover every acknowledged change or refuse to open.
 
+use batond::node::sim::runtime;
 use batond::storage::wal::survey;
 use batond::storage::wal::{
     Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Survey, Vote,
@@ -190,12 +191,7 @@ fn with_unsynced_batch(lens: &[usize]) -> (SimDisk, Vec<LogEntry>, Vec<LogEntry>
         .zip(lens)
         .map(|(i, len)| entry(2, i, *len))
         .collect();
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .build()
-        .expect("runtime");
-    runtime.block_on(async {
+    runtime(0).block_on(async {
         let driver = Driver::Task {
             sync: Box::new(|| Box::pin(std::future::pending())),
         };

@@ -6,8 +6,7 @@ use baton_proto::log::{Call, Caller, Command};
 use baton_state_machine::{Applied, ApplyError, Remembered, Response, State};
 use bytes::Bytes;
 
-use crate::waiters_cost::if_created;
-use crate::world::{IntoOp, Request, Rows, delete, get, put};
+use crate::world::{IntoOp, Request, Rows, delete, get, if_created, put};
 
 /// Applies a request with this name. Only the member that was asked has an archive.
 fn apply(state: &mut State, name: &str, op: impl Into<Request>) -> Applied {

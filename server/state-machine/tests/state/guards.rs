@@ -6,7 +6,7 @@ use baton_proto::log::{AddGuard, Caller, RemoveGuard};
 use baton_state_machine::{ApplyError, Holder};
 
 use crate::world::{
-    IntoOp, Request, World, bytes, delete, delete_range, grant, leased, put, revoke,
+    IntoOp, Request, World, bytes, delete, delete_range, grant, if_created, leased, put, revoke,
 };
 
 fn guard(prefix: &str, lock: &str) -> AddGuard {
@@ -100,13 +100,7 @@ fn a_token_counts_for_as_long_as_its_hold() {
 fn a_condition_counts_if_it_can_only_hold_for_this_hold() {
     let mut world = scene();
     let token = world.token(7);
-    let created = |key: &str, revision| Compare {
-        target: CompareTarget::Create.into(),
-        result: CompareResult::Equal.into(),
-        key: bytes(key),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-        ..Compare::default()
-    };
+    let created = |key: &str, revision| if_created(key, "", revision);
     let is_held = created("job/7", token);
     let write = || put("state/a", "v").op();
     let txn = |condition: &Compare, success: Vec<RequestOp>, failure: Vec<RequestOp>| TxnRequest {

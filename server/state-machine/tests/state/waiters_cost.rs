@@ -3,13 +3,11 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
-use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
-use baton_proto::etcdserverpb::{Compare, RangeRequest, TxnRequest};
+use baton_proto::etcdserverpb::{RangeRequest, TxnRequest};
 use baton_proto::log::Command;
-use bytes::Bytes;
 
-use crate::world::{IntoOp, Request, World, delete, put};
+use crate::world::{IntoOp, Request, World, delete, if_created, put};
 
 const NAME: (&str, &str) = ("locks/nightly/", "locks/nightly0");
 const REPETITIONS: u32 = 200;
@@ -30,16 +28,6 @@ fn predecessor(create_revision: i64) -> RangeRequest {
         max_create_revision: create_revision - 1,
         sort_order: SortOrder::Descend.into(),
         ..first(1)
-    }
-}
-
-pub fn if_created(key: &str, range_end: &str, create_revision: i64) -> Compare {
-    Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Create.into(),
-        key: Bytes::from(key.to_owned()),
-        range_end: Bytes::from(range_end.to_owned()),
-        target_union: Some(TargetUnion::CreateRevision(create_revision)),
     }
 }
 

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use baton_proto::etcdserverpb as pb;
+use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
-    RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse, request_op,
+    CompactionRequest, Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest,
+    PutRequest, RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse, request_op,
 };
 use baton_proto::log::command::Op;
 use baton_proto::log::{
@@ -348,6 +349,16 @@ pub fn grant(id: i64, ttl: i64) -> LeaseGrantRequest {
 
 pub fn revoke(id: i64) -> LeaseRevokeRequest {
     LeaseRevokeRequest { id }
+}
+
+pub fn if_created(key: &str, range_end: &str, create_revision: i64) -> Compare {
+    Compare {
+        result: CompareResult::Equal.into(),
+        target: CompareTarget::Create.into(),
+        key: bytes(key),
+        range_end: bytes(range_end),
+        target_union: Some(TargetUnion::CreateRevision(create_revision)),
+    }
 }
 
 pub trait IntoOp {
