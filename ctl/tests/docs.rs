@@ -16,11 +16,11 @@ use tempfile::TempDir;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
-/// So many pages are run at a time. Each starts a server, and too many keep the disk from answering any.
-const AT_ONCE: usize = 8;
+/// Number of pages that run concurrently. Each starts a server, and too many would saturate the disk.
+const CONCURRENCY: usize = 8;
 
-/// A process of its own for everything that a page starts, which ends with it.
-const ALONE: &str = "--map-root-user --net --pid --fork --kill-child --mount-proc";
+/// Flags of `unshare` that isolate a page's network and kill its processes when it ends.
+const UNSHARE_FLAGS: &str = "--map-root-user --net --pid --fork --kill-child --mount-proc";
 
 /// Runs servers in the background, where a reader would use a second terminal. A plain `batond` returns once the server is
 /// healthy. `./quickstart` runs the real script against the binaries under test.
@@ -45,10 +45,10 @@ ip link set lo up
 for n in 1 2 3 4 5 6 7 8 9; do ip address add "10.0.0.$n/8" dev lo; done
 "#;
 
-/// The pages that people begin with, and those for look-up.
+/// Returns the README and the pages under `docs/`.
 fn pages() -> Vec<PathBuf> {
-    let docs = ["docs", "docs/recipes"].map(|place| Path::new(ROOT).join(place));
-    let docs = docs.map(|place| fs::read_dir(place).expect("there are docs"));
+    let docs = ["docs", "docs/recipes"].map(|path| Path::new(ROOT).join(path));
+    let docs = docs.map(|path| fs::read_dir(path).expect("there are docs"));
     let docs = docs.into_iter().flatten();
     let docs = docs.map(|entry| entry.expect("it can be listed").path());
     let mut pages: Vec<_> = docs
@@ -58,10 +58,10 @@ fn pages() -> Vec<PathBuf> {
     pages
 }
 
-/// The page with every line blank that is no command.
+/// Converts a page to a script by blanking every line that is not a command.
 ///
-/// Commands stand in blocks that begin with "```sh". Those that only a test needs stand in a comment that begins with
-/// `<!-- sh`. Below a line `<!-- not run: WHY -->` a block is left out.
+/// Commands are in "```sh" blocks, or in `<!-- sh` comments if only the test needs them. A block that follows
+/// `<!-- not run: WHY -->` is skipped.
 fn script(page: &str) -> String {
     let mut script = "eval \"$PRELUDE\"".to_owned();
     let (mut in_block, mut before) = (false, "");
@@ -79,7 +79,7 @@ fn script(page: &str) -> String {
 }
 
 /// Returns a directory with the binaries under test, and a `cargo` that builds nothing.
-fn installed() -> TempDir {
+fn install_binaries() -> TempDir {
     let directory = TempDir::new().expect("a directory");
     let link = |program: &Path, name: &str| {
         symlink(program, directory.path().join(name)).expect("a link");
@@ -90,11 +90,11 @@ fn installed() -> TempDir {
     directory
 }
 
-fn typed(script: &str) -> Output {
-    let (programs, directory) = (installed(), TempDir::new().expect("a directory"));
+fn run_isolated(script: &str) -> Output {
+    let (programs, directory) = (install_binaries(), TempDir::new().expect("a directory"));
     let path = std::env::var("PATH").expect("a path");
     Command::new("unshare")
-        .args(ALONE.split(' '))
+        .args(UNSHARE_FLAGS.split(' '))
         .args(["timeout", &LIMIT.as_secs().to_string(), "bash", "-c"])
         .arg(script)
         .current_dir(directory.path())
@@ -113,8 +113,8 @@ fn typed(script: &str) -> Output {
 }
 
 #[test]
-fn every_command_works_after_those_before() {
-    let probe = typed(&script(""));
+fn the_shell_blocks_of_every_page_succeed() {
+    let probe = run_isolated(&script(""));
     if !probe.status.success() {
         let why = String::from_utf8_lossy(&probe.stderr);
         baton_test_cluster::skip(format!("cannot create a network namespace: {why}"));
@@ -122,14 +122,14 @@ fn every_command_works_after_those_before() {
     }
     let (pages, next) = (pages(), AtomicUsize::new(0));
     std::thread::scope(|scope| {
-        for _ in 0..AT_ONCE {
+        for _ in 0..CONCURRENCY {
             scope.spawn(|| {
                 while let Some(page) = pages.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let text = fs::read_to_string(page).expect("it can be read");
                     if text.contains("\netcd ") && etcd().is_none() {
                         continue;
                     }
-                    let output = typed(&script(&text));
+                    let output = run_isolated(&script(&text));
                     assert!(
                         output.status.success(),
                         "{}: {}{}",
@@ -143,7 +143,7 @@ fn every_command_works_after_those_before() {
     });
 }
 
-/// What GitHub makes of a heading.
+/// Returns the anchor that GitHub generates for a heading.
 fn anchor(heading: &str) -> String {
     let kept = |letter: &char| letter.is_alphanumeric() || " -_".contains(*letter);
     let text = heading.trim_start_matches('#').trim().to_lowercase();
@@ -154,7 +154,7 @@ fn anchor(heading: &str) -> String {
 }
 
 #[test]
-fn every_link_leads_somewhere() {
+fn every_relative_link_resolves() {
     let mut pages = pages();
     for other in [
         "ARCHITECTURE.md",
@@ -171,7 +171,7 @@ fn every_link_leads_somewhere() {
             .skip(1)
             .filter_map(|rest| rest.split(')').next());
         for link in links.filter(|link| !link.contains("://")) {
-            let (file, place) = link.split_once('#').unwrap_or((link, ""));
+            let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
             let file = if file.is_empty() {
                 page.clone()
             } else {
@@ -181,10 +181,10 @@ fn every_link_leads_somewhere() {
             let headings = || fs::read_to_string(&file).expect("it can be read");
             let found = |text: String| {
                 text.lines()
-                    .any(|line| line.starts_with('#') && anchor(line) == place)
+                    .any(|line| line.starts_with('#') && anchor(line) == fragment)
             };
             assert!(
-                place.is_empty() || found(headings()),
+                fragment.is_empty() || found(headings()),
                 "{}: {link}",
                 page.display()
             );

@@ -9,7 +9,7 @@ use baton_test_cluster::dns::Dns;
 use baton_test_cluster::process::{Cluster, Program};
 use support::{LONG_TIMEOUT, Lines, Output, Server, Tool, baton};
 
-/// What `batonctl` prints otherwise than Debian's etcdctl 3.4, and why. The text is a line of the script.
+/// Script lines for which `batonctl` deliberately differs from Debian's etcdctl 3.4, each with the reason.
 const INTENDED: &[(&str, &str)] = &[
     ("get k --count-only -w fields", "newer than 3.4"),
     (
@@ -21,47 +21,53 @@ const INTENDED: &[(&str, &str)] = &[
     ("get k --limit", "etcdctl prints all its help"),
     ("get k --prefix=maybe", "etcdctl prints all its help"),
     ("get -x k", "etcdctl prints all its help"),
-    ("no-such-command", "etcdctl says it twice"),
+    ("no-such-command", "etcdctl prints the error twice"),
     (
         "member list -w fields",
-        "newer ones leave a revision of 0 out",
+        "newer versions leave a revision of 0 out",
     ),
     (
         "endpoint hashkv -w json",
-        "newer ones have the revision of the hash",
+        "newer versions have the revision of the hash",
     ),
     (
         "endpoint hashkv -w table",
-        "newer ones have the revision of the hash",
+        "newer versions have the revision of the hash",
     ),
     (
         "endpoint hashkv -w fields",
-        "newer ones have the revision of the hash",
+        "newer versions have the revision of the hash",
     ),
     (
         "endpoint hashkv",
-        "newer ones have the revision of the hash",
+        "newer versions have the revision of the hash",
     ),
-    ("endpoint health", "newer ones print it on standard output"),
-    ("defrag", "newer ones say how long it took"),
+    (
+        "endpoint health",
+        "newer versions print it on standard output",
+    ),
+    ("defrag", "newer versions say how long it took"),
     ("version", "another program"),
-    ("txn -w json", "newer ones name the fields as the wire does"),
+    (
+        "txn -w json",
+        "newer versions name the fields as the wire does",
+    ),
     ("downgrade validate", "newer than 3.4"),
     (
         "get k --hex -w fields",
-        "newer ones print ids in hexadecimal then",
+        "newer versions print ids in hexadecimal then",
     ),
     (
         "get k -w fields --hex",
-        "newer ones print ids in hexadecimal then",
+        "newer versions print ids in hexadecimal then",
     ),
     ("get --prefix=maybe k", "etcdctl prints all its help"),
     (
         "alarm list -w fields",
-        "etcdctl 3.4 panics on an answer of etcd 3.4",
+        "etcdctl 3.4 panics on a response of etcd 3.4",
     ),
-    ("watch -i", "newer ones begin the text with a small letter"),
-    ("snapshot save", "newer ones say what the argument is"),
+    ("watch -i", "newer versions begin the text in lower case"),
+    ("snapshot save", "newer versions say what the argument is"),
 ];
 
 fn is_intended(line: &str) -> bool {
@@ -77,8 +83,8 @@ async fn compare(program: &Program, script: Lines<'_>) {
     let mut cluster = Cluster::new(&program, 1).expect("a directory");
     let mut transcripts = Vec::new();
     for tool in [etcdctl, Tool::batonctl()] {
-        cluster.members[0].start().expect("it starts");
-        cluster.ready().await.expect("it serves");
+        cluster.members[0].start().expect("the server starts");
+        cluster.ready().await.expect("the server is ready");
         let url = cluster.members[0].address();
         transcripts.push(tool.run_all(&url, script).await);
         cluster.members[0].kill();
@@ -93,7 +99,7 @@ async fn compare(program: &Program, script: Lines<'_>) {
     assert!(differences.is_empty(), "{}", differences.join("\n\n"));
 }
 
-/// Claims that two tools agree on a script, of Baton and of etcd.
+/// Defines tests that compare the two tools on a script, against Baton and against etcd.
 macro_rules! agree {
     ($($claim:ident: $script:expr;)*) => {
         mod on_baton {
@@ -114,7 +120,7 @@ macro_rules! agree {
 }
 
 agree! {
-    keys_are_written_read_and_deleted_alike: &[
+    key_value_commands_match: &[
         ("put k 1", ""),
         ("put k 2 --prev-kv", ""),
         ("put k --ignore-value --prev-kv", ""),
@@ -200,7 +206,7 @@ agree! {
         ("get k --rev 2", ""),
         ("compact 5 -w table", ""),
     ];
-    transactions_are_read_and_printed_alike: &[
+    txn_commands_match: &[
         ("txn", "mod(\"k\") > \"0\"\n\nput k v\nget k\n\nput k created\nget k\ndel z\n\n"),
         ("txn", "mod(\"k\") > \"0\"\n\nput k v --prev-kv\nget k\n\nput k created\n\n"),
         ("txn -w json", "ver(\"k\") = \"2\"\n\nput k v\nget k\ndel none --prev-kv\n\n\n"),
@@ -221,7 +227,7 @@ agree! {
         ("txn", "\nget k --rev 1000\n\n\n"),
         ("txn extra", ""),
     ];
-    leases_are_granted_told_and_revoked_alike: &[
+    lease_commands_match: &[
         ("lease list", ""),
         ("lease list -w json", ""),
         ("lease grant", ""),
@@ -261,7 +267,7 @@ agree! {
         ("lease grant 50 -w fields", ""),
         ("lease grant 50 -w table", ""),
     ];
-    members_and_endpoints_are_told_alike: &[
+    member_and_endpoint_commands_match: &[
         ("member list", ""),
         ("member list -w json", ""),
         ("member list -w table", ""),
@@ -313,7 +319,7 @@ agree! {
         ("alar li extra", ""),
         ("lease gr", ""),
     ];
-    watches_print_and_execute_alike: &[
+    watch_commands_match: &[
         ("put k 1", ""),
         ("put k 2", ""),
         ("put k2 a", ""),
@@ -331,7 +337,7 @@ agree! {
         ("watch k --rev 2 -w json", ""),
         ("watch -i", "foo\n"),
     ];
-    users_and_roles_are_managed_alike: &[
+    auth_commands_match: &[
         ("role list", ""),
         ("role add r", ""),
         ("role add r", ""),
@@ -387,9 +393,9 @@ agree! {
     ];
 }
 
-/// The shapes of etcdctl 3.6, where it differs from 3.4.
+/// Covers the output formats that changed after etcdctl 3.4.
 #[tokio::test]
-async fn what_is_newer_is_printed_as_newer_ones_print_it() {
+async fn newer_commands_and_fields_match_etcdctl_3_6() {
     let server = Server::start().await;
     let address = server.address.clone();
     let tool = Tool::batonctl();
@@ -440,17 +446,17 @@ async fn what_is_newer_is_printed_as_newer_ones_print_it() {
             "{\"header\":{\"cluster_id\":\"",
         ),
     ] {
-        let outcome = tool.run(&address, line, input).await;
-        let said = format!("{}{}", outcome.out, outcome.err);
+        let output = tool.run(&address, line, input).await;
+        let printed = format!("{}{}", output.out, output.err);
         assert!(
-            said.contains(text),
-            "{line}: {text:?} is missing: {outcome}"
+            printed.contains(text),
+            "{line}: {text:?} is missing: {output}"
         );
     }
 }
 
 #[tokio::test]
-async fn a_token_logs_in_instead_of_a_user() {
+async fn a_token_authenticates_instead_of_a_user() {
     let server = Server::start().await;
     let address = server.address.clone();
     let tool = Tool::batonctl();
@@ -469,20 +475,19 @@ async fn a_token_logs_in_instead_of_a_user() {
     assert!(output.err.contains("invalid auth token"), "{output}");
 }
 
-/// One line at a time, on a server that stays: what a person types after a slip.
 #[tokio::test]
-async fn a_flag_that_is_in_the_environment_as_well_is_refused() {
-    let outcome = Tool::batonctl()
+async fn a_flag_that_is_also_set_in_the_environment_is_rejected() {
+    let output = Tool::batonctl()
         .with("ETCDCTL_ENDPOINTS", "127.0.0.1:1")
         .run("127.0.0.1:1", "get k", "")
         .await;
-    assert_eq!(outcome.code, Some(1));
-    assert!(outcome.err.contains("--endpoints"), "{outcome}");
-    assert!(outcome.err.contains("ETCDCTL_ENDPOINTS"), "{outcome}");
+    assert_eq!(output.code, Some(1));
+    assert!(output.err.contains("--endpoints"), "{output}");
+    assert!(output.err.contains("ETCDCTL_ENDPOINTS"), "{output}");
 }
 
 #[tokio::test]
-async fn check_datascale_tells_how_much_memory_its_keys_took_and_leaves_none() {
+async fn check_datascale_reports_memory_use_and_deletes_its_keys() {
     let server = Server::start().await;
     let address = server.address.clone();
     let check = &format!("{LONG_TIMEOUT} check datascale --prefix=p/ --auto-compact");
@@ -506,32 +511,32 @@ async fn flags_come_from_the_environment_under_either_name() {
     let server = Server::start().await;
     let address = server.address.clone();
     for prefix in ["BATONCTL", "ETCDCTL"] {
-        let outcome = Tool::batonctl()
+        let output = Tool::batonctl()
             .with(&format!("{prefix}_ENDPOINTS"), &address)
             .with(&format!("{prefix}_WRITE_OUT"), "fields")
             .with(&format!("{prefix}_WATCH_KEY"), "k")
             .run_without_endpoint("get k")
             .await;
-        assert_eq!((outcome.code, outcome.err.as_str()), (Some(0), ""));
-        assert!(outcome.out.contains("\"Count\" : 0"), "{outcome}");
+        assert_eq!((output.code, output.err.as_str()), (Some(0), ""));
+        assert!(output.out.contains("\"Count\" : 0"), "{output}");
     }
 }
 
 #[tokio::test]
-async fn an_endpoint_that_nobody_serves_is_named_with_what_to_do() {
+async fn an_unreachable_endpoint_is_reported_with_a_remedy() {
     let (tool, line) = (Tool::batonctl(), "--command-timeout=3s get k");
-    let (outcome, encrypted) = tokio::join!(
+    let (output, encrypted) = tokio::join!(
         tool.run("127.0.0.1:1", line, ""),
         tool.run("https://127.0.0.1:1", line, "")
     );
-    assert_eq!(outcome.code, Some(1));
+    assert_eq!(output.code, Some(1));
     for text in [
         "Error: context deadline exceeded",
         "127.0.0.1:1:",
         "--endpoints",
         "BATONCTL_ENDPOINTS",
     ] {
-        assert!(outcome.err.contains(text), "{text} is missing: {outcome}");
+        assert!(output.err.contains(text), "{text} is missing: {output}");
     }
     assert!(encrypted.err.contains("http://HOST:PORT"), "{encrypted}");
 }
@@ -567,7 +572,7 @@ async fn endpoints_are_found_in_dns() {
 }
 
 #[tokio::test]
-async fn a_value_of_the_environment_that_makes_no_sense_is_refused() {
+async fn an_invalid_value_in_the_environment_is_rejected() {
     let Output { code, err, .. } = Tool::batonctl()
         .with("BATONCTL_DIAL_TIMEOUT", "soon")
         .run_without_endpoint("get k")
@@ -582,10 +587,10 @@ async fn a_value_of_the_environment_that_makes_no_sense_is_refused() {
 #[tokio::test]
 async fn every_shell_gets_a_completion_script_that_knows_the_commands() {
     for shell in ["bash", "zsh", "fish", "powershell"] {
-        let outcome = Tool::batonctl()
+        let output = Tool::batonctl()
             .run_without_endpoint(&format!("completion {shell}"))
             .await;
-        assert_eq!(outcome.code, Some(0), "{outcome}");
-        assert!(outcome.out.contains("move-leader"), "{shell}: {outcome}");
+        assert_eq!(output.code, Some(0), "{output}");
+        assert!(output.out.contains("move-leader"), "{shell}: {output}");
     }
 }

@@ -3,7 +3,7 @@
 mod support;
 
 use baton_test_cluster::process::{Cluster, poll_again};
-use support::background::Running;
+use support::background::Background;
 use support::{LONG_TIMEOUT, Output, Tool, baton, lenient, lose_disk};
 
 async fn batonctl(address: &str, line: &str) -> Output {
@@ -11,8 +11,8 @@ async fn batonctl(address: &str, line: &str) -> Output {
     Tool::batonctl().run(address, &line, "").await
 }
 
-fn replace(address: &str, name: &str) -> Running {
-    Running::start(address, &[LONG_TIMEOUT, "member", "replace", name])
+fn replace(address: &str, name: &str) -> Background {
+    Background::start(address, &[LONG_TIMEOUT, "member", "replace", name])
 }
 
 #[tokio::test]
@@ -36,24 +36,27 @@ async fn a_member_that_lost_its_disk_is_replaced_by_one_command() {
         .wait_for_stderr("--initial-cluster-state=existing")
         .await;
     let listed = format!("m2={}", cluster.members[2].peer_url());
-    assert!(replacing.story().contains(&listed), "{listed}");
-    cluster.members[2].start().expect("it starts");
-    let (status, story) = replacing.ended().await;
-    assert!(status.success(), "{story}");
-    cluster.ready().await.expect("all serve");
+    assert!(replacing.stderr().contains(&listed), "{listed}");
+    cluster.members[2].start().expect("the server starts");
+    let (status, stderr) = replacing.wait().await;
+    assert!(status.success(), "{stderr}");
+    cluster.ready().await.expect("the cluster is ready");
     let url = cluster.members[2].address();
     assert_eq!(batonctl(&url, "get k").await.out, "k\nv\n");
 }
 
 #[tokio::test]
-async fn a_learner_is_replaced_by_a_learner_and_whoever_is_not_it_is_told_apart() {
+async fn a_learner_is_replaced_by_a_learner_and_a_misconfigured_start_is_reported() {
     let mut cluster = Cluster::start(&lenient(), 1).await.expect("a cluster");
     let address = cluster.members[0].address();
     let ctl = async |line: &str| batonctl(&address, line).await;
     let url = cluster.another().peer_url();
     ctl(&format!("member add m1 --learner --peer-urls={url}")).await;
-    cluster.members[1].start().expect("it starts");
-    cluster.members[1].serves().await.expect("it serves");
+    cluster.members[1].start().expect("the server starts");
+    cluster.members[1]
+        .serves()
+        .await
+        .expect("the server is ready");
     lose_disk(&mut cluster.members[1]);
 
     let replacing = replace(&address, "m1");
@@ -64,20 +67,22 @@ async fn a_learner_is_replaced_by_a_learner_and_whoever_is_not_it_is_told_apart(
         "--initial-cluster-token=other".to_owned(),
         "--force-new-cluster".to_owned(),
     ];
-    cluster.members[1].start_with(&alone).expect("it starts");
+    cluster.members[1]
+        .start_with(&alone)
+        .expect("the server starts");
     replacing
         .wait_for_stderr("was started with other flags")
         .await;
     lose_disk(&mut cluster.members[1]);
-    cluster.members[1].start().expect("it starts");
-    let (status, story) = replacing.ended().await;
-    assert!(status.success(), "{story}");
+    cluster.members[1].start().expect("the server starts");
+    let (status, stderr) = replacing.wait().await;
+    assert!(status.success(), "{stderr}");
     let members = ctl("member list").await;
     assert!(members.out.contains(", true\n"), "{members}");
 }
 
 #[tokio::test]
-async fn nobody_is_removed_whose_successor_would_be_refused() {
+async fn a_member_is_not_removed_if_its_replacement_would_be_rejected() {
     let mut cluster = Cluster::start(&lenient(), 4).await.expect("a cluster");
     let address = cluster.members[0].address();
     lose_disk(&mut cluster.members[3]);
@@ -91,13 +96,13 @@ async fn nobody_is_removed_whose_successor_would_be_refused() {
     assert!(refused.err.contains("Start them first"), "{refused}");
     assert!(ctl("member list").await.out.contains(", m2, "));
 
-    cluster.members[3].start().expect("it starts");
+    cluster.members[3].start().expect("the server starts");
     while ctl("member list").await.out.contains("unstarted") {
         poll_again().await;
     }
     let replacing = replace(&address, "m2");
     replacing.wait_for_stderr("waiting for it").await;
-    cluster.members[2].start().expect("it starts");
-    let (status, story) = replacing.ended().await;
-    assert!(status.success(), "{story}");
+    cluster.members[2].start().expect("the server starts");
+    let (status, stderr) = replacing.wait().await;
+    assert!(status.success(), "{stderr}");
 }

@@ -7,7 +7,7 @@ mod support;
 use std::collections::BTreeSet;
 
 use rustix::process::Signal;
-use support::background::Running;
+use support::background::Background;
 use support::proxy::Wire;
 use support::{Server, Tool, WARNING_TTL};
 
@@ -58,18 +58,18 @@ async fn queue_commands_read_jobs_from_standard_input_and_print_them() {
 async fn lock_show_marks_readers_and_lock_list_hides_their_key_prefix() {
     let server = Server::start().await;
     let read = ["lock", "--read", "l", "--", "sh", "-c", "echo; sleep 600"];
-    let mut reader = Running::start(&server.address, &read);
+    let mut reader = Background::start(&server.address, &read);
     reader.line().await;
     assert!(server.ctl("lock show l").await.out.contains("reads"));
     assert!(!server.ctl("lock list").await.out.contains("+readers"));
 }
 
 #[tokio::test]
-async fn a_semaphore_lets_so_many_commands_in_each_with_a_slot_of_its_own() {
+async fn a_semaphore_admits_commands_up_to_its_limit_in_distinct_slots() {
     let server = Server::start().await;
     let script = "echo $BATON_SEMAPHORE_SLOTS; sleep 600";
     let hold = ["semaphore", "s", "--limit=2", "--", "sh", "-c", script];
-    let mut holders = [(); 2].map(|()| Running::start(&server.address, &hold));
+    let mut holders = [(); 2].map(|()| Background::start(&server.address, &hold));
     let mut slots = Vec::new();
     for holder in &mut holders {
         slots.push(holder.line().await);
@@ -88,11 +88,11 @@ async fn a_semaphore_lets_so_many_commands_in_each_with_a_slot_of_its_own() {
 }
 
 #[tokio::test]
-async fn a_service_is_found_while_its_command_runs_and_no_longer_once_that_is_asked_to_end() {
+async fn a_service_instance_is_deregistered_before_its_command_gets_sigterm() {
     let server = Server::start().await;
     let list = async || server.ctl("service list s").await.out;
     assert_eq!(list().await, "No instances of \"s\"\n");
-    // When it is asked to end, it is no longer found.
+    // The SIGTERM handler lists the instances.
     let script =
         "trap 'exec \"$BATONCTL\" service list s' TERM; echo began; while :; do sleep 0.01; done";
     let register = [
@@ -106,7 +106,7 @@ async fn a_service_is_found_while_its_command_runs_and_no_longer_once_that_is_as
         "-c",
         script,
     ];
-    let mut running = Running::start(&server.address, &register);
+    let mut running = Background::start(&server.address, &register);
     assert_eq!(running.line().await, "began");
     while !list().await.contains("a:1") {}
     let shown = list().await;
@@ -116,35 +116,35 @@ async fn a_service_is_found_while_its_command_runs_and_no_longer_once_that_is_as
     );
     running.signal(Signal::TERM);
     assert_eq!(running.line().await, "No instances of \"s\"");
-    let (status, story) = running.ended().await;
-    assert_eq!(status.code(), Some(0), "{story}");
+    let (status, stderr) = running.wait().await;
+    assert_eq!(status.code(), Some(0), "{stderr}");
 }
 
 #[tokio::test]
-async fn a_mirror_in_the_background_of_a_script_ends_with_sigint() {
+async fn a_background_mirror_exits_on_sigint_and_can_resume() {
     let server = Server::start().await;
     server.ctl("put from/a 1").await;
     let script = "trap '' INT; exec \"$BATONCTL\" make-mirror --prefix from/ --dest-prefix to/ \
          \"$BATONCTL_ENDPOINTS\"";
-    let mirror = Running::start_program("sh", &server.address, &["-c", script]);
+    let mirror = Background::start_program("sh", &server.address, &["-c", script]);
     while server.ctl("get to/a").await.out.is_empty() {}
     server.ctl("put from/b 1").await;
     while server.ctl("get to/b").await.out.is_empty() {}
     mirror.signal(Signal::INT);
-    let (status, story) = mirror.ended().await;
-    assert_eq!(status.code(), Some(130), "{story}");
-    // One that goes on there hears of what was deleted meanwhile.
-    let next = story.split("--rev=").nth(1).expect("a revision");
+    let (status, stderr) = mirror.wait().await;
+    assert_eq!(status.code(), Some(130), "{stderr}");
+    // A mirror that resumes at that revision sees the deletions that it missed.
+    let next = stderr.split("--rev=").nth(1).expect("a revision");
     server.ctl("del from/a").await;
     let next = format!("--rev={}", next.trim());
     let flags = ["make-mirror", &next, "--prefix=from/", "--dest-prefix=to/"];
-    let _mirror = Running::start(&server.address, &[&flags[..], &[&server.address]].concat());
+    let _mirror = Background::start(&server.address, &[&flags[..], &[&server.address]].concat());
     while !server.ctl("get to/a").await.out.is_empty() {}
 }
 
-/// Each can be written, but not all of them at once.
+/// Each value fits in a request, but two do not.
 #[tokio::test]
-async fn a_mirror_copies_values_that_no_request_can_carry_together() {
+async fn a_mirror_splits_a_copy_that_exceeds_the_request_size_limit() {
     let server = Server::start().await;
     let value = "x".repeat(900_000);
     for key in ["from/a", "from/b", "from/c"] {
@@ -153,14 +153,14 @@ async fn a_mirror_copies_values_that_no_request_can_carry_together() {
         assert_eq!(put.code, Some(0), "{put}");
     }
     let flags = ["--prefix=from/", "--dest-prefix=to/", &server.address];
-    let mirror = Running::start(&server.address, &[&["make-mirror"], &flags[..]].concat());
+    let mirror = Background::start(&server.address, &[&["make-mirror"], &flags[..]].concat());
     while server.ctl("get to/ --prefix --keys-only").await.out != "to/a\n\nto/b\n\nto/c\n\n" {
-        assert!(!mirror.story().contains("Error"), "{}", mirror.story());
+        assert!(!mirror.stderr().contains("Error"), "{}", mirror.stderr());
     }
 }
 
 #[tokio::test]
-async fn a_command_that_takes_too_long_for_its_job_is_asked_to_end_and_then_made_to() {
+async fn a_visibility_timeout_sends_sigterm_and_then_sigkill() {
     let server = Server::start().await;
     server.ctl("queue push q job").await;
     let script = "trap 'echo asked' TERM; while :; do sleep 0.01; done";
@@ -177,25 +177,25 @@ async fn a_command_that_takes_too_long_for_its_job_is_asked_to_end_and_then_made
         "-c",
         script,
     ];
-    let mut worker = Running::start(&server.address, &pop);
+    let mut worker = Background::start(&server.address, &pop);
     assert_eq!(worker.line().await, "asked");
     // A `batonctl` that is running may kill the command before its supervisor does, without this message.
     worker.signal(Signal::STOP);
     let kill = "the time limit is over: killing the command (SIGKILL)";
     worker.wait_for_stderr(kill).await;
     worker.signal(Signal::CONT);
-    let (status, story) = worker.ended().await;
-    assert_eq!(status.code(), Some(76), "{story}");
-    assert!(!story.contains("lock"), "{story}");
+    let (status, stderr) = worker.wait().await;
+    assert_eq!(status.code(), Some(76), "{stderr}");
+    assert!(!stderr.contains("lock"), "{stderr}");
     let dead = server.ctl("queue dead q").await.out;
     assert!(dead.contains("not done within 6s"), "{dead}");
 }
 
 #[tokio::test]
-async fn who_can_lose_something_is_told_what_it_is() {
+async fn the_warning_before_a_loss_names_the_kind_of_hold() {
     let server = Server::start().await;
     server.ctl("queue push q job").await;
-    let wire = Wire::to(server.address.clone()).await;
+    let proxy = Proxy::start(server.address.clone()).await;
     let mut holders = Vec::new();
     for (held, take) in [
         ("permits", &["semaphore", "s"][..]),
@@ -203,11 +203,11 @@ async fn who_can_lose_something_is_told_what_it_is() {
         ("job", &["queue", "pop", "q"]),
     ] {
         let command = [WARNING_TTL, "--", "sh", "-c", "echo began; exec sleep 600"];
-        let mut holder = Running::start(&wire.address, &[take, &command].concat());
+        let mut holder = Background::start(&proxy.address, &[take, &command].concat());
         assert_eq!(holder.line().await, "began");
         holders.push((held, holder));
     }
-    wire.cut();
+    proxy.partition();
     for (held, holder) in holders {
         let warning = format!("stopping the command before the {held} can be lost");
         holder.wait_for_stderr(&warning).await;
@@ -215,7 +215,7 @@ async fn who_can_lose_something_is_told_what_it_is() {
 }
 
 #[tokio::test]
-async fn a_command_runs_when_it_is_time_until_the_process_is_asked_to_end() {
+async fn a_cron_command_runs_on_schedule_until_sigterm() {
     let server = Server::start().await;
     let arguments = [
         "run",
@@ -227,17 +227,17 @@ async fn a_command_runs_when_it_is_time_until_the_process_is_asked_to_end() {
         "-c",
     ];
     let script = "echo \"$BATON_CRON_TIME\"; exec sleep 600";
-    let mut running = Running::start(&server.address, &[&arguments[..], &[script]].concat());
+    let mut running = Background::start(&server.address, &[&arguments[..], &[script]].concat());
     assert!(running.line().await.ends_with('Z'));
     running.signal(Signal::TERM);
-    let (status, story) = running.ended().await;
-    assert_eq!(status.code(), Some(143), "{story}");
+    let (status, stderr) = running.wait().await;
+    assert_eq!(status.code(), Some(143), "{stderr}");
 }
 
 #[tokio::test]
-async fn a_leader_that_is_asked_to_hand_over_stops_its_command_before_the_successor_leads() {
+async fn a_handover_stops_the_leaders_command_before_the_successor_leads() {
     let server = Server::start().await;
-    let stand = |value, script| {
+    let campaign = |value, script| {
         let arguments = [
             "elect",
             "e",
@@ -250,15 +250,15 @@ async fn a_leader_that_is_asked_to_hand_over_stops_its_command_before_the_succes
             "-c",
             script,
         ];
-        Running::start(&server.address, &arguments)
+        Background::start(&server.address, &arguments)
     };
-    // When it is asked to end, it still leads.
+    // The fenced write in the SIGTERM handler succeeds only while this candidate leads.
     let ask = "trap '\"$BATONCTL\" put --fence last words; exit' TERM; echo leading; while :; do sleep 0.01; done";
-    let mut old = stand("old", ask);
+    let mut old = campaign("old", ask);
     assert_eq!(old.line().await, "leading");
-    let better = stand("better", "echo leading");
+    let better = campaign("better", "echo leading");
     better.wait_for_stderr("held by").await;
-    let mut new = stand("new", "echo leading; exec sleep 600");
+    let mut new = campaign("new", "echo leading; exec sleep 600");
     new.wait_for_stderr("held by").await;
     // A candidate with a priority may print that before its key exists.
     let list = "get baton.recipes/candidates/e/ --prefix --print-value-only";
@@ -268,62 +268,62 @@ async fn a_leader_that_is_asked_to_hand_over_stops_its_command_before_the_succes
             break;
         }
     }
-    let nobody = server.ctl("elect --hand-over e nobody").await;
-    assert_eq!(nobody.code, Some(1), "{nobody}");
+    let output = server.ctl("elect --hand-over e nobody").await;
+    assert_eq!(output.code, Some(1), "{output}");
     let handed = server.ctl("elect --hand-over e new").await;
     assert_eq!(handed.out, "new leads e\n", "{handed}");
     assert_eq!(old.line().await, "OK");
-    let (status, story) = old.ended().await;
-    assert_eq!(status.code(), Some(76), "{story}");
+    let (status, stderr) = old.wait().await;
+    assert_eq!(status.code(), Some(76), "{stderr}");
     assert_eq!(new.line().await, "leading");
-    let plain = Running::start(&server.address, &["elect", "e", "plain"]);
+    let plain = Background::start(&server.address, &["elect", "e", "plain"]);
     plain.wait_for_stderr("held by").await;
     let refused = server.ctl("elect --hand-over e better").await;
     assert!(refused.err.contains("without a priority"), "{refused}");
     plain.signal(Signal::TERM);
-    plain.ended().await;
+    plain.wait().await;
     let forced = server.ctl("elect --hand-over --force e better").await;
     assert_eq!(forced.code, Some(0), "{forced}");
-    let (status, story) = better.ended().await;
-    assert_eq!(status.code(), Some(0), "{story}");
+    let (status, stderr) = better.wait().await;
+    assert_eq!(status.code(), Some(0), "{stderr}");
 }
 
 #[tokio::test]
-async fn who_holds_a_lock_hears_that_somebody_wants_it_and_releases_it_if_told_to_yield() {
+async fn a_holder_reports_release_requests_and_obeys_them_only_with_yield() {
     let server = Server::start().await;
-    let nobody = server.ctl("lock release l --ask").await;
-    assert_eq!(nobody.code, Some(1), "{nobody}");
+    let output = server.ctl("lock release l --ask").await;
+    assert_eq!(output.code, Some(1), "{output}");
     let hold = |flags: &[&str]| {
         let command = ["--", "sh", "-c", "echo began; exec sleep 600"];
         let arguments = [&["lock", "l"][..], flags, &command].concat();
-        Running::start(&server.address, &arguments)
+        Background::start(&server.address, &arguments)
     };
-    let mut keeps = hold(&[]);
-    assert_eq!(keeps.line().await, "began");
+    let mut keeper = hold(&[]);
+    assert_eq!(keeper.line().await, "began");
     for why in ["first", "second"] {
         let asked = server.ctl(&format!("lock release l --ask={why}")).await;
         assert_eq!(asked.out, "Asked the holder of l to release it\n");
-        keeps
+        keeper
             .wait_for_stderr(&format!("somebody asks for the lock \"l\": {why}"))
             .await;
     }
-    keeps.signal(Signal::TERM);
-    let mut yields = hold(&["--yield"]);
-    assert_eq!(yields.line().await, "began");
+    keeper.signal(Signal::TERM);
+    let mut yielder = hold(&["--yield"]);
+    assert_eq!(yielder.line().await, "began");
     server.ctl("lock release l --ask").await;
-    let (status, story) = yields.ended().await;
-    assert_eq!(status.code(), Some(76), "{story}");
-    assert!(story.contains("gave up the lock \"l\""), "{story}");
+    let (status, stderr) = yielder.wait().await;
+    assert_eq!(status.code(), Some(76), "{stderr}");
+    assert!(stderr.contains("gave up the lock \"l\""), "{stderr}");
 }
 
 #[tokio::test]
-async fn whoever_asks_why_hears_of_a_deadlock() {
+async fn why_reports_a_deadlock() {
     let server = Server::start().await;
     let mut leases = Vec::new();
     for _ in 0..2 {
         let granted = server.ctl("lease grant 600").await.out;
         let id = granted.split(' ').nth(1).expect("an id");
-        // In keys, ids have no zeros in front.
+        // Lock keys contain the lease ID without leading zeros.
         leases.push(id.trim_start_matches('0').to_owned());
     }
     let line = |lock: &'static str, lease: &str, who: &'static str| {
@@ -338,20 +338,20 @@ async fn whoever_asks_why_hears_of_a_deadlock() {
     assert!(!why.contains("Deadlock"), "{why}");
     line("p", &leases[1], "bob").await;
     let why = server.ctl("why p").await.out;
-    let (_, deadlock) = why.split_once("Deadlock: ").expect("it says so");
+    let (_, deadlock) = why.split_once("Deadlock: ").expect("a deadlock report");
     for wait in ["waits for \"q\", where bob", "waits for \"p\", where ann"] {
         assert!(deadlock.contains(wait), "{why}");
     }
 }
 
 #[tokio::test]
-async fn an_instance_that_is_drained_is_shown_as_such_until_that_is_undone() {
+async fn a_drained_instance_is_listed_but_not_picked_until_undone() {
     let server = Server::start().await;
-    let nobody = server.ctl("service drain s a:1").await;
-    assert_eq!(nobody.code, Some(1), "{nobody}");
-    let mut watch = Running::start(&server.address, &["service", "watch", "s"]);
+    let output = server.ctl("service drain s a:1").await;
+    assert_eq!(output.code, Some(1), "{output}");
+    let mut watch = Background::start(&server.address, &["service", "watch", "s"]);
     let register = ["service", "register", "s", "a:1", "--metadata=zone=x"];
-    let instance = Running::start(&server.address, &register);
+    let instance = Background::start(&server.address, &register);
     assert_eq!(watch.line().await, "ready a:1");
     for (line, shown) in [
         ("service drain s a:1", "draining a:1"),
@@ -373,9 +373,9 @@ async fn an_instance_that_is_drained_is_shown_as_such_until_that_is_undone() {
 }
 
 #[tokio::test]
-async fn who_follows_a_prefix_is_told_all_values_whenever_they_change() {
+async fn follow_prints_all_values_after_each_change() {
     let server = Server::start().await;
-    let mut follow = Running::start(&server.address, &["follow", "c/"]);
+    let mut follow = Background::start(&server.address, &["follow", "c/"]);
     assert_eq!(follow.line().await, "{}");
     server.ctl("put c/b 1").await;
     assert_eq!(follow.line().await, r#"{"b":"1"}"#);
@@ -388,9 +388,9 @@ async fn who_follows_a_prefix_is_told_all_values_whenever_they_change() {
 async fn a_member_is_in_its_group_while_its_command_runs() {
     let server = Server::start().await;
     assert_eq!(server.ctl("group list g").await.out, "Nobody is in g\n");
-    let mut watch = Running::start(&server.address, &["group", "watch", "g"]);
+    let mut watch = Background::start(&server.address, &["group", "watch", "g"]);
     let join = ["group", "join", "g", "a", "busy", "--", "sleep", "600"];
-    let member = Running::start(&server.address, &join);
+    let member = Background::start(&server.address, &join);
     assert_eq!(watch.line().await, "joined a busy");
     let listed = server.ctl("group list g -w json").await.out;
     assert_eq!(
@@ -399,12 +399,12 @@ async fn a_member_is_in_its_group_while_its_command_runs() {
     );
     member.signal(Signal::TERM);
     assert_eq!(watch.line().await, "left a");
-    let (status, story) = member.ended().await;
-    assert_eq!(status.code(), Some(143), "{story}");
+    let (status, stderr) = member.wait().await;
+    assert_eq!(status.code(), Some(143), "{stderr}");
 }
 
 #[tokio::test]
-async fn a_member_whose_command_ends_at_once_leaves_its_group() {
+async fn a_member_whose_command_exits_immediately_leaves_its_group() {
     let server = Server::start().await;
     for _ in 0..5 {
         assert_eq!(server.ctl("group join g m -- true").await.code, Some(0));
@@ -413,7 +413,7 @@ async fn a_member_whose_command_ends_at_once_leaves_its_group() {
 }
 
 #[tokio::test]
-async fn a_timeout_of_0_takes_what_is_free() {
+async fn a_zero_timeout_acquires_what_is_available() {
     let server = Server::start().await;
     server.ctl("queue push q job").await;
     for line in [
@@ -428,18 +428,18 @@ async fn a_timeout_of_0_takes_what_is_free() {
 }
 
 #[tokio::test]
-async fn a_command_that_is_to_run_once_runs_until_it_succeeds_and_never_again() {
+async fn once_runs_a_command_until_it_succeeds_and_never_again() {
     let server = Server::start().await;
     let failed = server.ctl("once w -q -- false").await;
     assert_eq!(failed.code, Some(1), "{failed}");
     let script = "echo began; exec sleep 600";
-    let mut first = Running::start(&server.address, &["once", "w", "--", "sh", "-c", script]);
+    let mut first = Background::start(&server.address, &["once", "w", "--", "sh", "-c", script]);
     assert_eq!(first.line().await, "began");
-    let given_up = server.ctl("once w --timeout=10ms -- echo again").await;
-    assert_eq!((given_up.code, &*given_up.out), (Some(75), ""));
+    let timed_out = server.ctl("once w --timeout=10ms -- echo again").await;
+    assert_eq!((timed_out.code, &*timed_out.out), (Some(75), ""));
     first.signal(Signal::TERM);
-    let (status, story) = first.ended().await;
-    assert_eq!(status.code(), Some(143), "{story}");
+    let (status, stderr) = first.wait().await;
+    assert_eq!(status.code(), Some(143), "{stderr}");
     for printed in ["done\n", "", ""] {
         let output = server.ctl("once w -- echo done").await;
         assert_eq!((output.code, &*output.out), (Some(0), printed), "{output}");
@@ -450,7 +450,7 @@ async fn a_command_that_is_to_run_once_runs_until_it_succeeds_and_never_again() 
 }
 
 #[tokio::test]
-async fn whoever_waits_for_work_goes_on_with_another_session_when_its_own_is_lost() {
+async fn a_once_waiter_opens_a_new_session_when_its_lease_is_revoked() {
     let server = Server::start().await;
     let leases = async |count: usize| loop {
         let list = server.ctl("lease list").await.out;
@@ -460,10 +460,10 @@ async fn whoever_waits_for_work_goes_on_with_another_session_when_its_own_is_los
         }
     };
     let script = "trap 'exit 0' TERM; echo began; while :; do sleep 0.01; done";
-    let mut first = Running::start(&server.address, &["once", "w", "--", "sh", "-c", script]);
+    let mut first = Background::start(&server.address, &["once", "w", "--", "sh", "-c", script]);
     assert_eq!(first.line().await, "began");
     let working = leases(1).await;
-    let waiter = Running::start(&server.address, &["once", "w", "--", "echo", "again"]);
+    let waiter = Background::start(&server.address, &["once", "w", "--", "echo", "again"]);
     // Revoking the lease while the session is still being opened would fail the command.
     waiter.wait_for_stderr("waiting until").await;
     let both = leases(2).await;
@@ -471,15 +471,15 @@ async fn whoever_waits_for_work_goes_on_with_another_session_when_its_own_is_los
     server.ctl(&format!("lease revoke {lost}")).await;
     while leases(2).await == both {}
     first.signal(Signal::TERM);
-    let (status, story) = first.ended().await;
-    assert_eq!(status.code(), Some(0), "{story}");
-    let (status, story) = waiter.ended().await;
-    assert_eq!(status.code(), Some(0), "{story}");
-    assert_eq!(story.matches("done already").count(), 1, "{story}");
+    let (status, stderr) = first.wait().await;
+    assert_eq!(status.code(), Some(0), "{stderr}");
+    let (status, stderr) = waiter.wait().await;
+    assert_eq!(status.code(), Some(0), "{stderr}");
+    assert_eq!(stderr.matches("done already").count(), 1, "{stderr}");
 }
 
 #[tokio::test]
-async fn everyone_is_given_what_the_one_command_printed() {
+async fn once_shares_the_output_of_the_first_run() {
     let server = Server::start().await;
     for line in [
         "once w --share -- echo first",
@@ -520,10 +520,10 @@ async fn commands_run_only_as_often_as_their_rate_allows() {
 }
 
 #[tokio::test]
-async fn whoever_asks_is_told_who_works_on_which_job_and_who_waits_for_one() {
+async fn why_lists_the_busy_and_waiting_workers_of_a_queue() {
     let server = Server::start().await;
-    let nobody = server.ctl("why --queue q").await.out;
-    assert_eq!(nobody, "Nobody has a job of \"q\", or waits for one\n");
+    let output = server.ctl("why --queue q").await.out;
+    assert_eq!(output, "Nobody has a job of \"q\", or waits for one\n");
     let job = server.ctl("queue push q job").await.out;
     let script = "echo began; exec sleep 600";
     let work = [
@@ -536,21 +536,21 @@ async fn whoever_asks_is_told_who_works_on_which_job_and_who_waits_for_one() {
         "-c",
         script,
     ];
-    let mut worker = Running::start(&server.address, &work);
+    let mut worker = Background::start(&server.address, &work);
     assert_eq!(worker.line().await, "began");
     let list = server.ctl("queue list q").await.out;
     assert!(list.starts_with("1 jobs, 1 of them taken"), "{list}");
-    let _waiting = Running::start(&server.address, &["queue", "pop", "q", "--label=bob"]);
+    let _waiting = Background::start(&server.address, &["queue", "pop", "q", "--label=bob"]);
     let why = async || server.ctl("why --queue q").await.out;
     while why().await.lines().count() < 2 {}
-    let told = why().await;
-    let [has, waits] = told.lines().collect::<Vec<_>>()[..] else {
-        panic!("{told}");
+    let report = why().await;
+    let [has, waits] = report.lines().collect::<Vec<_>>()[..] else {
+        panic!("{report}");
     };
     let job = format!("has the job {}, for ", job.trim_end());
-    assert!(has.starts_with("alice ") && has.contains(&job), "{told}");
+    assert!(has.starts_with("alice ") && has.contains(&job), "{report}");
     assert!(
         waits.starts_with("bob ") && waits.contains("waits for a job, place 1"),
-        "{told}"
+        "{report}"
     );
 }

@@ -7,21 +7,24 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use baton_test_cluster::process::{Cluster, Member, poll_again};
-use support::background::Running;
+use support::background::Background;
 use support::{LIMIT, LONG_TIMEOUT, Output, Tool, baton, etcd, lenient, lose_disk, restore, save};
 
-/// Has the member start, which has to end with a message, and returns that.
-async fn last_words(member: &mut Member, flags: &[String]) -> String {
-    member.start_with(flags).expect("it can be run");
-    member.ended(LIMIT).await.expect("it ends");
+/// Starts the member, waits until it exits, and returns its fatal error.
+async fn fatal_error(member: &mut Member, flags: &[String]) -> String {
+    member.start_with(flags).expect("the server starts");
+    member.ended(LIMIT).await.expect("the process exits");
     let log = member.log_tail();
-    let said = |line: &&str| line.contains("cannot start") || line.contains("cannot go on");
-    let line = log.lines().rfind(said).unwrap_or_else(|| panic!("{log}"));
+    let is_fatal = |line: &&str| line.contains("cannot start") || line.contains("cannot go on");
+    let line = log
+        .lines()
+        .rfind(is_fatal)
+        .unwrap_or_else(|| panic!("{log}"));
     line.to_owned()
 }
 
-/// The command line that begins with `command` as a message has it, with `values` in place of what stands there in capitals.
-fn advised(message: &str, command: &str, values: &[(&str, &str)]) -> String {
+/// Extracts the `batonctl` arguments that start with `command` from a message, and fills in its placeholders.
+fn suggested_command(message: &str, command: &str, values: &[(&str, &str)]) -> String {
     let quoted = message
         .split('`')
         .filter_map(|text| text.strip_prefix("batonctl "));
@@ -49,7 +52,7 @@ async fn backup(cluster: &Cluster) -> PathBuf {
     save(&Tool::batonctl(), cluster).await
 }
 
-async fn has_the_key(member: &Member) {
+async fn assert_has_key(member: &Member) {
     assert_eq!(batonctl(member, "get k").await.out, "k\nv\n");
 }
 
@@ -57,7 +60,7 @@ async fn has_the_key(member: &Member) {
 async fn restore_as_advised(message: &str, cluster: &mut Cluster, file: &Path) {
     let new = cluster.directory().join("new");
     let (file, new) = (file.display().to_string(), new.display().to_string());
-    let command = advised(
+    let command = suggested_command(
         message,
         "snapshot restore",
         &[("FILE", &file), ("NEW", &new)],
@@ -67,12 +70,12 @@ async fn restore_as_advised(message: &str, cluster: &mut Cluster, file: &Path) {
     let member = &mut cluster.members[0];
     member
         .start_with(&[format!("--data-dir={new}")])
-        .expect("it can be run");
-    cluster.ready().await.expect("it serves");
-    has_the_key(&cluster.members[0]).await;
+        .expect("the server starts");
+    cluster.ready().await.expect("the server is ready");
+    assert_has_key(&cluster.members[0]).await;
 }
 
-/// The first file in a directory whose name begins like this.
+/// Returns the first file in a directory whose name has the prefix `name`.
 fn first(directory: PathBuf, name: &str) -> PathBuf {
     let files = fs::read_dir(directory).expect("a directory");
     let files = files.map(|file| file.expect("a file"));
@@ -97,29 +100,32 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn one_of_several_that_lost_what_it_acknowledged_is_replaced() {
+async fn a_member_that_lost_acknowledged_data_is_replaced() {
     let mut cluster = Cluster::start(&lenient(), 3).await.expect("a cluster");
     batonctl(&cluster.members[0], "put k v").await;
     let data = cluster.members[2].data_directory();
     let old = cluster.directory().join("old");
-    for what in [
+    for damage in [
         "no data",
         "no log",
         "a damaged log",
         "no identity",
         "an older copy",
     ] {
-        cluster.members[2].terminate().await.expect("it leaves");
-        match what {
+        cluster.members[2]
+            .terminate()
+            .await
+            .expect("the member exits");
+        match damage {
             "no data" => fs::remove_dir_all(&data).expect("removed"),
             "no log" => fs::remove_dir_all(data.join("member/log")).expect("removed"),
             "a damaged log" => damage_log(&cluster.members[2]),
             "no identity" => fs::write(data.join("member/meta.json"), "{").expect("written"),
             _ => {
                 copy(&data, &old);
-                cluster.members[2].start().expect("it starts");
-                cluster.ready().await.expect("it serves");
-                // When the last is answered, the leader has heard that the first is on this member's disk.
+                cluster.members[2].start().expect("the server starts");
+                cluster.ready().await.expect("the server is ready");
+                // Once the last put returns, the leader knows that this member has persisted the first.
                 let client = cluster.members[2].client();
                 for n in 0..30 {
                     client.put("n", n.to_string()).await.expect("a put");
@@ -129,59 +135,62 @@ async fn one_of_several_that_lost_what_it_acknowledged_is_replaced() {
                 fs::rename(&old, &data).expect("renamed");
             }
         }
-        let message = last_words(&mut cluster.members[2], &[]).await;
+        let message = fatal_error(&mut cluster.members[2], &[]).await;
         assert!(message.contains("an empty data directory"), "{message}");
 
         cluster.leader().await.expect("a leader");
-        let command = advised(&message, "member replace", &[("NAME", "m2")]);
+        let command = suggested_command(&message, "member replace", &[("NAME", "m2")]);
         let words: Vec<&str> = command.split(' ').chain([LONG_TIMEOUT]).collect();
-        let replacing = Running::start(&cluster.members[0].address(), &words);
+        let replacing = Background::start(&cluster.members[0].address(), &words);
         replacing.wait_for_stderr("waiting for it").await;
         let _ = fs::remove_dir_all(&data);
-        cluster.members[2].start().expect("it can be run");
-        let (status, story) = replacing.ended().await;
-        assert!(status.success(), "after {what}: {story}");
-        cluster.ready().await.expect("all serve");
-        has_the_key(&cluster.members[2]).await;
+        cluster.members[2].start().expect("the server starts");
+        let (status, stderr) = replacing.wait().await;
+        assert!(status.success(), "after {damage}: {stderr}");
+        cluster.ready().await.expect("the cluster is ready");
+        assert_has_key(&cluster.members[2]).await;
     }
 }
 
 #[tokio::test]
-async fn the_only_member_goes_on_from_a_backup() {
-    // It forgets its log as soon as it may, so that only its state has everything.
+async fn a_single_member_recovers_from_a_backup() {
+    // Purge the Raft log early, so that the state cannot be rebuilt from it.
     let program = baton()
         .flag("--snapshot-count=20")
         .flag("--snapshot-catchup-entries=1");
-    for what in ["a damaged log", "no state", "a damaged state"] {
+    for damage in ["a damaged log", "no state", "a damaged state"] {
         let mut cluster = Cluster::start(&program, 1).await.expect("a cluster");
         let file = backup(&cluster).await;
         let data = cluster.members[0].data_directory();
-        if what == "a damaged log" {
+        if damage == "a damaged log" {
             cluster.members[0].kill();
             damage_log(&cluster.members[0]);
         } else {
-            forget_the_log(&cluster.members[0]).await;
-            cluster.members[0].terminate().await.expect("it leaves");
-            match what {
+            purge_log(&cluster.members[0]).await;
+            cluster.members[0]
+                .terminate()
+                .await
+                .expect("the member exits");
+            match damage {
                 "no state" => fs::remove_dir_all(state(&data)).expect("removed"),
                 _ => fs::write(state(&data).join("version"), "nonsense").expect("written"),
             }
         }
-        let message = last_words(&mut cluster.members[0], &[]).await;
+        let message = fatal_error(&mut cluster.members[0], &[]).await;
         restore_as_advised(&message, &mut cluster, &file).await;
     }
 }
 
-/// Writes until the member has forgotten the beginning of its log.
-async fn forget_the_log(member: &Member) {
+/// Writes until the member has purged the start of its Raft log.
+async fn purge_log(member: &Member) {
     let client = member.client();
-    let keeps_all = || {
+    let is_unpurged = || {
         let mut inspect = Command::new(baton().path());
         let found = inspect.arg("inspect").arg(member.data_directory()).output();
-        let found = found.expect("it can be run").stdout;
+        let found = found.expect("the server starts").stdout;
         String::from_utf8_lossy(&found).contains("\"purged\": null")
     };
-    while keeps_all() {
+    while is_unpurged() {
         for n in 0..100 {
             client.put("n", n.to_string()).await.expect("a put");
         }
@@ -189,35 +198,42 @@ async fn forget_the_log(member: &Member) {
 }
 
 #[tokio::test]
-async fn one_of_several_that_lost_its_state_and_whom_to_ask_for_it_is_told_by_flags() {
+async fn a_member_that_lost_its_state_and_member_list_recovers_from_its_flags() {
     let program = baton()
         .flag("--snapshot-count=20")
         .flag("--snapshot-catchup-entries=1");
     let mut cluster = Cluster::start(&program, 3).await.expect("a cluster");
     batonctl(&cluster.members[0], "put k v").await;
-    forget_the_log(&cluster.members[2]).await;
-    cluster.members[2].terminate().await.expect("it leaves");
+    purge_log(&cluster.members[2]).await;
+    cluster.members[2]
+        .terminate()
+        .await
+        .expect("the member exits");
     let data = cluster.members[2].data_directory();
     fs::remove_file(data.join("member/members.json")).expect("removed");
     fs::remove_dir_all(state(&data)).expect("removed");
     let without = ["--initial-cluster=".to_owned()];
-    let message = last_words(&mut cluster.members[2], &without).await;
+    let message = fatal_error(&mut cluster.members[2], &without).await;
     let flags = "--initial-cluster and --initial-cluster-token of its first start";
     assert!(message.contains(flags), "{message}");
-    cluster.members[2].start().expect("it starts");
-    cluster.ready().await.expect("it serves");
-    has_the_key(&cluster.members[2]).await;
+    cluster.members[2].start().expect("the server starts");
+    cluster.ready().await.expect("the server is ready");
+    assert_has_key(&cluster.members[2]).await;
 }
 
 #[tokio::test]
-async fn a_member_that_nobody_knows_is_added_and_one_that_was_removed_is_added_anew() {
+async fn an_unknown_member_is_added_and_a_removed_one_is_added_again() {
     let mut cluster = Cluster::start(&lenient(), 1).await.expect("a cluster");
     batonctl(&cluster.members[0], "put k v").await;
     cluster.another();
-    let message = last_words(&mut cluster.members[1], &[]).await;
-    batonctl(&cluster.members[0], &advised(&message, "member add", &[])).await;
-    cluster.members[1].start().expect("it starts");
-    cluster.ready().await.expect("both serve");
+    let message = fatal_error(&mut cluster.members[1], &[]).await;
+    batonctl(
+        &cluster.members[0],
+        &suggested_command(&message, "member add", &[]),
+    )
+    .await;
+    cluster.members[1].start().expect("the server starts");
+    cluster.ready().await.expect("the cluster is ready");
 
     let status = cluster.members[1]
         .client()
@@ -226,7 +242,10 @@ async fn a_member_that_nobody_knows_is_added_and_one_that_was_removed_is_added_a
         .expect("a status");
     let id = status.header.expect("a header").member_id;
     batonctl(&cluster.members[0], &format!("member remove {id:x}")).await;
-    cluster.members[1].ended(LIMIT).await.expect("it leaves");
+    cluster.members[1]
+        .ended(LIMIT)
+        .await
+        .expect("the member exits");
     let message = cluster.members[1].log_tail();
     assert!(
         message.contains("with an empty data directory"),
@@ -236,25 +255,25 @@ async fn a_member_that_nobody_knows_is_added_and_one_that_was_removed_is_added_a
     let values = [("NAME", "m1"), ("URL", &url)];
     batonctl(
         &cluster.members[0],
-        &advised(&message, "member add", &values),
+        &suggested_command(&message, "member add", &values),
     )
     .await;
     fs::remove_dir_all(cluster.members[1].data_directory()).expect("removed");
-    cluster.members[1].start().expect("it starts");
-    cluster.ready().await.expect("both serve");
-    has_the_key(&cluster.members[1]).await;
+    cluster.members[1].start().expect("the server starts");
+    cluster.ready().await.expect("the cluster is ready");
+    assert_has_key(&cluster.members[1]).await;
 }
 
-/// Its id was made when it was added, so no flags tell it.
+/// The ID of an added member does not derive from its flags.
 #[tokio::test]
-async fn the_last_member_that_does_not_know_who_it_is_goes_on_by_force() {
+async fn the_last_member_recovers_from_a_lost_identity_with_force_new_cluster() {
     let mut cluster = Cluster::start(&lenient(), 1).await.expect("a cluster");
     batonctl(&cluster.members[0], "put k v").await;
     let url = cluster.another().peer_url();
     let add = format!("member add m1 --peer-urls={url}");
     batonctl(&cluster.members[0], &add).await;
-    cluster.members[1].start().expect("it starts");
-    cluster.ready().await.expect("both serve");
+    cluster.members[1].start().expect("the server starts");
+    cluster.ready().await.expect("the cluster is ready");
     let status = cluster.members[0]
         .client()
         .status()
@@ -262,12 +281,18 @@ async fn the_last_member_that_does_not_know_who_it_is_goes_on_by_force() {
         .expect("a status");
     let id = status.header.expect("a header").member_id;
     batonctl(&cluster.members[1], &format!("member remove {id:x}")).await;
-    cluster.members[0].ended(LIMIT).await.expect("it leaves");
+    cluster.members[0]
+        .ended(LIMIT)
+        .await
+        .expect("the member exits");
 
-    cluster.members[1].terminate().await.expect("it leaves");
+    cluster.members[1]
+        .terminate()
+        .await
+        .expect("the member exits");
     let meta = cluster.members[1].data_directory().join("member/meta.json");
     fs::write(&meta, "{").expect("written");
-    let message = last_words(&mut cluster.members[1], &[]).await;
+    let message = fatal_error(&mut cluster.members[1], &[]).await;
     let advice = "remove the file: the only member goes on if it is started once with --force-new-cluster and without \
                   --initial-cluster";
     assert!(message.contains(advice), "{message}");
@@ -279,16 +304,19 @@ async fn the_last_member_that_does_not_know_who_it_is_goes_on_by_force() {
     ];
     cluster.members[1]
         .start_with(&flags.map(str::to_owned))
-        .expect("it starts");
-    cluster.ready().await.expect("it serves");
-    has_the_key(&cluster.members[1]).await;
-    cluster.members[1].terminate().await.expect("it leaves");
-    cluster.members[1].start().expect("it starts");
-    cluster.ready().await.expect("it serves without force");
+        .expect("the server starts");
+    cluster.ready().await.expect("the server is ready");
+    assert_has_key(&cluster.members[1]).await;
+    cluster.members[1]
+        .terminate()
+        .await
+        .expect("the member exits");
+    cluster.members[1].start().expect("the server starts");
+    cluster.ready().await.expect("a normal restart");
 }
 
 #[tokio::test]
-async fn members_restored_from_different_backups_come_together_from_the_same_one() {
+async fn members_restored_from_different_backups_form_a_cluster_from_the_same_one() {
     let source = Cluster::start(&baton(), 1).await.expect("a cluster");
     let file = backup(&source).await;
     let later = source.directory().join("later");
@@ -297,7 +325,7 @@ async fn members_restored_from_different_backups_come_together_from_the_same_one
     let mut cluster = Cluster::new(&baton(), 2).expect("a directory");
     for (member, file) in cluster.members.iter_mut().zip([&file, &later]) {
         restore(&Tool::batonctl(), member, file, "").await;
-        member.start().expect("it can be run");
+        member.start().expect("the server starts");
     }
     let advice = "restored from the same snapshot with the same options";
     let log = cluster.members[0].log_file();
@@ -306,19 +334,19 @@ async fn members_restored_from_different_backups_come_together_from_the_same_one
     }
     lose_disk(&mut cluster.members[1]);
     restore(&Tool::batonctl(), &cluster.members[1], &file, "").await;
-    cluster.members[1].start().expect("it can be run");
-    cluster.ready().await.expect("both serve");
-    has_the_key(&cluster.members[1]).await;
+    cluster.members[1].start().expect("the server starts");
+    cluster.ready().await.expect("the cluster is ready");
+    assert_has_key(&cluster.members[1]).await;
 }
 
 #[tokio::test]
-async fn a_restore_that_was_cut_short_or_damaged_is_made_again() {
-    for is_cut_short in [true, false] {
+async fn a_partial_or_damaged_restore_is_repeated() {
+    for is_partial in [true, false] {
         let mut cluster = Cluster::start(&baton(), 1).await.expect("a cluster");
         let file = backup(&cluster).await;
         cluster.members[0].kill();
         let data = cluster.members[0].data_directory();
-        if is_cut_short {
+        if is_partial {
             let part = r#"{"format": 2, "restored": null}"#;
             fs::write(data.join("member/meta.json"), part).expect("written");
         } else {
@@ -326,7 +354,7 @@ async fn a_restore_that_was_cut_short_or_damaged_is_made_again() {
             restore(&Tool::batonctl(), &cluster.members[0], &file, "").await;
             fs::write(data.join("member/restored.db"), "nonsense").expect("written");
         }
-        let message = last_words(&mut cluster.members[0], &[]).await;
+        let message = fatal_error(&mut cluster.members[0], &[]).await;
         assert!(message.contains("remove the directory"), "{message}");
         fs::remove_dir_all(data).expect("removed");
         restore_as_advised(&message, &mut cluster, &file).await;
@@ -334,38 +362,48 @@ async fn a_restore_that_was_cut_short_or_damaged_is_made_again() {
 }
 
 #[tokio::test]
-async fn another_cluster_that_does_not_say_how_many_members_a_new_one_has_is_told() {
-    let service = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn a_missing_discovery_size_is_set() {
+    let service = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let flags = [
         "--initial-cluster=".to_owned(),
         "--discovery-token=t".to_owned(),
         format!("--discovery-endpoints={}", service.members[0].address()),
     ];
-    let message = last_words(&mut cluster.members[0], &flags).await;
-    let line = advised(&message, "--endpoints", &[("NUMBER", "1")]);
+    let message = fatal_error(&mut cluster.members[0], &flags).await;
+    let line = suggested_command(&message, "--endpoints", &[("NUMBER", "1")]);
     let output = Tool::batonctl().run_without_endpoint(&line).await;
     assert_eq!(output.out, "OK\n", "{output}");
-    cluster.members[0].start_with(&flags).expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[0]
+        .start_with(&flags)
+        .expect("the server starts");
+    cluster.ready().await.expect("the server is ready");
 }
 
 #[tokio::test]
-async fn the_data_of_an_etcd_is_taken_over() {
+async fn an_etcd_data_directory_is_migrated() {
     let Some(etcd) = etcd() else { return };
-    let mut theirs = Cluster::start(&etcd, 1).await.expect("it starts");
+    let mut theirs = Cluster::start(&etcd, 1).await.expect("the server starts");
     batonctl(&theirs.members[0], "put k v").await;
-    theirs.members[0].terminate().await.expect("it leaves");
+    theirs.members[0]
+        .terminate()
+        .await
+        .expect("the member exits");
     let mut ours = Cluster::new(&baton(), 1).expect("a directory");
     let data = theirs.members[0].data_directory();
     let flags = [format!("--data-dir={}", data.display())];
-    let message = last_words(&mut ours.members[0], &flags).await;
-    theirs.members[0].start().expect("it can be run");
-    theirs.ready().await.expect("it starts once more");
+    let message = fatal_error(&mut ours.members[0], &flags).await;
+    theirs.members[0].start().expect("the server starts");
+    theirs.ready().await.expect("etcd restarts");
     let file = theirs.directory().join("backup");
     let name = file.display().to_string();
-    let line = advised(&message, "snapshot save", &[("FILE", &name)]);
+    let line = suggested_command(&message, "snapshot save", &[("FILE", &name)]);
     batonctl(&theirs.members[0], &line).await;
-    theirs.members[0].terminate().await.expect("it leaves");
+    theirs.members[0]
+        .terminate()
+        .await
+        .expect("the member exits");
     restore_as_advised(&message, &mut ours, &file).await;
 }

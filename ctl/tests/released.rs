@@ -54,7 +54,7 @@ async fn describe(cluster: &mut Cluster) -> Vec<String> {
     lines(&String::from_utf8_lossy(&output.stdout))
 }
 
-async fn opens_whole(name: &str) {
+async fn assert_opens_intact(name: &str) {
     let Some(mut cluster) = unpack() else { return };
     let data = cluster.members[0].data_directory();
     std::fs::rename(cluster.directory().join(name), data).expect("a data directory");
@@ -62,13 +62,13 @@ async fn opens_whole(name: &str) {
 }
 
 #[tokio::test]
-async fn the_data_of_a_stopped_member_opens_whole() {
-    opens_whole("stopped").await;
+async fn the_data_of_a_stopped_member_is_intact() {
+    assert_opens_intact("stopped").await;
 }
 
 #[tokio::test]
-async fn the_data_of_a_killed_member_opens_whole() {
-    opens_whole("killed").await;
+async fn the_data_of_a_killed_member_is_intact() {
+    assert_opens_intact("killed").await;
 }
 
 #[tokio::test]

@@ -23,7 +23,7 @@ use rand::{Rng, SeedableRng};
 use support::{LIMIT, LONG_TIMEOUT, Tool, baton, etcd, lenient, lose_disk, restore, save};
 use tonic::transport::Channel;
 
-/// What a server answers to everything it can be asked about its content.
+/// A server's contents, as its API reports them.
 #[derive(Debug, PartialEq)]
 struct Content {
     revision: i64,
@@ -36,7 +36,7 @@ struct Content {
 }
 
 impl Content {
-    /// With the keys at `older` revisions.
+    /// Reads the contents, including the keys at the `older` revisions.
     async fn of(client: &Client, older: &[i64]) -> Self {
         let revision = client.revision().await.expect("a revision");
         let mut keys = BTreeMap::new();
@@ -93,14 +93,14 @@ async fn all_keys(client: &Client, revision: i64) -> Result<pb::RangeResponse, t
     Ok(client.kv().range(request).await?.into_inner())
 }
 
-/// Ten thousand changes and more, with leases that come and go, compactions, users and roles. Returns revisions that can be read.
+/// Makes over 10,000 random changes, with leases, compactions, users and roles. Returns two old revisions that are readable.
 async fn fill(client: &Client, seed: u64) -> Vec<i64> {
     let mut random = SmallRng::seed_from_u64(seed);
     let mut leases = Vec::new();
     let mut compacted = 1;
     for step in 0..600 {
         if step % 30 == 0 {
-            // Ids below zero are valid, too.
+            // Negative IDs are valid too.
             let id: i64 = random.random_range(1..i64::MAX);
             let id = if step % 60 == 0 { id } else { -id };
             let ttl = random.random_range(1000..9000);
@@ -176,7 +176,7 @@ async fn add_users(client: &Client) {
             options: Some(UserAddOptions::default()),
             ..pb::AuthUserAddRequest::default()
         };
-        // Alice is there the second time.
+        // Adding Alice fails the second time.
         let _ = auth.user_add(add).await;
         let grant = pb::AuthUserGrantRoleRequest {
             user: user.to_owned(),
@@ -202,22 +202,22 @@ async fn guards(client: &Client) -> Vec<Guard> {
     guards.expect("guards").into_inner().guards
 }
 
-/// A new cluster of `program`, each member restored from `snapshot` by `tool`.
+/// Starts a cluster of `program` whose members `tool` has restored from `snapshot`.
 async fn restored(program: &Program, count: usize, tool: &Tool, snapshot: &Path) -> Cluster {
     let mut cluster = Cluster::new(program, count).expect("a directory");
     for member in &mut cluster.members {
         restore(tool, member, snapshot, "").await;
-        member.start().expect("it starts");
+        member.start().expect("the server starts");
     }
-    cluster.ready().await.expect("it serves");
+    cluster.ready().await.expect("the server is ready");
     cluster
 }
 
 async fn status(tool: &Tool, snapshot: &Path) -> String {
     let line = format!("snapshot status {} -w json", snapshot.display());
-    let outcome = tool.run_without_endpoint(&line).await;
-    assert_eq!(outcome.code, Some(0), "{outcome}");
-    outcome.out
+    let output = tool.run_without_endpoint(&line).await;
+    assert_eq!(output.code, Some(0), "{output}");
+    output.out
 }
 
 /// The fields of `snapshot status` that do not differ from release to release.
@@ -226,11 +226,13 @@ fn hash_and_revision(status: &str) -> Vec<&str> {
 }
 
 #[tokio::test]
-async fn etcd_goes_on_from_a_backup_of_baton() {
+async fn etcd_restores_a_backup_of_baton() {
     let (Some(etcd), Some(etcdctl)) = (etcd(), Tool::etcdctl()) else {
         return;
     };
-    let source = Cluster::start(&baton(), 1).await.expect("it starts");
+    let source = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let client = source.members[0].client();
     let older = fill(&client, 1).await;
     guard(&client).await.expect("it has guards");
@@ -247,12 +249,12 @@ async fn etcd_goes_on_from_a_backup_of_baton() {
     let error = all_keys(&client, older[0] - 1).await;
     assert!(
         error
-            .expect_err("it is gone")
+            .expect_err("the revision is compacted")
             .message()
             .contains("compacted")
     );
 
-    // bbolt merges pages only now, and panics where a tree was not as it writes them.
+    // Deletions make bbolt merge pages, which panics if the tree violates its invariants.
     let delete = pb::DeleteRangeRequest {
         key: Bytes::from_static(b"key/01"),
         range_end: Bytes::from_static(b"key/08"),
@@ -272,9 +274,9 @@ async fn etcd_goes_on_from_a_backup_of_baton() {
 }
 
 #[tokio::test]
-async fn baton_goes_on_from_backups_of_etcd_and_of_baton() {
+async fn baton_restores_backups_of_etcd_and_of_baton() {
     for source in [etcd(), Some(baton())].into_iter().flatten() {
-        let source = Cluster::start(&source, 1).await.expect("it starts");
+        let source = Cluster::start(&source, 1).await.expect("the server starts");
         let client = source.members[0].client();
         let older = fill(&client, 2).await;
         let has_guard = guard(&client).await.is_ok();
@@ -291,15 +293,15 @@ async fn baton_goes_on_from_backups_of_etcd_and_of_baton() {
         let error = all_keys(&client, older[0] - 1).await;
         assert!(
             error
-                .expect_err("it is gone")
+                .expect_err("the revision is compacted")
                 .message()
                 .contains("compacted")
         );
         client.put("after", "all").await.expect("a put");
-        // The state is there after a restart, too, and the log goes on.
+        // The restored state and later log entries survive a restart.
         copy.members[1].kill();
-        copy.members[1].start().expect("it starts");
-        copy.ready().await.expect("it serves");
+        copy.members[1].start().expect("the server starts");
+        copy.ready().await.expect("the server is ready");
         let mut hashes = Vec::new();
         for member in &copy.members {
             let hash = member.client().hash_kv(expected.revision + 1).await;
@@ -309,10 +311,12 @@ async fn baton_goes_on_from_backups_of_etcd_and_of_baton() {
     }
 }
 
-/// Two keys are always written together, with a value that only rises.
+/// Each transaction writes the same increasing value to two keys.
 #[tokio::test]
-async fn a_backup_made_while_writes_go_on_is_of_one_revision() {
-    let source = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn a_backup_taken_during_writes_is_consistent() {
+    let source = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let client = source.members[0].client();
     for key in 0..100 {
         client
@@ -320,7 +324,7 @@ async fn a_backup_made_while_writes_go_on_is_of_one_revision() {
             .await
             .expect("a put");
     }
-    let begun = tokio::sync::Notify::new();
+    let started = tokio::sync::Notify::new();
     let writing = async {
         for value in 0_u64.. {
             let puts = ["a", "b"].map(|key| pb::RequestOp {
@@ -335,54 +339,56 @@ async fn a_backup_made_while_writes_go_on_is_of_one_revision() {
                 ..pb::TxnRequest::default()
             };
             client.kv().txn(txn).await.expect("a transaction");
-            begun.notify_one();
+            started.notify_one();
         }
     };
     let batonctl = Tool::batonctl();
     let saving = async {
-        begun.notified().await;
+        started.notified().await;
         save(&batonctl, &source).await
     };
     let file = tokio::select! {
-        () = writing => unreachable!("it has no end"),
+        () = writing => unreachable!("the writer never stops"),
         file = saving => file,
     };
     let snapshot = Database::open(&file).expect("it opens");
     let changes = Contents::changes(&snapshot).expect("changes");
     let changes: Vec<Change> = changes.collect::<Result<_, _>>().expect("changes");
     let mut expected = 2;
-    for together in changes.chunk_by(|a, b| a.revision == b.revision) {
-        assert_eq!(together[0].revision, expected, "no revision is missing");
+    for batch in changes.chunk_by(|a, b| a.revision == b.revision) {
+        assert_eq!(batch[0].revision, expected, "no revision is missing");
         expected += 1;
-        if let [a, rest @ ..] = together
+        if let [a, rest @ ..] = batch
             && a.pair.key == "a"
         {
             let values: Vec<_> = rest.iter().map(|b| &b.pair.value).collect();
             assert_eq!(values, [&a.pair.value]);
         }
     }
-    assert!(expected > 102, "writes went on before");
+    assert!(expected > 102, "the backup contains concurrent writes");
 }
 
 #[tokio::test]
-async fn a_raised_revision_is_never_seen_to_go_back() {
-    let source = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn a_bumped_revision_never_goes_back() {
+    let source = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
     let file = save(&Tool::batonctl(), &source).await;
     let before = client.revision().await.expect("a revision");
 
     let mut copy = Cluster::new(&baton(), 1).expect("a directory");
-    let raise = " --bump-revision 1000 --mark-compacted";
-    restore(&Tool::batonctl(), &copy.members[0], &file, raise).await;
-    copy.members[0].start().expect("it starts");
-    copy.ready().await.expect("it serves");
+    let bump = " --bump-revision 1000 --mark-compacted";
+    restore(&Tool::batonctl(), &copy.members[0], &file, bump).await;
+    copy.members[0].start().expect("the server starts");
+    copy.ready().await.expect("the server is ready");
     let client = copy.members[0].client();
     assert_eq!(client.revision().await.expect("a revision"), before + 1000);
     let error = all_keys(&client, before + 500).await;
     assert!(
         error
-            .expect_err("it is gone")
+            .expect_err("the revision is compacted")
             .message()
             .contains("compacted")
     );
@@ -391,10 +397,12 @@ async fn a_raised_revision_is_never_seen_to_go_back() {
     assert_eq!(client.put("k", "w").await.expect("a put"), before + 1001);
 }
 
-/// By its flags it would be one of a new cluster: a restored one has an id of its own.
+/// A restored cluster's ID does not derive from the flags, so the empty member looks like part of a new cluster.
 #[tokio::test]
-async fn a_member_of_a_restored_cluster_that_lost_its_disk_is_refused_and_can_be_replaced() {
-    let source = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn a_restored_member_that_lost_its_disk_is_rejected_and_can_be_replaced() {
+    let source = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
     let tool = Tool::batonctl();
@@ -403,39 +411,40 @@ async fn a_member_of_a_restored_cluster_that_lost_its_disk_is_refused_and_can_be
     let address = copy.members[0].address();
     let lost = &mut copy.members[2];
     lose_disk(lost);
-    lost.start().expect("it runs");
+    lost.start().expect("a running process");
     let ended = lost.ended(LIMIT).await;
-    assert!(!ended.expect("it is refused").success());
+    assert!(!ended.expect("the member exits").success());
 
     let line = format!("{LONG_TIMEOUT} member replace {}", lost.name());
     let mut replaced = pin!(tool.run(&address, &line, ""));
-    let outcome = loop {
+    let output = loop {
         tokio::select! {
-            outcome = &mut replaced => break outcome,
+            output = &mut replaced => break output,
             () = poll_again() => {}
         }
-        // It is refused until it was added.
+        // The member exits until its replacement has been added.
         if !lost.is_running() {
             lost.kill();
-            lost.start().expect("it runs");
+            lost.start().expect("a running process");
         }
     };
-    assert_eq!(outcome.code, Some(0), "{outcome}");
-    copy.ready().await.expect("all serve");
+    assert_eq!(output.code, Some(0), "{output}");
+    copy.ready().await.expect("the cluster is ready");
     let keys = all_keys(&copy.members[2].client(), 0).await.expect("keys");
     assert_eq!(keys.kvs.len(), 1);
 }
 
-/// Whenever the first start is cut short, the next one does it all.
 #[tokio::test]
-async fn a_first_start_that_was_killed_begins_anew() {
-    let source = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn a_restore_survives_a_crash_during_the_first_start() {
+    let source = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let client = source.members[0].client();
     client.put("k", "v").await.expect("a put");
     let expected = Content::of(&client, &[]).await;
     let file = save(&Tool::batonctl(), &source).await;
-    // What the first start makes, in this order.
-    for begun in [
+    // The files that the first start creates, in order.
+    for created in [
         "LOCK",
         "member/CURRENT",
         "member/state-2",
@@ -444,35 +453,35 @@ async fn a_first_start_that_was_killed_begins_anew() {
         let mut copy = Cluster::new(&baton(), 1).expect("a directory");
         let member = &mut copy.members[0];
         restore(&Tool::batonctl(), member, &file, "").await;
-        member.start().expect("it starts");
-        while !member.data_directory().join(begun).exists() && member.is_running() {
+        member.start().expect("the server starts");
+        while !member.data_directory().join(created).exists() && member.is_running() {
             poll_again().await;
         }
         member.kill();
-        member.start().expect("it starts");
-        copy.ready().await.expect("it serves");
+        member.start().expect("the server starts");
+        copy.ready().await.expect("the server is ready");
         let found = Content::of(&copy.members[0].client(), &[]).await;
-        assert_eq!(found, expected, "killed when there was {begun}");
+        assert_eq!(found, expected, "killed after creating {created}");
     }
 }
 
 #[tokio::test]
-async fn what_cannot_be_restored_is_refused_and_leaves_nothing_behind() {
+async fn a_rejected_restore_leaves_no_data_directory() {
     let directory = tempfile::tempdir().expect("a directory");
     let sample =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../snapshot/tests/samples/etcd-3.4.snapshot");
-    let whole = std::fs::read(&sample).expect("a sample");
+    let complete = std::fs::read(&sample).expect("a sample");
     let file = |name: &str, content: &[u8]| {
         let path = directory.path().join(name);
         std::fs::write(&path, content).expect("it is written");
         path.display().to_string()
     };
-    let mut changed = whole.clone();
+    let mut changed = complete.clone();
     changed[20_000] ^= 1;
-    let (whole, changed, copied, text) = (
-        file("whole", &whole),
+    let (complete, changed, copied, text) = (
+        file("whole", &complete),
         file("changed", &changed),
-        file("copied", &whole[..whole.len() - 32]),
+        file("copied", &complete[..complete.len() - 32]),
         file("text", b"some text"),
     );
     let data_dir = directory.path().join("data");
@@ -484,20 +493,20 @@ async fn what_cannot_be_restored_is_refused_and_leaves_nothing_behind() {
         (changed, "expected sha256"),
         (copied.clone(), "--skip-hash-check"),
         (text, "not a snapshot"),
-        (format!("{whole} {other}"), "couldn't find local name"),
-        (format!("{whole} {twice}"), "duplicate url"),
-        (format!("{whole} {portless}"), "\"host:port\""),
-        (format!("{whole} --bump-revision=5"), "--mark-compacted"),
+        (format!("{complete} {other}"), "couldn't find local name"),
+        (format!("{complete} {twice}"), "duplicate url"),
+        (format!("{complete} {portless}"), "\"host:port\""),
+        (format!("{complete} --bump-revision=5"), "--mark-compacted"),
         (String::new(), "exactly one argument"),
     ] {
         let line = format!(
             "snapshot restore --data-dir={} {arguments}",
             data_dir.display()
         );
-        let outcome = Tool::batonctl().run_without_endpoint(line.trim()).await;
+        let output = Tool::batonctl().run_without_endpoint(line.trim()).await;
         assert!(
-            outcome.code != Some(0) && outcome.err.contains(why),
-            "{outcome}"
+            output.code != Some(0) && output.err.contains(why),
+            "{output}"
         );
         assert!(!data_dir.exists(), "{line}");
     }
@@ -505,22 +514,22 @@ async fn what_cannot_be_restored_is_refused_and_leaves_nothing_behind() {
         "snapshot restore --skip-hash-check --data-dir={} {copied}",
         data_dir.display()
     );
-    let outcome = Tool::batonctl().run_without_endpoint(&line).await;
-    assert_eq!(outcome.code, Some(0), "{outcome}");
-    let outcome = Tool::batonctl().run_without_endpoint(&line).await;
-    assert!(outcome.err.contains("is not empty"), "{outcome}");
+    let output = Tool::batonctl().run_without_endpoint(&line).await;
+    assert_eq!(output.code, Some(0), "{output}");
+    let output = Tool::batonctl().run_without_endpoint(&line).await;
+    assert!(output.err.contains("is not empty"), "{output}");
 }
 
-/// Were the directory taken for an empty one, all data would seem to be lost.
+/// Treating the directory as empty would look like the loss of all data.
 #[tokio::test]
-async fn no_server_starts_on_a_part_of_a_snapshot() {
+async fn the_server_does_not_start_on_a_partial_restore() {
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let member = &mut cluster.members[0];
     let meta = member.data_directory().join("member/meta.json");
     std::fs::create_dir_all(meta.parent().expect("its directory")).expect("a directory");
     std::fs::write(&meta, r#"{"format": 2, "restored": null}"#).expect("it is written");
-    member.start().expect("it starts");
-    let ended = member.ended(LIMIT).await.expect("it ends");
+    member.start().expect("the server starts");
+    let ended = member.ended(LIMIT).await.expect("the process exits");
     assert!(!ended.success());
     assert!(
         member.log_tail().contains("batonctl snapshot restore"),
@@ -529,44 +538,50 @@ async fn no_server_starts_on_a_part_of_a_snapshot() {
     );
 }
 
-/// A rename would put the snapshot in the place of `/dev/null`, for everybody.
+/// Otherwise, saving to `/dev/null` would replace the device for the whole system.
 #[tokio::test]
-async fn a_backup_takes_the_place_of_files_only() {
-    let source = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn a_backup_replaces_only_regular_files() {
+    let source = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let pipe = source.directory().join("pipe");
     let made = std::process::Command::new("mkfifo").arg(&pipe).status();
     assert!(made.expect("mkfifo can be run").success());
     let line = format!("snapshot save {}", pipe.display());
     let address = source.members[0].address();
-    let outcome = Tool::batonctl().run(&address, &line, "").await;
-    assert!(outcome.err.contains("is not a regular file"), "{outcome}");
+    let output = Tool::batonctl().run(&address, &line, "").await;
+    assert!(output.err.contains("is not a regular file"), "{output}");
     let found = std::fs::metadata(&pipe).expect("it is there");
     assert!(!found.is_file());
 }
 
 #[tokio::test]
 async fn two_processes_never_write_to_one_backup() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+    let cluster = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let part = cluster.directory().join("backup.part");
     let other = std::fs::File::create(&part).expect("a file");
-    other.lock().expect("nobody else has it");
+    other.lock().expect("a file lock");
     let address = cluster.members[0].address();
     let line = format!("snapshot save {}", part.with_extension("").display());
-    let outcome = Tool::batonctl().run(&address, &line, "").await;
-    assert!(outcome.err.contains("another process"), "{outcome}");
-    assert!(part.exists(), "it is the other's");
+    let output = Tool::batonctl().run(&address, &line, "").await;
+    assert!(output.err.contains("another process"), "{output}");
+    assert!(part.exists(), "the other process's file was deleted");
     drop(other);
-    let outcome = Tool::batonctl().run(&address, &line, "").await;
-    assert_eq!(outcome.code, Some(0), "{outcome}");
+    let output = Tool::batonctl().run(&address, &line, "").await;
+    assert_eq!(output.code, Some(0), "{output}");
     assert!(!part.exists());
 }
 
 #[tokio::test]
 async fn the_newest_of_many_backups_are_kept() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+    let cluster = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let directory = cluster.directory().join("backups");
     std::fs::create_dir(&directory).expect("a directory");
-    // By their names, they would be the oldest and the newest.
+    // Unrelated files that sort first and last.
     let others = ["snapshot-0-before-upgrade.db", "snapshot-of-etcd.db"];
     for other in others {
         std::fs::write(directory.join(other), "").expect("it is written");
@@ -578,7 +593,7 @@ async fn the_newest_of_many_backups_are_kept() {
         .stdout(std::process::Stdio::null())
         .kill_on_drop(true)
         .spawn()
-        .expect("it starts");
+        .expect("the server starts");
     let mut seen = std::collections::BTreeSet::new();
     while seen.len() < 4 {
         let files = std::fs::read_dir(&directory)
@@ -591,20 +606,22 @@ async fn the_newest_of_many_backups_are_kept() {
             .into_iter()
             .partition(|name| others.contains(&&**name));
         assert_eq!(not_ours.len(), others.len(), "only {not_ours:?} are left");
-        // One more while the oldest is removed.
+        // There is one extra file until the oldest is deleted.
         assert!(names.len() <= 3, "{names:?}");
         seen.extend(names);
         assert!(
             saving.try_wait().expect("its state").is_none(),
-            "it goes on"
+            "batonctl exited"
         );
         poll_again().await;
     }
 }
 
 #[tokio::test]
-async fn a_backup_names_the_members_that_never_come_back() {
-    let source = Cluster::start(&lenient(), 1).await.expect("it starts");
+async fn a_backup_records_removed_members() {
+    let source = Cluster::start(&lenient(), 1)
+        .await
+        .expect("the server starts");
     let mut members = source.members[0].client().cluster();
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:1".to_owned()],

@@ -6,17 +6,19 @@ use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, poll_again};
 use futures_util::future::join_all;
 use rustix::process::Signal;
-use support::background::Running;
+use support::background::Background;
 use support::proxy::truncating;
 use support::{Tool, baton};
 
 /// For commands that retry until they time out. One attempt must complete, because the message reports its error.
 const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
 
-/// The kernel takes connections for it, and nobody says a word.
+/// The kernel accepts connections for a suspended process, which never responds.
 #[tokio::test]
-async fn a_member_that_is_suspended_ends_every_command_with_what_to_do() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn commands_time_out_with_a_remedy_if_the_member_is_suspended() {
+    let cluster = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let member = &cluster.members[0];
     let file = cluster.directory().join("backup");
     let save = format!("snapshot save {}", file.display());
@@ -48,8 +50,10 @@ async fn a_member_that_is_suspended_ends_every_command_with_what_to_do() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_does_not_arrive_leaves_no_part_of_a_file() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn an_interrupted_snapshot_download_leaves_no_partial_file() {
+    let cluster = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let member = &cluster.members[0];
     let client = member.client();
     for key in 0..4 {
@@ -63,39 +67,41 @@ async fn a_snapshot_that_does_not_arrive_leaves_no_part_of_a_file() {
     let name = file.to_str().expect("a name");
 
     let address = truncating(member.address(), 2 << 20, true).await;
-    let save = Running::start(&address, &["snapshot", "save", name]);
-    let (status, story) = save.ended().await;
-    assert_eq!(status.code(), Some(5), "{story}");
-    assert!(story.contains("try again"), "{story}");
+    let save = Background::start(&address, &["snapshot", "save", name]);
+    let (status, stderr) = save.wait().await;
+    assert_eq!(status.code(), Some(5), "{stderr}");
+    assert!(stderr.contains("try again"), "{stderr}");
     assert!(!part.exists() && !file.exists());
 
     let address = truncating(member.address(), 2 << 20, false).await;
-    let save = Running::start(&address, &["snapshot", "save", name]);
+    let save = Background::start(&address, &["snapshot", "save", name]);
     while !part.exists() {
         poll_again().await;
     }
     save.signal(Signal::INT);
-    let (status, story) = save.ended().await;
-    assert_eq!(status.code(), Some(130), "{story}");
+    let (status, stderr) = save.wait().await;
+    assert_eq!(status.code(), Some(130), "{stderr}");
     assert!(!part.exists() && !file.exists());
 }
 
 #[tokio::test]
-async fn a_watch_says_that_nobody_serves_it_and_goes_on_when_somebody_does() {
-    let mut cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn a_watch_reports_an_outage_and_resumes() {
+    let mut cluster = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     cluster.members[0]
         .client()
         .put("k", "1")
         .await
         .expect("a put");
-    let mut watch = Running::start(&cluster.members[0].address(), &["watch", "k", "--rev=1"]);
+    let mut watch = Background::start(&cluster.members[0].address(), &["watch", "k", "--rev=1"]);
     let mut event = async || [watch.line().await, watch.line().await, watch.line().await];
     assert_eq!(event().await, ["PUT", "k", "1"]);
     cluster.members[0].kill();
     watch.wait_for_stderr("the watch broke off").await;
-    cluster.members[0].start().expect("it starts");
+    cluster.members[0].start().expect("the server starts");
     watch.wait_for_stderr("the watch goes on").await;
-    cluster.ready().await.expect("it serves");
+    cluster.ready().await.expect("the server is ready");
     cluster.members[0]
         .client()
         .put("k", "2")
@@ -106,21 +112,21 @@ async fn a_watch_says_that_nobody_serves_it_and_goes_on_when_somebody_does() {
 }
 
 #[tokio::test]
-async fn a_server_that_wants_a_certificate_says_so_to_every_command() {
+async fn every_command_reports_a_missing_or_untrusted_client_certificate() {
     let authority = Authority::new().expect("an authority");
     let certify = |name| authority.certify(name, &["127.0.0.1"]);
     let server = certify("server").expect("a certificate");
     let client = certify("client").expect("a certificate");
-    let stranger = Authority::new().expect("an authority");
-    let stranger = stranger.certify("client", &[]).expect("a certificate");
+    let untrusted = Authority::new().expect("an authority");
+    let untrusted = untrusted.certify("client", &[]).expect("a certificate");
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let member = &mut cluster.members[0];
     let flags = member.mutual_tls(&server, &authority.certificate());
-    member.start_with(&flags).expect("it starts");
-    member.serves().await.expect("it serves");
+    member.start_with(&flags).expect("the server starts");
+    member.serves().await.expect("the server is ready");
 
     let ca = format!("--cacert={}", authority.certificate().display());
-    let show = |identity: &Identity| {
+    let flags_for = |identity: &Identity| {
         let (certificate, key) = (identity.certificate.display(), identity.key.display());
         format!("{ca} --cert={certificate} --key={key}")
     };
@@ -133,27 +139,29 @@ async fn a_server_that_wants_a_certificate_says_so_to_every_command() {
         ("get k", ca.clone(), "was shown none"),
         ("put k v", ca.clone(), "was shown none"),
         ("watch k", ca.clone(), "was shown none"),
-        ("get k", show(&stranger), "that it trusts"),
+        ("get k", flags_for(&untrusted), "that it trusts"),
     ];
     let runs = cases
         .iter()
         .map(|(command, flags, _)| run(format!("{flags} {command}")));
     let (outputs, plaintext) = tokio::join!(join_all(runs), run("get k".to_owned()));
     assert!(plaintext.err.contains("https://HOST:PORT"), "{plaintext}");
-    for ((command, _, said), output) in cases.iter().zip(outputs) {
+    for ((command, _, expected), output) in cases.iter().zip(outputs) {
         assert_eq!(output.code, Some(1), "{command}: {output}");
-        assert!(output.err.contains(said), "{command}: {output}");
+        assert!(output.err.contains(expected), "{command}: {output}");
         assert!(output.err.contains("--cert=FILE"), "{command}: {output}");
         assert!(!output.err.contains("not known"), "{command}: {output}");
     }
-    let line = format!("{} put k v", show(&client));
+    let line = format!("{} put k v", flags_for(&client));
     let output = Tool::batonctl().run(&member.address(), &line, "").await;
     assert_eq!(output.out, "OK\n", "{output}");
 }
 
 #[tokio::test]
-async fn whoever_names_the_wrong_port_or_scheme_is_told_the_right_one() {
-    let cluster = Cluster::start(&baton(), 1).await.expect("it starts");
+async fn the_error_for_a_wrong_port_or_scheme_names_the_right_one() {
+    let cluster = Cluster::start(&baton(), 1)
+        .await
+        .expect("the server starts");
     let (clients, members) = (&cluster.members[0].url(), cluster.members[0].peer_url());
     let encrypted = clients.replace("http://", "https://");
     let (tool, line) = (Tool::batonctl(), format!("{FAILURE_TIMEOUT} get k"));
@@ -167,12 +175,12 @@ async fn whoever_names_the_wrong_port_or_scheme_is_told_the_right_one() {
 }
 
 #[tokio::test]
-async fn whoever_asks_a_member_without_a_majority_is_told_how_to_get_one() {
+async fn the_error_for_a_lost_quorum_explains_how_to_recover() {
     let mut cluster = Cluster::start(&baton(), 2).await.expect("a cluster");
     cluster.members[1].kill();
     let address = cluster.members[0].address();
-    // Until the survivor knows that it is alone, it waits for the other.
-    let told = async {
+    // Requests only time out until the survivor notices that it has lost quorum.
+    let no_leader = async {
         loop {
             let output = Tool::batonctl()
                 .run(&address, "--command-timeout=1s get k", "")
@@ -182,7 +190,7 @@ async fn whoever_asks_a_member_without_a_majority_is_told_how_to_get_one() {
             }
         }
     };
-    let output = tokio::time::timeout(support::LIMIT, told).await;
-    let output = output.expect("it knows soon");
+    let output = tokio::time::timeout(support::LIMIT, no_leader).await;
+    let output = output.expect("the member notices the loss of quorum");
     assert!(output.err.contains("--force-new-cluster"), "{output}");
 }

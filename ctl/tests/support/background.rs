@@ -10,20 +10,20 @@ use tokio::process::{Child, ChildStdout, Command};
 
 use super::LIMIT;
 
-/// A `batonctl` under way.
-pub struct Running {
+/// A running `batonctl`, which is killed on drop.
+pub struct Background {
     child: Child,
     out: Lines<BufReader<ChildStdout>>,
     err: Arc<Mutex<String>>,
     reader: tokio::task::JoinHandle<()>,
 }
 
-impl Running {
+impl Background {
     pub fn start(endpoint: &str, arguments: &[&str]) -> Self {
         Self::start_program(env!("CARGO_BIN_EXE_batonctl"), endpoint, arguments)
     }
 
-    /// Another program, which becomes `batonctl`: its path is in the variable `BATONCTL`.
+    /// Starts a wrapper, such as a shell, that execs `$BATONCTL`.
     pub fn start_program(program: &str, endpoint: &str, arguments: &[&str]) -> Self {
         // Children inherit ignored signals: SIGHUP under nohup, SIGINT and SIGQUIT in a background job. `env` resets them and
         // execs the program, so the pid stays the same.
@@ -57,28 +57,28 @@ impl Running {
         }
     }
 
-    /// What it said on standard error so far.
-    pub fn story(&self) -> String {
+    /// Returns the standard error so far.
+    pub fn stderr(&self) -> String {
         self.err.lock().expect("no panic").clone()
     }
 
     /// Waits until standard error contains `text`.
     pub async fn wait_for_stderr(&self, text: &str) {
         let printed = async {
-            while !self.story().contains(text) {
+            while !self.stderr().contains(text) {
                 poll_again().await;
             }
         };
         let printed = tokio::time::timeout(LIMIT, printed).await;
-        printed.unwrap_or_else(|_| panic!("{text:?} was not printed: {}", self.story()));
+        printed.unwrap_or_else(|_| panic!("{text:?} was not printed: {}", self.stderr()));
     }
 
-    /// The next line of its standard output.
+    /// Reads the next line of standard output.
     pub async fn line(&mut self) -> String {
         let line = tokio::time::timeout(LIMIT, self.out.next_line()).await;
-        let line = line.unwrap_or_else(|_| panic!("it prints nothing: {}", self.story()));
+        let line = line.unwrap_or_else(|_| panic!("no output: {}", self.stderr()));
         line.expect("a line")
-            .unwrap_or_else(|| panic!("it ended: {}", self.story()))
+            .unwrap_or_else(|| panic!("the process exited: {}", self.stderr()))
     }
 
     /// Reads the next line of standard output as a PID.
@@ -87,24 +87,24 @@ impl Running {
     }
 
     pub fn pid(&self) -> Pid {
-        let id = self.child.id().expect("it runs");
+        let id = self.child.id().expect("a running process");
         Pid::from_raw(id.cast_signed()).expect("a pid")
     }
 
     pub fn signal(&self, signal: Signal) {
-        kill_process(self.pid(), signal).expect("it runs");
+        kill_process(self.pid(), signal).expect("a running process");
     }
 
-    /// Waits for its end, and for the last word on its standard error.
-    pub async fn ended(mut self) -> (ExitStatus, String) {
+    /// Waits for the process to exit, and returns its status and complete standard error.
+    pub async fn wait(mut self) -> (ExitStatus, String) {
         let status = tokio::time::timeout(LIMIT, self.child.wait()).await;
-        let status = status.unwrap_or_else(|_| panic!("it does not end: {}", self.story()));
+        let status = status.unwrap_or_else(|_| panic!("the process hangs: {}", self.stderr()));
         let _ = tokio::time::timeout(LIMIT, &mut self.reader).await;
-        (status.expect("a status"), self.story())
+        (status.expect("a status"), self.stderr())
     }
 
-    /// Waits until it sleeps: then it has taken in all signals it was sent.
-    pub async fn idle(&self) {
+    /// Waits until the process sleeps, by which time it has handled its pending signals.
+    pub async fn wait_until_sleeping(&self) {
         let idle = async {
             while state(self.pid()) != Some('S') {
                 poll_again().await;
@@ -113,8 +113,8 @@ impl Running {
         tokio::time::timeout(LIMIT, idle).await.expect("it sleeps");
     }
 
-    /// Its guard's process, which is its only child.
-    pub fn guard(&self) -> Pid {
+    /// Returns the supervisor, which is the only child.
+    pub fn supervisor(&self) -> Pid {
         only_child(self.pid())
     }
 }
@@ -128,20 +128,22 @@ pub fn only_child(parent: Pid) -> Pid {
     Pid::from_raw(child.parse().expect("a number")).expect("a pid")
 }
 
-/// The letter by which the kernel tells what a process does, while there is one.
+/// Returns the state letter from `/proc/PID/stat`, or `None` if the process does not exist.
 fn state(pid: Pid) -> Option<char> {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", pid.as_raw_nonzero())).ok()?;
     stat.rsplit_once(") ")?.1.chars().next()
 }
 
-/// Waits until a process is gone, or is nothing but an exit code.
-pub async fn gone(pid: Pid) {
+/// Waits until a process has exited. A zombie counts as exited.
+pub async fn wait_for_exit(pid: Pid) {
     let wait = async {
         while state(pid).is_some_and(|state| state != 'Z') {
             poll_again().await;
         }
     };
-    tokio::time::timeout(LIMIT, wait).await.expect("it ends");
+    tokio::time::timeout(LIMIT, wait)
+        .await
+        .expect("the process exits");
 }
 
 pub fn signal_group(leader: Pid, signal: Signal) {

@@ -14,7 +14,7 @@ use baton_test_cluster::skip;
 use tokio::io::AsyncWriteExt;
 use tokio::process::Command;
 
-/// What turns a hang into a failure.
+/// Timeout that turns a hang into a failure.
 pub const LIMIT: Duration = Duration::from_secs(180);
 
 /// TTL of a lease that must expire during a test. Until then, its holder survives a stall of 1.8 s.
@@ -26,8 +26,7 @@ pub const WARNING_TTL: &str = "--ttl=8";
 /// For commands that must outlast a Raft election or heavy load.
 pub const LONG_TIMEOUT: &str = "--command-timeout=1m";
 
-/// Command lines, each with what is typed in. Words are separated by one space; two spaces stand for an empty word
-/// between them.
+/// Command lines, each with its standard input. One space separates words; two spaces enclose an empty word.
 pub type Lines<'a> = &'a [(&'a str, &'a str)];
 
 /// The server under test: `$BATON_TEST_SUBJECT`, or the batond that was built with these tests.
@@ -38,7 +37,7 @@ pub fn baton() -> Program {
     let path = PathBuf::from(env!("CARGO_BIN_EXE_batonctl")).with_file_name("batond");
     assert!(
         path.is_file(),
-        "{} is not there: build it with cargo build -p batond",
+        "{} is missing: build it with cargo build -p batond",
         path.display()
     );
     Program::new(path)
@@ -94,7 +93,7 @@ pub async fn save(tool: &Tool, cluster: &Cluster) -> PathBuf {
     file
 }
 
-/// Has `tool` restore a snapshot into the data directory of a member, with `more` flags.
+/// Restores a snapshot into a member's data directory with `tool`, passing `more` as additional flags.
 pub async fn restore(tool: &Tool, member: &Member, snapshot: &Path, more: &str) {
     let flags = member.arguments();
     let of_cluster = [
@@ -112,11 +111,11 @@ pub async fn restore(tool: &Tool, member: &Member, snapshot: &Path, more: &str) 
         snapshot.display(),
         flags.join(" ")
     );
-    let outcome = tool.run_without_endpoint(&line).await;
-    assert_eq!(outcome.code, Some(0), "{outcome}");
+    let output = tool.run_without_endpoint(&line).await;
+    assert_eq!(output.code, Some(0), "{output}");
 }
 
-/// How a command ended, with everything that is chance taken out.
+/// The output and exit code of a command.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Output {
     pub out: String,
@@ -160,23 +159,23 @@ impl Tool {
         }
     }
 
-    /// With this in its environment.
+    /// Adds an environment variable.
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
     }
 
-    /// Runs command lines one after the other. The id of the last lease granted stands for `LEASE`.
+    /// Runs a script and normalizes its outputs. `LEASE` stands for the ID of the last lease granted.
     pub async fn run_all(&self, endpoint: &str, script: Lines<'_>) -> Vec<Output> {
         let mut outputs = Vec::new();
         let mut lease = String::new();
         for (line, input) in script {
-            let typed = line.replace("LEASE", &lease);
-            let mut output = self.run(endpoint, &typed, input).await;
+            let expanded = line.replace("LEASE", &lease);
+            let mut output = self.run(endpoint, &expanded, input).await;
             if line.starts_with("lease grant") && output.out.starts_with("lease ") {
                 output.out[6..22].clone_into(&mut lease);
             }
-            take_chance_out(&mut output);
+            normalize(&mut output);
             outputs.push(output);
         }
         outputs
@@ -224,7 +223,7 @@ impl Tool {
         drop(stdin);
         let output = tokio::time::timeout(LIMIT, child.wait_with_output()).await;
         let output = output
-            .unwrap_or_else(|_| panic!("{words:?} does not end"))
+            .unwrap_or_else(|_| panic!("{words:?} hangs"))
             .expect("its output");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         Output {
@@ -235,20 +234,20 @@ impl Tool {
     }
 }
 
-/// Takes out ids of leases and times, which differ from run to run, and what older tools log beside their errors.
-fn take_chance_out(output: &mut Output) {
+/// Masks lease IDs and durations, which vary between runs, and drops the JSON log lines of older etcdctl versions.
+fn normalize(output: &mut Output) {
     for text in [&mut output.out, &mut output.err] {
         *text = text
             .lines()
             .filter(|line| !line.starts_with("{\"level\""))
-            .map(|line| format!("{}\n", without_times(&without_leases(line))))
+            .map(|line| format!("{}\n", mask_durations(&mask_leases(line))))
             .collect();
     }
 }
 
-fn without_leases(line: &str) -> String {
+fn mask_leases(line: &str) -> String {
     let mut line = line.to_owned();
-    // As words of 16 hexadecimal digits, and as decimal numbers of a field.
+    // IDs appear as 16 hexadecimal digits or as decimal field values.
     let is_hex = |word: &str| word.len() == 16 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
     let words: Vec<&str> = line.split(' ').collect();
     let is_about_leases = line.starts_with("lease ")
@@ -283,8 +282,8 @@ fn without_leases(line: &str) -> String {
     line
 }
 
-/// Times that a request took, and what is left of a lease.
-fn without_times(line: &str) -> String {
+/// Masks request latencies and remaining TTLs.
+fn mask_durations(line: &str) -> String {
     let mut line = line.to_owned();
     for (before, after) in [
         ("\"took\":\"", "\""),
@@ -308,7 +307,7 @@ fn without_times(line: &str) -> String {
         }
     }
     if line.starts_with('|') || line.starts_with('+') {
-        // A table is as wide as its times are.
+        // The width of a table depends on its durations.
         let has_time = line.split(" |").any(|cell| {
             let number = cell.strip_suffix('s').unwrap_or_default();
             let number = number.trim_end_matches(['m', 'µ']);
