@@ -43,16 +43,16 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// What one operation did.
+/// The reads and appends of one operation.
 #[derive(Debug)]
 struct Transaction {
     id: u64,
     called: Nanos,
-    /// `None` if its outcome is not known.
+    /// `None` if the operation is indeterminate.
     returned: Option<Nanos>,
-    /// Lists as it read them, or as they were before it appended to them.
+    /// The lists that it read, or their contents before its append.
     reads: Vec<(Bytes, Vec<u64>)>,
-    /// What it appended.
+    /// The appended elements.
     appends: Vec<(Bytes, u64)>,
 }
 
@@ -62,17 +62,17 @@ impl Transaction {
     }
 }
 
-/// All that there is to tell an order from.
+/// The observations from which dependencies are inferred.
 #[derive(Debug, Default)]
 struct Evidence {
     transactions: Vec<Transaction>,
-    /// Who appended an element.
+    /// The transaction that appended each element.
     writers: BTreeMap<u64, usize>,
-    /// Elements of transactions that were refused.
+    /// Elements of transactions that definitely failed.
     refused: BTreeMap<u64, u64>,
 }
 
-/// Reads a list.
+/// Parses a list.
 fn parse(value: &[u8]) -> Option<Vec<u64>> {
     if value.is_empty() {
         return Some(Vec::new());
@@ -130,7 +130,7 @@ impl Evidence {
         self.transactions.push(transaction);
     }
 
-    /// The order in which each list was appended to.
+    /// Infers the version order of each list.
     fn orders(&self, judgement: &mut Judgement) -> BTreeMap<Bytes, Vec<u64>> {
         let mut longest: BTreeMap<Bytes, (Vec<u64>, u64)> = BTreeMap::new();
         for (transaction, list, elements) in self.seen() {
@@ -179,7 +179,7 @@ impl Evidence {
             .collect()
     }
 
-    /// Every list as somebody saw or left it.
+    /// Returns every observed or written version of a list.
     fn seen(&self) -> impl Iterator<Item = (&Transaction, Bytes, Vec<u64>)> {
         self.transactions.iter().flat_map(|transaction| {
             transaction.reads.iter().map(move |(list, elements)| {
@@ -191,7 +191,7 @@ impl Evidence {
         })
     }
 
-    /// What comes before what.
+    /// Builds the dependency graph.
     fn graph(&self, orders: &BTreeMap<Bytes, Vec<u64>>) -> Graph {
         let mut graph = Graph::new(self.transactions.len());
         let writer = |element: &u64| self.writers.get(element).copied();
@@ -217,8 +217,8 @@ impl Evidence {
         graph
     }
 
-    /// Every return is a moment, moments follow each other, and a call follows the last moment before it. So there are no
-    /// more edges than twice the transactions.
+    /// Adds real-time edges. Completions form a chain of extra nodes, and each invocation follows the last completion before
+    /// it, which keeps the number of edges linear.
     fn order_in_time(&self, graph: &mut Graph) {
         let mut returns: Vec<(Nanos, usize)> = (self.transactions.iter().enumerate())
             .filter_map(|(at, transaction)| Some((transaction.returned?, at)))
@@ -241,7 +241,7 @@ impl Evidence {
         }
     }
 
-    /// A cycle in words.
+    /// Formats a cycle.
     fn told(&self, cycle: &Cycle) -> Violation {
         let nodes: Vec<(u64, Dependency)> = cycle
             .nodes
@@ -264,7 +264,7 @@ impl Evidence {
     }
 }
 
-/// Lists that an answered operation read or wrote: the value, and whether it was written.
+/// Returns the lists that a successful operation accessed: each value, and whether it was written.
 fn done(request: &Request, answer: &Answer) -> Vec<(Bytes, Bytes, bool)> {
     let mut done = Vec::new();
     let ours = |key: &Bytes| key.starts_with(APPEND.as_bytes());
@@ -296,7 +296,7 @@ fn done(request: &Request, answer: &Answer) -> Vec<(Bytes, Bytes, bool)> {
     done
 }
 
-/// What an operation was to append.
+/// Returns the appends that an operation requested.
 fn asked(operation: &Operation) -> Vec<(Bytes, u64)> {
     effects::writes_of(&operation.request)
         .puts
@@ -312,7 +312,7 @@ mod tests {
     use crate::history::Error;
     use crate::workload::generator::op;
 
-    /// A transaction that read these lists and appended to those. `id` is also when it was called, in tens.
+    /// Returns a transaction with the given reads and appends, invoked at time `10 * id`.
     fn transaction(
         id: u64,
         lasts: Nanos,
@@ -380,7 +380,7 @@ mod tests {
         }
     }
 
-    /// The first words of the violations of a history.
+    /// Returns the anomaly names that the checker reports for these operations.
     fn names(operations: Vec<Operation>) -> Vec<String> {
         let history = History {
             operations,

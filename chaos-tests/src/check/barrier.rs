@@ -56,7 +56,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// From when to when keys were there.
+/// The lifetimes of keys.
 #[derive(Debug, Default)]
 struct KeySpans {
     keys: BTreeMap<String, Vec<(i64, Option<i64>)>>,
@@ -112,7 +112,7 @@ impl KeySpans {
     }
 }
 
-/// If somebody says that it passed: what kind of passing it is, and what is wrong with it.
+/// If `kv` records that a client passed a barrier, returns the kind of passage and any violation.
 fn passed(kv: &KeyValue, lives: &KeySpans) -> Option<(&'static str, Option<String>)> {
     let key = std::str::from_utf8(&kv.key).ok()?;
     let told = || String::from_utf8_lossy(&kv.value).into_owned();

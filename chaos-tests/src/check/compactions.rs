@@ -8,7 +8,7 @@ use crate::history::{History, Member, MemberEvent, Nanos, Outcome, Request};
 pub struct Compactions {
     asked: Vec<CompactionCall>,
     starts: Vec<(Member, Nanos)>,
-    /// Whether there may be others than those in the history.
+    /// Whether compactions may have happened that the history does not record.
     unknown: bool,
 }
 
@@ -17,12 +17,12 @@ struct CompactionCall {
     member: Member,
     revision: i64,
     called: Nanos,
-    /// When it was certainly done.
+    /// When it was acknowledged.
     done: Option<Nanos>,
 }
 
 impl Compactions {
-    /// Those of a history; `by_itself` if the servers also compact unasked.
+    /// Collects the compactions of a history. `by_itself` means that auto-compaction is enabled.
     pub fn of(history: &History, by_itself: bool) -> Self {
         let mut asked = Vec::new();
         for op in &history.operations {
@@ -45,7 +45,7 @@ impl Compactions {
             MemberEvent::Started { .. } => Some((step.member, step.at)),
             _ => None,
         });
-        // A fault that compacts asks as a client does; one that left no such call is not known to the last detail.
+        // A compaction fault normally records its call. Without one, its revision is unknown.
         let faults = fault_spans(history);
         let mut made = faults.values().filter(|life| life.kind == "compact");
         let unknown = by_itself || made.any(|_| !asked.iter().any(|asked| asked.done.is_some()));
@@ -56,19 +56,19 @@ impl Compactions {
         }
     }
 
-    /// Whether history may have been compacted at `revision` or later, at time `at`.
+    /// Returns whether the store may have been compacted at `revision` or later by time `at`.
     pub fn may_reach(&self, revision: i64, at: Nanos) -> bool {
         let reaches = |asked: &CompactionCall| asked.revision >= revision && asked.called < at;
         self.unknown || self.asked.iter().any(reaches)
     }
 
-    /// Whether history may have been compacted at just this revision, at time `at`.
+    /// Returns whether the store may have been compacted at exactly `revision` by time `at`.
     pub fn may_be_at(&self, revision: i64, at: Nanos) -> bool {
         let there = |asked: &CompactionCall| asked.revision == revision && asked.called < at;
         self.unknown || self.asked.iter().any(there)
     }
 
-    /// The revision up to which `member` has certainly compacted at time `at`: it said so since it was started.
+    /// Returns the highest compaction that `member` has acknowledged between its last start and `at`.
     pub fn floor(&self, member: Member, at: Nanos) -> i64 {
         let starts = self.starts.iter().filter(|(of, _)| *of == member);
         let up_since = starts.map(|(_, start)| *start).filter(|start| *start <= at);

@@ -9,18 +9,18 @@ use super::effects;
 use super::timing::Timing;
 use crate::history::{History, Nanos, Operation, Outcome, Request};
 
-/// A call that may have made a key: not before it was called, and not after it was over, if it is known to be.
+/// A call that may have created a key, between its invocation and its completion (if known).
 #[derive(Debug, Clone, Copy)]
 struct Creator {
     called: Nanos,
     over: Option<Nanos>,
 }
 
-/// All calls that may have made keys that stand in lines.
+/// All calls that may have created keys in wait queues.
 #[derive(Debug, Default)]
 pub struct Creators {
     keys: BTreeMap<Bytes, Vec<Creator>>,
-    /// Those that had a lease made for them, and with it the end of their key's name.
+    /// Calls for which the server created the lease, and thus chose the key's suffix.
     names: BTreeMap<Bytes, Vec<Creator>>,
 }
 
@@ -40,7 +40,7 @@ impl Creators {
             over: (!matches!(op.outcome, Outcome::Unknown(_))).then_some(op.returned),
         };
         match &op.request {
-            // One that failed may have stood there for a while.
+            // A call that failed may still have been queued for a while.
             Request::Lock(request) => self.line(&request.name, request.lease, creator),
             Request::Campaign(request) => self.line(&request.name, request.lease, creator),
             Request::Txn(_) if !matches!(op.outcome, Outcome::Failed(_)) => {
@@ -60,7 +60,7 @@ impl Creators {
         made.or_default().push(creator);
     }
 
-    /// Whether a call may have made `key` at `revision`.
+    /// Returns whether some call may have created `key` at `revision`.
     pub fn may_have(&self, key: &[u8], revision: i64, timing: &Timing) -> bool {
         let known = timing.known(revision);
         let not_before = timing.not_before(revision);

@@ -2,36 +2,36 @@
 
 use std::collections::VecDeque;
 
-/// Why one transaction comes before another.
+/// The kinds of dependency from one transaction to another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Dependency {
-    /// The other wrote the next version of something.
+    /// Write-write: the other wrote the next version.
     Wrote,
-    /// The other read what it wrote.
+    /// Write-read: the other read this one's write.
     WasRead,
-    /// The other wrote over what it read.
+    /// Read-write anti-dependency: the other overwrote what this one read.
     Read,
-    /// It had returned when the other was called.
+    /// Real time: this one completed before the other was invoked.
     Returned,
 }
 
-/// A graph of what comes before what.
+/// A dependency graph.
 #[derive(Debug, Default)]
 pub struct Graph {
     edges: Vec<Vec<(usize, Dependency)>>,
 }
 
-/// A cycle: its name, and its nodes, each with why it comes before the next.
+/// A cycle: the anomaly's name, and each node with its dependency on the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Cycle {
-    /// In the words of Adya and of Elle: `G0`, `G1c`, `G-single` or `G2`, with `-realtime` where that plays a part.
+    /// The name in Adya's and Elle's terms: `G0`, `G1c`, `G-single` or `G2`, with `-realtime` if the cycle needs a real-time
+    /// edge.
     pub name: &'static str,
     /// The nodes.
     pub nodes: Vec<(usize, Dependency)>,
 }
 
-/// What is looked for, the worst first: the name, whether reads may come before writes over them (once, or any number of
-/// times), and whether the order in time counts.
+/// The anomalies in descending severity: the name, how many anti-dependencies are allowed, and whether real-time edges count.
 const ANOMALIES: [(&str, &[Dependency], Option<bool>); 8] = [
     ("G0", &[Dependency::Wrote], None),
     ("G1c", &[Dependency::Wrote, Dependency::WasRead], None),
@@ -71,25 +71,25 @@ impl Graph {
         }
     }
 
-    /// A further node.
+    /// Adds a node.
     pub fn add(&mut self) -> usize {
         self.edges.push(Vec::new());
         self.edges.len() - 1
     }
 
-    /// Says that `from` comes before `to`.
+    /// Adds an edge from `from` to `to`.
     pub fn edge(&mut self, from: usize, to: usize, why: Dependency) {
         if from != to {
             self.edges[from].push((to, why));
         }
     }
 
-    /// How many edges there are.
+    /// Returns the number of edges.
     pub fn len(&self) -> usize {
         self.edges.iter().map(Vec::len).sum()
     }
 
-    /// One cycle, of the worst kind, for each set of nodes that all come before each other.
+    /// Returns one cycle of the most severe kind for each strongly connected component.
     pub fn cycles(&self) -> Vec<Cycle> {
         let everything = |_: Dependency| true;
         let all: Vec<usize> = (0..self.edges.len()).collect();
@@ -118,7 +118,7 @@ impl Graph {
         })
     }
 
-    /// A cycle with exactly one read that comes before a write over it.
+    /// Finds a cycle with exactly one anti-dependency.
     fn through_one_read(
         &self,
         component: &[usize],
@@ -134,7 +134,7 @@ impl Graph {
                     .map(move |(to, _)| (part, *from, *to))
             })
         });
-        // In a history that is wrong all over, the first few show it well enough.
+        // In a badly broken history, the first few edges suffice.
         reads.take(TRIED).find_map(|(part, from, to)| {
             let mut back = self.path(part, to, from, plain)?;
             back.insert(0, (from, Dependency::Read));
@@ -142,7 +142,8 @@ impl Graph {
         })
     }
 
-    /// The shortest way from one node to another, or around to itself, within some nodes: its nodes but for the last.
+    /// Finds the shortest path between two nodes, or the shortest cycle through one, within a set of nodes. The last node is
+    /// omitted.
     fn path(
         &self,
         within: &[usize],
@@ -182,7 +183,7 @@ impl Graph {
         None
     }
 
-    /// Sets of two or more of some nodes that all come before each other: Tarjan's algorithm, without recursion.
+    /// Returns the strongly connected components with at least two nodes, by an iterative version of Tarjan's algorithm.
     fn components(&self, nodes: &[usize], allowed: impl Fn(Dependency) -> bool) -> Vec<Vec<usize>> {
         let unseen = usize::MAX;
         let mut inside = vec![false; self.edges.len()];
@@ -236,7 +237,7 @@ impl Graph {
     }
 }
 
-/// How many edges a cycle is looked for through.
+/// Maximum number of edges from which a cycle is searched.
 const TRIED: usize = 1_000;
 
 #[cfg(test)]

@@ -14,9 +14,9 @@ use crate::history::{History, Nanos, Operation, Outcome, Request};
 #[derive(Debug, Clone, Copy)]
 struct Deleter {
     called: Nanos,
-    /// If it was answered: when, and with which revision.
+    /// Time and revision of the response, if any.
     answered: Option<(Nanos, i64)>,
-    /// Whether the revision of the answer is that of the deletion.
+    /// Whether the response's revision is that of the deletion.
     exact: bool,
 }
 
@@ -62,7 +62,7 @@ impl Deleters {
                 let key = request.leader.as_ref().map(|leader| leader.key.clone());
                 self.key(key.unwrap_or_default(), deleter(false));
             }
-            // A wait that was given up, or that failed, takes its key away.
+            // A wait that is cancelled or fails deletes its key.
             Request::Lock(request) if answered.is_none() => {
                 self.key(place(&request.name, request.lease), deleter(false));
             }
@@ -86,7 +86,7 @@ impl Deleters {
         }
     }
 
-    /// Whether a client may have deleted `key` at `revision`.
+    /// Returns whether a client may have deleted `key` at `revision`.
     pub fn may_have(&self, key: &[u8], revision: i64, timing: &Timing) -> bool {
         let known = timing.known(revision);
         let not_before = timing.not_before(revision);
@@ -108,18 +108,18 @@ impl Deleters {
     }
 }
 
-/// Whether a call that failed certainly took no key away: nobody listened, or somebody else had done it before. A server that
-/// takes the place of one who still waits tells him just that.
+/// Returns whether a failed call certainly deleted no key: the connection was refused, or the key was already gone, which is
+/// the error that a waiter gets when its key is deleted.
 fn deleted_nothing(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Ok(_) => false,
-        // Of the calls that end with this code only those that were never sent have certainly failed.
+        // With this code, only calls that were never sent are definite failures.
         Outcome::Failed(error) => error.code == Code::Unavailable as i32,
         Outcome::Unknown(error) => error.message.ends_with(": session is expired"),
     }
 }
 
-/// The key of a place in a line of the lock and the election service.
+/// Returns a waiter's key in the lock and election services.
 pub fn place(name: &[u8], lease: i64) -> Bytes {
     let mut key = name.to_vec();
     let lease = if lease < 0 {

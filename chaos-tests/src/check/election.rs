@@ -31,7 +31,7 @@ pub const CHECKER: &str = "election";
 const PROMISE: &str = "At most one leader per token, tokens grow, and what a deposed leader proclaims is refused; observers \
                        see every leader that is not compacted in order, once, and none that never was.";
 
-/// Judges elections of servers that compact by themselves, or do not.
+/// Judges the elections of a history, with or without auto-compaction.
 pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     let witness = event_log::gather(history);
     let lines = lines(&witness, LINES);
@@ -78,7 +78,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
 struct Judge {
     judgement: Judgement,
     lines: BTreeMap<String, WaitQueue>,
-    /// What was written to keys of elections, by revision.
+    /// The writes to election keys, by revision.
     values: BTreeMap<i64, KeyValue>,
     timing: Timing,
     compactions: Compactions,
@@ -100,7 +100,7 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// What is asked to be proclaimed: the key, the token and the value.
+/// Extracts the key, fencing token and value of a proclamation.
 fn proclamation(request: &Request) -> Option<(&Bytes, i64, &Bytes)> {
     match request {
         Request::Proclaim(request) => {
@@ -246,7 +246,7 @@ impl Judge {
         {
             self.judgement.count("proclamations refused", 1);
         }
-        // Values are not used twice.
+        // Values are unique.
         let written = self
             .values
             .range(token + 1..)
@@ -315,7 +315,7 @@ impl Judge {
         }
     }
 
-    /// What is wrong with what an observer was told after what it was told before.
+    /// Returns the violation, if any, in an observer's notification given its previous one.
     fn wrong(&self, before: Option<&Observed>, told: &Observed) -> Option<String> {
         let written = self.values.get(&told.revision).is_some_and(|kv| {
             kv.key == told.key.as_bytes()
@@ -342,7 +342,7 @@ impl Judge {
                 before.token, before.revision
             ));
         }
-        // At the compacted revision itself everything can still be read.
+        // The compact revision itself is still readable.
         let could_tell = |revision: i64| !self.compactions.may_reach(revision + 1, told.at);
         let skipped = line
             .holders()
@@ -351,7 +351,7 @@ impl Judge {
         if let Some(skipped) = skipped {
             return Some(format!("it was not told of token {}", skipped.token));
         }
-        // What was said before it led was never for observers.
+        // Observers never see the values that a candidate had before it became leader.
         let from = if told.token == before.token {
             before.revision + 1
         } else {
@@ -369,7 +369,7 @@ impl Judge {
         missed.map(|kv| format!("it was not told of {}", text(&kv.value)))
     }
 
-    /// The revision of the value that a leader had when it became first.
+    /// Returns the revision of the value with which a candidate became leader.
     fn value_at(&self, told: &Observed, first: i64) -> i64 {
         let until = self.values.range(told.token..=first).rev();
         until

@@ -17,34 +17,33 @@ pub const CHECKER: &str = "growth";
 /// The guarantee, as shown in reports.
 const PROMISE: &str = "Memory, descriptors, threads and disk stay bounded while the load does.";
 
-/// The shortest life that is judged, from when it was warm.
+/// Minimum lifetime after warm-up for a process to be checked.
 const LIFE_MIN: Duration = Duration::from_secs(360);
-/// What a process may take to get warm.
+/// Warm-up time of a process.
 const WARM_UP: Duration = Duration::from_secs(120);
-/// A life is looked at in so many parts, by what is usual in each.
+/// A lifetime is split into this many parts, whose medians are compared.
 const PARTS: usize = 6;
 
-/// A resource, and by how much its use has to grow to be held against a server: in its own unit and in percent.
+/// A resource, and the absolute and relative growth that counts as a leak.
 #[derive(Debug, Clone, Copy)]
 pub struct Resource {
-    /// What it is called.
+    /// Name in reports.
     pub name: &'static str,
-    /// What it is told in, after a number.
+    /// Unit suffix.
     pub unit: &'static str,
-    /// How much of it a process takes.
+    /// Extracts the amount from a sample.
     pub of: fn(&Usage) -> u64,
     at_least: u64,
     percent: u64,
 }
 
-/// What is looked at.
+/// The monitored resources.
 pub const RESOURCES: [Resource; 4] = [
     Resource {
         name: "memory",
         unit: " MiB",
         of: |usage| usage.memory_kib / 1024,
-        // More than what a server may keep of recent changes and of what it has yet to write; a slow load takes longer to
-        // fill that than a run lasts.
+        // More than the server's buffers of recent and unflushed changes, which a light load takes longer than a run to fill.
         at_least: 128,
         percent: 25,
     },
@@ -71,20 +70,20 @@ pub const RESOURCES: [Resource; 4] = [
     },
 ];
 
-/// What the last process of a member took.
+/// The resource usage of a member's last process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Growth {
     /// The member.
     pub member: Member,
-    /// How long it was watched, in milliseconds.
+    /// Observation time in milliseconds.
     pub watched_ms: u64,
-    /// What it took once it was warm, or, if it did not live that long, in the beginning.
+    /// Usage after warm-up, or at the start if the process did not live that long.
     pub early: Usage,
-    /// What it took in the end.
+    /// Usage at the end.
     pub last: Usage,
 }
 
-/// What the last process of each member took.
+/// Returns the usage of each member's last process.
 pub fn of(history: &History) -> Vec<Growth> {
     let mut growth = BTreeMap::new();
     for life in lives(history) {
@@ -135,14 +134,14 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// A process, as it was looked at.
+/// The usage samples of one process.
 struct ProcessSamples {
     member: Member,
     seen: Vec<(Nanos, Usage)>,
 }
 
 impl ProcessSamples {
-    /// What was seen of it once it was warm.
+    /// Returns the samples after warm-up.
     fn warm(&self) -> &[(Nanos, Usage)] {
         let first = self.seen.first().map_or(0, |(at, _)| *at);
         let cold = self
@@ -173,7 +172,7 @@ fn lives(history: &History) -> Vec<ProcessSamples> {
     over.into_iter().chain(lives.into_values()).collect()
 }
 
-/// What is usual in each part of a life: the median.
+/// Returns the median of each part of a lifetime.
 fn parts(seen: &[(Nanos, Usage)], resource: &Resource) -> Vec<u64> {
     let size = seen.len().div_ceil(PARTS).max(1);
     let median = |part: &[(Nanos, Usage)]| {
@@ -184,7 +183,7 @@ fn parts(seen: &[(Nanos, Usage)], resource: &Resource) -> Vec<u64> {
     seen.chunks(size).map(median).collect()
 }
 
-/// Whether it grows by a good part and goes on growing.
+/// Returns whether usage grows significantly and keeps growing.
 fn grows(parts: &[u64], resource: &Resource) -> bool {
     let ([first, .., last], Some(middle)) = (parts, parts.get(parts.len() / 2)) else {
         return false;
@@ -202,7 +201,7 @@ mod tests {
 
     const SECOND: Nanos = 1_000_000_000;
 
-    /// A process that was looked at every two seconds for `seconds`.
+    /// Returns the history of a process that was sampled every two seconds for `seconds`.
     fn watched(seconds: u64, usage: impl Fn(u64) -> Usage) -> History {
         let looks = (0..seconds / 2).map(|look| {
             Record::Member(MemberStep {
@@ -255,7 +254,7 @@ mod tests {
     fn what_comes_and_goes_is_no_leak() {
         let judged = judge(&watched(720, |second| memory(80 + second % 200)));
         assert_eq!(judged.violations, []);
-        // Nor what is a buffer that fills slowly.
+        // A buffer that fills slowly is not a leak either.
         let judged = judge(&watched(720, |second| memory(80 + second / 10)));
         assert_eq!(judged.violations, []);
     }

@@ -2,15 +2,15 @@
 
 use crate::history::{History, Nanos, WatchEvent};
 
-/// For every revision, the earliest time at which somebody had proof that it, or a later one, was made.
+/// For every revision, the earliest time at which a client observed it or a later one.
 #[derive(Debug)]
 pub struct KnownRevisions {
-    /// Revision and time, both growing: the first proof of anything at or above the revision.
+    /// Pairs of revision and first observation, ascending in both.
     steps: Vec<(i64, Nanos)>,
 }
 
 impl KnownRevisions {
-    /// Gathers the proofs: answers by their headers, and events that were received.
+    /// Collects the revisions in response headers and watch events.
     pub fn of(history: &History) -> Self {
         let answers = history
             .answered()
@@ -36,13 +36,13 @@ impl KnownRevisions {
         Self { steps }
     }
 
-    /// When it was first known that `revision` was made; never, if nobody had proof of it.
+    /// Returns when `revision` was first observed, or `Nanos::MAX` if it never was.
     pub fn made(&self, revision: i64) -> Nanos {
         let at = self.steps.partition_point(|(of, _)| *of < revision);
         self.steps.get(at).map_or(Nanos::MAX, |(_, at)| *at)
     }
 
-    /// The greatest revision that was known to be made before `at`.
+    /// Returns the highest revision that was observed before `at`.
     pub fn before(&self, at: Nanos) -> i64 {
         let after = self.steps.partition_point(|(_, known)| *known < at);
         after.checked_sub(1).map_or(0, |last| self.steps[last].0)

@@ -21,8 +21,8 @@ pub const CHECKER: &str = "members";
 /// Steps that the search may take for one value.
 const BUDGET: u64 = 100_000;
 
-/// How long the process of a member that was removed may go on where nothing stands in the way of its end. It hears of it at
-/// once; this only has to tell what is late from what never comes.
+/// Time within which a removed member must exit in the absence of faults. It is notified at once, so this only distinguishes
+/// late from never.
 const DELAY_MAX: Nanos = 10_000_000_000;
 
 const HERE: Value = 1;
@@ -38,7 +38,7 @@ pub fn judge(history: &History) -> Judgement {
     );
     let operations: Vec<&Operation> = history.operations.iter().filter(is_about_members).collect();
     let mut lists = operations.iter().filter_map(|op| Some((*op, list(op)?)));
-    // Nothing is changed before it.
+    // No membership change precedes the first list.
     let Some((first, members)) = lists.next() else {
         return judgement;
     };
@@ -88,7 +88,7 @@ fn is_about_members(operation: &&Operation) -> bool {
     }
 }
 
-/// The members that an answer lists: as they were at some time between call and return.
+/// Returns the members in a response, which reflect some moment between invocation and completion.
 fn list(operation: &Operation) -> Option<&[pb::Member]> {
     let Outcome::Ok(answer) = &operation.outcome else {
         return None;
@@ -99,7 +99,7 @@ fn list(operation: &Operation) -> Option<&[pb::Member]> {
         Answer::MemberUpdate(answer) => &answer.members,
         Answer::MemberPromote(answer) => &answer.members,
         Answer::MemberRemove(answer) => {
-            // Who is asked to remove itself may have heard of nothing since.
+            // A member that removes itself may respond with a stale list.
             let is_itself = matches!(
                 &operation.request,
                 Request::MemberRemove(removed) if removed.id == answer.header.unwrap_or_default().member_id
@@ -110,7 +110,7 @@ fn list(operation: &Operation) -> Option<&[pb::Member]> {
     })
 }
 
-/// What is to be known of a member.
+/// The attributes of a member, each of which is checked as a register.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Attribute {
     Presence,
@@ -118,18 +118,18 @@ enum Attribute {
     PeerUrl,
 }
 
-/// All that was said of members.
+/// All observations of the membership.
 #[derive(Debug, Default)]
 struct Cluster {
-    /// The ids that there were, by the operations that gave them.
+    /// The member IDs, each with the operation that assigned it.
     given: BTreeMap<u64, u64>,
     tracks: BTreeMap<(u64, Attribute), Vec<Step>>,
-    /// Numbers for the addresses of members.
+    /// Interned peer URLs.
     places: BTreeMap<String, Value>,
 }
 
 impl Cluster {
-    /// An addition gives an id that nobody had.
+    /// Checks that an addition assigns a new ID.
     fn addition(&mut self, operation: &Operation, judgement: &mut Judgement) {
         let Outcome::Ok(Answer::MemberAdd(added)) = &operation.outcome else {
             return;
@@ -144,7 +144,8 @@ impl Cluster {
         }
     }
 
-    /// Members that no answered addition made were made by some whose answer was lost: each by the first that can have.
+    /// Attributes each member that no acknowledged addition explains to the first indeterminate addition that could have
+    /// created it.
     fn unexplained(
         &mut self,
         seen: &Operation,
@@ -168,7 +169,7 @@ impl Cluster {
             let lost = operations
                 .iter()
                 .find(|op| is_by(op, Some(member.is_learner)));
-            // A learner may have got its vote before anybody saw it.
+            // A learner may have been promoted before any client saw it.
             let lost = lost.or_else(|| operations.iter().find(|op| is_by(op, None)));
             if lost.is_none() {
                 let what = format!("nobody added member {:x}, which is there", member.id);
@@ -184,7 +185,7 @@ impl Cluster {
         *self.places.entry(urls.join(",")).or_insert(next)
     }
 
-    /// What is true of a member that was just added, or was there from the beginning.
+    /// Records the initial attributes of a new or founding member.
     fn new_member(
         &mut self,
         id: u64,
@@ -203,7 +204,7 @@ impl Cluster {
         ]
     }
 
-    /// What an operation changes if it is done.
+    /// Returns the changes that an operation makes if it takes effect.
     fn changes(&mut self, operation: &Operation) -> Vec<(u64, Attribute, Value)> {
         match &operation.request {
             Request::MemberAdd(add) => {
@@ -223,7 +224,7 @@ impl Cluster {
         }
     }
 
-    /// Notes what an operation did to each member, and what it saw of the others.
+    /// Records an operation's writes and reads of member attributes.
     fn track(&mut self, operation: &Operation, is_first: bool) {
         let members = list(operation);
         let changed = match (&operation.outcome, members) {
@@ -256,7 +257,7 @@ impl Cluster {
                 steps.entry((*id, Attribute::Presence)).or_insert(absent);
             }
         }
-        // What it saw of its own change tells nothing.
+        // Ignore an operation's view of its own change.
         let changed = changed.into_iter();
         steps.extend(changed.map(|(id, of, value)| ((id, of), step(Needs::Nothing, Some(value)))));
         for (of, step) in steps {
@@ -291,7 +292,7 @@ impl Cluster {
     }
 }
 
-/// The machine of each member, by its id.
+/// Maps each member ID to its machine.
 fn machines(history: &History, first: &[pb::Member]) -> BTreeMap<u64, Member> {
     let first = first.iter().filter_map(|member| {
         let machine = member.name.strip_prefix('m')?.parse().ok()?;
@@ -304,7 +305,7 @@ fn machines(history: &History, first: &[pb::Member]) -> BTreeMap<u64, Member> {
     first.chain(joined).collect()
 }
 
-/// Judges what becomes of a member that was removed, until its machine is another's.
+/// Checks the behaviour of a removed member until its machine is reused.
 fn judge_end(
     history: &History,
     removal: &Operation,
@@ -369,7 +370,7 @@ fn judge_end(
     }
 }
 
-/// From when to when a member cannot be counted on because it is being replaced: until the one in its place serves.
+/// Returns the periods in which a member is being replaced, until its successor serves.
 pub fn absences(history: &History) -> Vec<(Member, Nanos, Nanos)> {
     let mut absences = Vec::new();
     let mut leaving = BTreeMap::new();

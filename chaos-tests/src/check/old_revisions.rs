@@ -12,13 +12,13 @@ use crate::verdict::{Judgement, Violation};
 /// The checker's name.
 pub const CHECKER: &str = "old revisions";
 
-/// What servers say of a revision below the floor.
+/// Error text for a compacted revision.
 const COMPACTED: &str = "required revision has been compacted";
 
-/// What they say of one that there is not yet.
+/// Error text for a future revision.
 const FUTURE: &str = "required revision is a future revision";
 
-/// Judges a history of servers that compact by themselves, or do not.
+/// Judges a history, with or without auto-compaction.
 pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
@@ -36,7 +36,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
             Outcome::Ok(_) => {
                 judgement.count("old revisions read", 1);
                 let floor = floors.sure(operation.called);
-                // The branch of a transaction that was not taken reads nothing.
+                // The branch that a transaction did not take reads nothing.
                 let certain = matches!(operation.request, Request::Range(_));
                 (certain && linearizable && *oldest < floor).then(|| {
                     format!("read revision {oldest}, though history was compacted at {floor}")
@@ -78,11 +78,11 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     judgement
 }
 
-/// How far history was compacted, and when.
+/// Lower and upper bounds of the compact revision over time.
 struct CompactionBounds {
-    /// When a compaction was answered, and at which revision; growing.
+    /// Completion time and revision of acknowledged compactions, ascending.
     sure: Vec<(Nanos, i64)>,
-    /// When one was called that may have been done.
+    /// Invocation time and revision of compactions that may have taken effect.
     possible: Vec<(Nanos, i64)>,
 }
 
@@ -116,12 +116,12 @@ impl CompactionBounds {
         }
     }
 
-    /// The floor that certainly was there before `at`.
+    /// Returns the lower bound of the compact revision before `at`.
     fn sure(&self, at: Nanos) -> i64 {
         last_before(&self.sure, at)
     }
 
-    /// The highest floor that can have been there before `at`.
+    /// Returns the upper bound of the compact revision before `at`.
     fn possible(&self, at: Nanos) -> i64 {
         last_before(&self.possible, at)
     }

@@ -20,23 +20,22 @@ pub const CHECKER: &str = "overload";
 /// The guarantee, as shown in reports.
 const PROMISE: &str = "Bad input is refused with the contract's error; no input stops a server.";
 
-/// `INVALID_ARGUMENT`, for what the store does not take, and `RESOURCE_EXHAUSTED`, for what gRPC does not.
+/// `INVALID_ARGUMENT` from the server's size limit, and `RESOURCE_EXHAUSTED` from gRPC's.
 const TOO_LARGE: [i32; 2] = [3, 8];
 
-/// So many of a hundred calls of others are answered, in whatever way, before their clients lose patience. Fewer calls
-/// than a hundred say nothing.
+/// Minimum percentage of other clients' calls that get any response before their timeout. Checked from 100 calls on.
 const ANSWERED: usize = 95;
 
-/// With an election timeout below this a busy host is enough to have followers give their leader up.
+/// With a shorter election timeout, a busy host alone can cause elections.
 const STABLE_ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// For so long after a fault or a pause it may explain what happens.
+/// How long after a fault or stall its effects are excused.
 const AFTERMATH: Nanos = 5_000_000_000;
 
-/// Judges a history. Facts: `taken`, `refused`, `without an answer`, `too large and refused`, `others served meanwhile`, `others
-/// under load alone`, `looks at leaders under load alone`.
+/// Judges a history. Facts: `taken`, `refused`, `without an answer`, `too large and refused`, `others served meanwhile`,
+/// `others under load alone`, `looks at leaders under load alone`.
 ///
-/// Leaders only where the election timeout is long enough.
+/// Leader stability is checked only if the election timeout is long enough.
 pub fn judge(history: &History, election: Duration) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let mut span: Option<(Nanos, Nanos)> = None;
@@ -71,11 +70,11 @@ pub fn judge(history: &History, election: Duration) -> Judgement {
     judgement
 }
 
-/// The time in which nothing but load stood in the way.
+/// The periods in which load was the only disturbance.
 struct QuietPeriods<'a> {
     history: &'a History,
     fault_spans: Vec<FaultSpan>,
-    /// When somebody asked for another leader.
+    /// The spans of leader transfer requests.
     moves: Vec<(Nanos, Nanos)>,
     from: Nanos,
     to: Nanos,
@@ -85,7 +84,7 @@ impl<'a> QuietPeriods<'a> {
     fn new(history: &'a History, from: Nanos, to: Nanos) -> Self {
         let operations = history.operations.iter();
         let moves = operations.filter(|op| matches!(op.request, Request::MoveLeader(_)));
-        // One without an answer may come about later.
+        // An indeterminate transfer may take effect later.
         let end = |op: &Operation| match op.outcome {
             Outcome::Unknown(_) => op.returned.saturating_add(AFTERMATH),
             _ => op.returned,
@@ -99,7 +98,7 @@ impl<'a> QuietPeriods<'a> {
         }
     }
 
-    /// Whether all that can have led to what happened from `from` to `to` was load.
+    /// Returns whether only load can explain the events from `from` to `to`.
     fn spans(&self, from: Nanos, to: Nanos) -> bool {
         let since = from.saturating_sub(AFTERMATH);
         self.from <= from
@@ -108,7 +107,7 @@ impl<'a> QuietPeriods<'a> {
             && !fault_spans::stalled(self.history, since, to)
     }
 
-    /// Whether a member may still make up for what a fault has cost it.
+    /// Returns whether a member may still be catching up after a fault.
     fn recovers(&self, member: Member, at: Nanos) -> bool {
         let since = at.saturating_sub(RECOVERY_TIMEOUT);
         let mut fault_spans = self.fault_spans.iter();
@@ -116,7 +115,7 @@ impl<'a> QuietPeriods<'a> {
     }
 }
 
-/// Whether nothing came before the client lost patience. An answer that leaves it unknown what was done is one, too.
+/// Returns whether the call timed out. An indeterminate error still counts as a response.
 fn gave_up(op: &Operation) -> bool {
     matches!(&op.outcome, Outcome::Unknown(error) if error.message == NO_ANSWER)
 }
@@ -142,7 +141,7 @@ fn others_are_answered(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
 }
 
 fn leaders_stay(alone: &QuietPeriods<'_>, judgement: &mut Judgement) {
-    // By term: who said first that it leads, and when. And when somebody said last that it led in the term before.
+    // By term: the first member that claimed leadership and when, and the last claim in the previous term.
     let mut terms: BTreeMap<u64, (u64, Nanos, Nanos)> = BTreeMap::new();
     for step in &alone.history.members {
         if let MemberEvent::Status {
@@ -189,7 +188,7 @@ fn too_large(op: &Operation, judgement: &mut Judgement) {
         Outcome::Failed(error) if TOO_LARGE.contains(&error.code) => {
             judgement.count("too large and refused", 1);
         }
-        // Nobody listened, which is no answer to the request.
+        // A refused connection is not a response.
         Outcome::Failed(error) if error.code == 14 => {}
         Outcome::Failed(error) => judgement.violated(wrong(format!(
             "member {} refused a value of {bytes} bytes as {}: {}",
@@ -226,8 +225,8 @@ mod tests {
 
     const SECOND: Nanos = 1_000_000_000;
 
-    /// A load of a minute beside others, of whose calls some are not answered, and a member that leads in each of these
-    /// terms, said once in two seconds.
+    /// Returns a minute of overload in which some calls of other clients time out, with a status every two seconds from a
+    /// leader of each given term.
     fn load(unanswered: u64, terms: &[u64], more: Vec<Record>) -> Judgement {
         let operation = |id, workload: &str, called, returned, outcome| {
             Record::Operation(Operation {

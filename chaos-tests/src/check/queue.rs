@@ -54,33 +54,33 @@ pub fn judge(history: &History) -> Judgement {
     judge.judgement
 }
 
-/// What a transaction does with a job.
+/// A transaction's action on a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Step {
     Enqueues,
-    /// Claims it, having looked at this revision.
+    /// Claims the job, based on a read at this revision.
     Claims(i64),
     Acknowledges,
 }
 
-/// A transaction about a job.
+/// A transaction on a job.
 struct JobTxn<'a> {
     op: &'a Operation,
     step: Step,
     /// `<queue>/<priority>/<id>`.
     job: String,
-    /// Of a claim: what it wrote.
+    /// The value that a claim wrote.
     value: Bytes,
 }
 
 struct Judge<'a> {
     judgement: Judgement,
     steps: Vec<JobTxn<'a>>,
-    /// Jobs that are there, and when they came.
+    /// The existing jobs, with their create revisions.
     jobs: BTreeMap<String, i64>,
     /// Jobs that are claimed.
     claims: BTreeSet<String>,
-    /// When the last claim of a job ended without the job.
+    /// When each job's last claim ended without an acknowledgement.
     freed: BTreeMap<String, i64>,
 }
 
@@ -89,7 +89,7 @@ fn name(key: &[u8], prefix: &str) -> Option<String> {
     Some(key.strip_prefix(prefix)?.to_owned())
 }
 
-/// `<queue>` and `<priority>` of a job.
+/// Splits a job name into `<queue>` and `<priority>`.
 fn place(job: &str) -> (&str, &str) {
     let mut parts = job.splitn(3, '/');
     let queue = parts.next().unwrap_or_default();
@@ -127,7 +127,7 @@ fn steps(history: &History) -> Vec<JobTxn<'_>> {
     steps
 }
 
-/// The revision at which the worker looked that asks for a claim: it wants no later job.
+/// Returns the revision of the read on which a claim is based. The worker cannot know of later jobs.
 fn looked_at(txn: &pb::TxnRequest) -> Option<i64> {
     txn.compare.iter().find_map(|compare| {
         let is_range = !compare.range_end.is_empty();
@@ -205,7 +205,7 @@ impl Judge<'_> {
         }
     }
 
-    /// A claim came: what is wrong with it.
+    /// Returns the violation, if any, in a new claim.
     fn claimed(
         &mut self,
         job: &str,
@@ -242,7 +242,7 @@ impl Judge<'_> {
         wrong
     }
 
-    /// How many jobs are left that nobody was told of and no worker could have seen.
+    /// Counts the remaining jobs whose enqueue was indeterminate and that no worker could have seen.
     fn too_late(&self, history: &History) -> usize {
         let mut looked: BTreeMap<&str, i64> = BTreeMap::new();
         for (op, answer) in history.answered() {
@@ -274,7 +274,7 @@ impl Judge<'_> {
         left.count()
     }
 
-    /// What was answered with success is in the log, at the revision of the answer.
+    /// Checks that every acknowledged write is in the event log at its response's revision.
     fn answers(&mut self, witness: &EventLog) {
         let mut done: BTreeMap<&str, u64> = BTreeMap::new();
         for asked in &self.steps {
@@ -364,8 +364,8 @@ mod tests {
         }))
     }
 
-    /// What is not known where a job came at revision 2 and is left, its producer was answered this, and a worker looked at
-    /// this revision.
+    /// Returns why the run is inconclusive when a job from revision 2 remains, given its producer's outcome and the revision of
+    /// a worker's read.
     fn left(enqueued: Outcome, looked: i64) -> Vec<String> {
         let created = KeyValue {
             key: JOB.into(),

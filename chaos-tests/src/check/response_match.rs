@@ -12,7 +12,7 @@ use pb::response_op::Response as OpAnswer;
 use crate::history::{Answer, Request, executed_ops};
 use crate::model::sort_keys;
 
-/// A key with what it was, in words.
+/// Formats a key-value pair.
 pub fn told(kv: &KeyValue) -> String {
     format!(
         "{} = {} (created {}, modified {}, version {}, lease {:x})",
@@ -34,7 +34,7 @@ fn one_told(kv: Option<&KeyValue>) -> String {
     kv.map_or_else(|| "nothing".into(), told)
 }
 
-/// How the answer to a read differs from what the model says.
+/// Compares a range response with the model's.
 pub fn range(
     request: &pb::RangeRequest,
     model: &pb::RangeResponse,
@@ -75,7 +75,7 @@ fn kvs_agree(
     if model == answer {
         return true;
     }
-    // Values that are not in the answer cannot be compared with each other.
+    // Values that the response omits cannot be compared.
     let ties =
         request.sort_target() != SortTarget::Key && !(request.keys_only && by_value(request));
     if !ties || model.len() != answer.len() {
@@ -85,7 +85,7 @@ fn kvs_agree(
     if keys != sort_keys(request, &answer) {
         return false;
     }
-    // Which of the keys that are equal to the last one the limit cut off is not promised.
+    // Which of several tied keys the limit cuts off is unspecified.
     let last = keys.last();
     let within = |kvs: &[KeyValue]| -> Vec<KeyValue> {
         let mut kept: Vec<KeyValue> = std::iter::zip(kvs, &keys)
@@ -102,7 +102,7 @@ fn by_value(request: &pb::RangeRequest) -> bool {
     request.sort_target() == SortTarget::Value
 }
 
-/// How the answer to a write differs from what the model says.
+/// Compares a put response with the model's.
 pub fn put(model: &pb::PutResponse, answer: &pb::PutResponse) -> Result<(), String> {
     if model.prev_kv == answer.prev_kv {
         return Ok(());
@@ -114,7 +114,7 @@ pub fn put(model: &pb::PutResponse, answer: &pb::PutResponse) -> Result<(), Stri
     ))
 }
 
-/// How the answer to a deletion differs from what the model says.
+/// Compares a delete response with the model's.
 pub fn delete_range(
     model: &pb::DeleteRangeResponse,
     answer: &pb::DeleteRangeResponse,
@@ -132,7 +132,7 @@ pub fn delete_range(
     Ok(())
 }
 
-/// How the answer to a transaction differs from what the model says.
+/// Compares a transaction response with the model's.
 pub fn txn(
     request: &pb::TxnRequest,
     model: &pb::TxnResponse,
@@ -186,7 +186,7 @@ fn word(succeeded: bool) -> &'static str {
     if succeeded { "success" } else { "failure" }
 }
 
-/// How an answer of any kind differs from what the model says.
+/// Compares any key-value response with the model's.
 pub fn answer(request: &Request, model: &Answer, answer: &Answer) -> Result<(), String> {
     match (request, model, answer) {
         (Request::Range(request), Answer::Range(model), Answer::Range(answer)) => {

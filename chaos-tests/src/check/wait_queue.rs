@@ -10,42 +10,42 @@ use bytes::Bytes;
 use super::event_log::EventLog;
 use crate::model::FIRST_REVISION;
 
-/// A key in a line, from its creation to its end.
+/// A key in a wait queue, from its creation to its deletion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Waiter {
     /// The key.
     pub key: Bytes,
-    /// The revision it was created at: its token.
+    /// The create revision, which is the fencing token.
     pub token: i64,
-    /// The lease it lives by.
+    /// The attached lease.
     pub lease: i64,
-    /// From which revision on it was the first of its line.
+    /// The revision at which it reached the head of the queue.
     pub first: Option<i64>,
-    /// At which revision it was deleted.
+    /// The revision of its deletion.
     pub end: Option<i64>,
 }
 
 impl Waiter {
-    /// Whether it was there at `revision`.
+    /// Returns whether the key existed at `revision`.
     pub fn stood_at(&self, revision: i64) -> bool {
         self.token <= revision && self.end.is_none_or(|end| revision < end)
     }
 
-    /// Whether it was the first of its line at `revision`.
+    /// Returns whether the key was at the head at `revision`.
     pub fn led_at(&self, revision: i64) -> bool {
         self.first.is_some_and(|first| first <= revision) && self.stood_at(revision)
     }
 }
 
-/// A line: all keys with one prefix.
+/// A wait queue: all keys with one prefix.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct WaitQueue {
-    /// Its places in the order of their tokens.
+    /// The waiters, ordered by fencing token.
     pub places: Vec<Waiter>,
 }
 
 impl WaitQueue {
-    /// The place of `key` with `token`.
+    /// Returns the waiter with `key` and `token`.
     pub fn place(&self, key: &[u8], token: i64) -> Option<&Waiter> {
         let from = self.places.partition_point(|place| place.token < token);
         let same = self.places[from..].iter();
@@ -53,7 +53,7 @@ impl WaitQueue {
             .find(|place| place.key == key)
     }
 
-    /// The place that `key` had at `revision`.
+    /// Returns the waiter that had `key` at `revision`.
     pub fn place_at(&self, key: &[u8], revision: i64) -> Option<&Waiter> {
         let to = self.places.partition_point(|place| place.token <= revision);
         let before = self.places[..to].iter().rev();
@@ -62,7 +62,7 @@ impl WaitQueue {
             .find(|place| place.stood_at(revision))
     }
 
-    /// Who was first at `revision`.
+    /// Returns the head of the queue at `revision`.
     pub fn first_at(&self, revision: i64) -> Option<&Waiter> {
         let to = self.places.partition_point(|place| place.token <= revision);
         self.places[..to]
@@ -70,13 +70,13 @@ impl WaitQueue {
             .find(|place| place.stood_at(revision))
     }
 
-    /// Who was first, one after the other.
+    /// Returns the successive heads of the queue.
     pub fn holders(&self) -> impl Iterator<Item = &Waiter> {
         self.places.iter().filter(|place| place.first.is_some())
     }
 }
 
-/// All lines under `prefix`, by name: a key `<prefix><name>/<rest>` stands in the line `name`.
+/// Returns the wait queues under `prefix` by name. The key `<prefix><name>/<rest>` belongs to the queue `name`.
 pub fn lines(witness: &EventLog, prefix: &str) -> BTreeMap<String, WaitQueue> {
     let mut lines: BTreeMap<String, WaitQueue> = BTreeMap::new();
     for (revision, seen) in (FIRST_REVISION + 1..).zip(&witness.revisions) {

@@ -9,7 +9,7 @@ use crate::check::event_log;
 use crate::history::{Answer, History, Nanos, Operation, Outcome, Request, WatchEvent};
 use crate::model::{Change, Draft, Model};
 
-/// Draws one of the operations for which `wanted` holds.
+/// Returns a random operation for which `wanted` holds.
 pub fn draw(
     history: &History,
     rng: &mut SmallRng,
@@ -20,7 +20,7 @@ pub fn draw(
     wanted.map(|(at, _)| at).choose(rng)
 }
 
-/// Lets `change` have the answer of an operation, until it says that it changed one, beginning with a drawn operation.
+/// Applies `change` to responses, starting at a random operation, until it reports a change.
 pub fn change_answer(
     history: &mut History,
     rng: &mut SmallRng,
@@ -39,7 +39,7 @@ pub fn change_answer(
     })
 }
 
-/// The state and history that the witnesses saw.
+/// Builds the model from the witnesses' events.
 pub fn model(history: &History) -> Model {
     let mut model = Model::new();
     for seen in event_log::gather(history).revisions {
@@ -58,7 +58,7 @@ pub fn model(history: &History) -> Model {
     model
 }
 
-/// Lets `change` have the events of each message of every witness.
+/// Applies `change` to the events of every response of every witness.
 pub fn change_events(history: &mut History, mut change: impl FnMut(&mut Vec<Event>)) {
     for step in &mut history.watches {
         if step.workload == event_log::WORKLOAD
@@ -69,7 +69,7 @@ pub fn change_events(history: &mut History, mut change: impl FnMut(&mut Vec<Even
     }
 }
 
-/// The highest revision at which history may have been compacted before `at`.
+/// Returns the highest revision at which the store may have been compacted before `at`.
 pub fn floor(history: &History, at: Nanos) -> i64 {
     let compactions = history.operations.iter().filter_map(|op| match op.request {
         Request::Compact(request) if !matches!(op.outcome, Outcome::Failed(_)) => {
@@ -85,7 +85,7 @@ pub fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-/// Adds a revision at the end of what the witnesses saw.
+/// Appends a revision to the witnesses' events.
 pub fn add_revision(history: &mut History, change: impl FnOnce(&mut Draft<'_>)) {
     let model = model(history);
     let revision = model.revision() + 1;

@@ -48,14 +48,14 @@ use crate::plan::Plan;
 use crate::seed;
 use crate::verdict::{Outcome, Verdict};
 
-/// A run that kept every promise.
+/// A recorded run without violations.
 #[derive(Debug)]
 pub struct Baseline {
-    /// What it was to do, and has to have shown.
+    /// The plan, with its gates.
     pub plan: Plan,
-    /// What was seen.
+    /// The history.
     pub history: History,
-    /// What the checkers say of it as it is.
+    /// The verdict of the unmodified history.
     pub verdict: Verdict,
 }
 
@@ -72,11 +72,11 @@ impl Baseline {
     }
 }
 
-/// A run about keys: read, written, watched and compacted, while leaders are lost and answers with them.
+/// Reads, writes, watches and compactions, with leader failures and lost responses.
 pub static KEYS: LazyLock<Baseline> =
     LazyLock::new(|| Baseline::read(include_str!("keys.json"), include_bytes!("keys.jsonl.gz")));
 
-/// A run about what is built of keys: leases, locks, elections, queues and barriers.
+/// Leases, locks, elections, queues and barriers.
 pub static COORDINATION: LazyLock<Baseline> = LazyLock::new(|| {
     Baseline::read(
         include_str!("coordination.json"),
@@ -84,11 +84,11 @@ pub static COORDINATION: LazyLock<Baseline> = LazyLock::new(|| {
     )
 });
 
-/// A run about users whose rights come and go.
+/// Users whose permissions change.
 pub static ROLES: LazyLock<Baseline> =
     LazyLock::new(|| Baseline::read(include_str!("roles.json"), include_bytes!("roles.jsonl.gz")));
 
-/// A run in which members come and go.
+/// Membership changes.
 pub static MEMBERS: LazyLock<Baseline> = LazyLock::new(|| {
     Baseline::read(
         include_str!("members.json"),
@@ -96,7 +96,7 @@ pub static MEMBERS: LazyLock<Baseline> = LazyLock::new(|| {
     )
 });
 
-/// A run of programs that use the recipes.
+/// Clients that use the recipes.
 pub static RECIPES: LazyLock<Baseline> = LazyLock::new(|| {
     Baseline::read(
         include_str!("recipes.json"),
@@ -104,39 +104,39 @@ pub static RECIPES: LazyLock<Baseline> = LazyLock::new(|| {
     )
 });
 
-/// All of them.
+/// Returns all baselines.
 pub fn correct() -> [&'static Baseline; 5] {
     [&KEYS, &COORDINATION, &ROLES, &MEMBERS, &RECIPES]
 }
 
-/// Makes a history wrong somewhere; `false` if there is no place for it.
+/// Mutates a history at a random position. Returns false if no position is suitable.
 pub type Mutate = fn(&mut History, &mut SmallRng) -> bool;
 
-/// A way in which a correct history can be made wrong.
+/// A mutation of a correct history.
 #[derive(Debug, Clone, Copy)]
 pub struct Mutation {
-    /// What the server would have done, in a few words.
+    /// The server bug that it imitates.
     pub name: &'static str,
-    /// The checker that has to catch it.
+    /// The checker that must catch it.
     pub checker: &'static str,
-    /// The history it is made in.
+    /// The baseline to mutate.
     pub correct: fn() -> &'static Baseline,
-    /// Makes it wrong.
+    /// Applies the mutation.
     pub mutate: Mutate,
 }
 
-/// What became of a mutation.
+/// The result of one mutation attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Detection {
-    /// The checker that has to catch it did.
+    /// The expected checker reported a violation.
     Caught,
-    /// It did not.
+    /// The expected checker reported none.
     Missed,
-    /// There was no place for it where it was tried.
+    /// No position was suitable.
     NotApplicable,
 }
 
-/// All mutations there are.
+/// Returns all mutations.
 pub fn mutations() -> Vec<Mutation> {
     let tables = [
         events::MUTATIONS,
@@ -153,7 +153,7 @@ pub fn mutations() -> Vec<Mutation> {
     tables.concat()
 }
 
-/// Makes a history wrong, at a place drawn from `seed`, and has it judged.
+/// Mutates the baseline at a position chosen by `seed`, and checks the result.
 pub fn attempt(mutation: &Mutation, seed: u64) -> Detection {
     let correct = (mutation.correct)();
     let mut history = correct.history.clone();
@@ -169,23 +169,23 @@ pub fn attempt(mutation: &Mutation, seed: u64) -> Detection {
     }
 }
 
-/// What became of a mutation at many places.
+/// The results of a mutation at many positions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Trial {
-    /// How many of the histories that it was made in are VALID without it: the one, or none.
+    /// 1 if the unmodified baseline is VALID, otherwise 0.
     pub correct: u64,
-    /// How often it was caught by the checker that has to.
+    /// Attempts that the expected checker caught.
     pub caught: u64,
-    /// How often it was not.
+    /// Attempts that it missed.
     pub missed: u64,
-    /// How often there was no place for it.
+    /// Attempts without a suitable position.
     pub no_place: u64,
-    /// The first of what should not have been found, or was not found.
+    /// The first false positives and misses.
     pub complaints: Vec<String>,
 }
 
 impl Trial {
-    /// Tries a mutation at the places that these seeds give.
+    /// Attempts a mutation once per seed.
     pub fn of(mutation: &Mutation, seeds: std::ops::Range<u64>) -> Self {
         const COMPLAINTS_MAX: usize = 3;
         let Baseline { plan, verdict, .. } = (mutation.correct)();
@@ -210,7 +210,7 @@ impl Trial {
         trial
     }
 
-    /// Whether the history is correct without the mutation, and something was caught and nothing missed.
+    /// Returns whether the baseline is valid, at least one attempt was caught, and none was missed.
     pub fn passed(&self) -> bool {
         self.correct > 0 && self.caught > 0 && self.missed == 0
     }

@@ -12,29 +12,29 @@ use crate::check::event_log::EventLog;
 use crate::history::Nanos;
 use crate::model::{FIRST_REVISION, covers};
 
-/// The log.
+/// The event log, indexed by revision.
 #[derive(Debug)]
 pub struct Log {
     entries: Vec<Entry>,
-    /// Where the events of revision 2, 3 and so on begin.
+    /// Offsets of the first events of revisions 2, 3 and so on.
     starts: Vec<usize>,
 }
 
-/// An event that happened.
+/// An event in the log.
 #[derive(Debug)]
 pub struct Entry {
-    /// At which revision.
+    /// The event's revision.
     pub revision: i64,
     /// When a witness first saw it.
     pub at: Nanos,
     /// The event.
     pub event: Event,
-    /// What the key was before.
+    /// The previous key-value pair.
     pub before: Option<KeyValue>,
 }
 
 impl Log {
-    /// The log of the witnesses.
+    /// Indexes the witnesses' event log.
     pub fn of(witness: EventLog) -> Self {
         let mut keys: BTreeMap<Bytes, KeyValue> = BTreeMap::new();
         let mut log = Self {
@@ -61,12 +61,12 @@ impl Log {
         log
     }
 
-    /// The last revision it knows.
+    /// Returns the last revision.
     pub fn end(&self) -> i64 {
         FIRST_REVISION + i64::try_from(self.starts.len()).unwrap_or(i64::MAX - FIRST_REVISION)
     }
 
-    /// Everything from revision `from` to revision `to`, both included.
+    /// Returns the events in the inclusive range of revisions.
     pub fn between(&self, from: i64, to: i64) -> &[Entry] {
         let start = |revision: i64| {
             let at = usize::try_from(revision - FIRST_REVISION - 1).unwrap_or(0);
@@ -79,7 +79,7 @@ impl Log {
     }
 }
 
-/// Whether a watch is about an event of this kind.
+/// Returns whether a watch's filters accept this type of event.
 pub fn lets_pass(request: &pb::WatchCreateRequest, event: &Event) -> bool {
     let filter = if event.r#type == EventType::Put as i32 {
         FilterType::Noput
@@ -89,7 +89,7 @@ pub fn lets_pass(request: &pb::WatchCreateRequest, event: &Event) -> bool {
     !request.filters.contains(&(filter as i32))
 }
 
-/// Whether a watch is about an event's key.
+/// Returns whether a watch's range contains the event's key.
 pub fn concerns(request: &pb::WatchCreateRequest, event: &Event) -> bool {
     let key = event.kv.as_ref().map_or(&[][..], |kv| &kv.key);
     covers(&request.key, &request.range_end, key)

@@ -23,27 +23,27 @@ use super::fault_spans::{self, FaultSpan, fault_spans};
 use crate::history::{History, MemberEvent, Nanos};
 use crate::verdict::{Judgement, Violation};
 
-/// The name of the checker.
+/// The checker's name.
 pub const CHECKER: &str = "watch";
 
-/// The promise it judges.
+/// The guarantee, as shown in reports.
 pub const PROMISE: &str = "A watch delivers every event once, in revision order, whole revisions, resumable from any \
      uncompacted revision; a watch that cannot says so.";
 
-/// How long an event may take to a watcher that nothing stands in the way of. Servers deliver within milliseconds; this only
-/// has to tell what is late from what is lost, on a machine that does much else.
+/// Maximum delay of an event in the absence of faults. Servers deliver within milliseconds, so this only distinguishes late
+/// from lost on a busy machine.
 const DELAY_MAX: Nanos = 10_000_000_000;
 
-/// How long a member that has applied a revision may keep it from a watch on which it says nothing at all.
+/// How long a watch may stay completely silent after its member has applied a matching revision.
 const SILENCE_MAX: Nanos = 4_000_000_000;
 
-/// A member that was asked for its status so shortly before was there.
+/// A member that reported its status this recently counts as alive.
 const STATUS_AGE_MAX: Nanos = 1_000_000_000;
 
-/// Faults between members: what a member has applied it can tell its watches all the same.
+/// Faults of the peer network, which do not keep a member from delivering what it has applied.
 const BETWEEN_MEMBERS: [&str; 6] = ["isolate", "one_way", "bridge", "ring", "flap", "swizzle"];
 
-/// Judges every watch of a history; `compacts_itself` if the servers are set up to compact unasked.
+/// Judges every watch of a history. `compacts_itself` means that auto-compaction is enabled.
 pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let witness = event_log::gather(history);
@@ -83,7 +83,7 @@ pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     judgement
 }
 
-/// What all watches of a run are judged by.
+/// The reference data for checking all watches of a run.
 struct Judge<'a> {
     history: &'a History,
     log: &'a Log,
@@ -92,18 +92,18 @@ struct Judge<'a> {
     end: Nanos,
 }
 
-/// A watch while its messages are read.
+/// The state of a watch while its responses are checked.
 struct WatchState<'a> {
     subscription: &'a Subscription<'a>,
-    /// The first revision it is about, once the server has answered it.
+    /// The start revision, once the server has confirmed the watch.
     from: Option<i64>,
-    /// Up to where it has everything, by events or by a progress notification.
+    /// The revision up to which events or progress notifications have covered everything.
     covered: i64,
-    /// The revision of its last event.
+    /// The revision of the last event.
     last: i64,
     /// The revision of the last progress notification.
     bookmark: i64,
-    /// The server ended it.
+    /// Whether the server cancelled the watch.
     ended: bool,
 }
 
@@ -139,7 +139,7 @@ impl<'a> WatchState<'a> {
 }
 
 impl Judge<'_> {
-    /// Whether what a watch was told is right.
+    /// Checks the responses of a watch.
     fn follow(&self, watch: &mut WatchState<'_>, judged: &mut Judgement) -> Result<(), Violation> {
         let subscription = watch.subscription;
         judged.count("watches", 1);
@@ -265,7 +265,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    /// What to say of events of the revision that the message before had ended with.
+    /// Returns the violation for events whose revision an earlier response had already ended with.
     fn again(&self, watch: &WatchState<'_>, revision: i64, events: &[&Event]) -> String {
         let key = |event: &Event| event.kv.clone().unwrap_or_default().key;
         let messages = watch.subscription.messages.iter();
@@ -283,7 +283,7 @@ impl Judge<'_> {
         }
     }
 
-    /// Whether nothing happened after what the watch has and up to `to` that it should know.
+    /// Checks that no matching event lies between the covered revision and `to`.
     fn gap(
         &self,
         watch: &WatchState<'_>,
@@ -307,7 +307,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    /// Whether the events of one revision are those that happened.
+    /// Checks the events of one revision against the event log.
     fn revision(
         &self,
         watch: &WatchState<'_>,
@@ -379,7 +379,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    /// Whether a key was before what an event says it was. That it says nothing is right only if it may be forgotten.
+    /// Checks an event's `prev_kv`, which may be missing only if it may have been compacted.
     fn previous(
         &self,
         watch: &WatchState<'_>,
@@ -457,7 +457,7 @@ impl Judge<'_> {
     ) -> Result<(), Violation> {
         let revision = message.revision();
         if revision < from {
-            // Nothing it is about has happened yet, and it says nothing else.
+            // The notification precedes the start revision, so it claims nothing.
             judged.count("progress notifications before the start", 1);
             return Ok(());
         }
@@ -469,7 +469,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    /// Whether a watch that nothing stood in the way of had everything in time.
+    /// Checks that an undisturbed watch received every event in time.
     fn keeps_up(&self, watch: &WatchState<'_>, judged: &mut Judgement) -> Result<(), Violation> {
         let subscription = watch.subscription;
         if watch.ended {
@@ -514,10 +514,10 @@ impl Judge<'_> {
         }
     }
 
-    /// Whether a watch that its client gave up at `end`, because nothing came any more, had everything that its member had.
+    /// Checks a watch that its client abandoned at `end` because it was silent.
     ///
-    /// The member may be behind, or without a leader, so it is held to what it said itself: that it had applied a revision
-    /// long before, and that it was still there in the end.
+    /// The member may lag or have no leader, so only its own statuses count: it had applied a revision long before, and was
+    /// still alive at the end.
     fn had_nothing_to_say(
         &self,
         watch: &WatchState<'_>,
@@ -525,7 +525,7 @@ impl Judge<'_> {
         judged: &mut Judgement,
     ) -> Result<(), Violation> {
         let subscription = watch.subscription;
-        // What came last shows that the way to the client was open.
+        // The last response proves that the path to the client was open.
         let heard = subscription
             .messages
             .last()
@@ -559,7 +559,7 @@ impl Judge<'_> {
         self.gap(watch, end, applied, &how, judged)
     }
 
-    /// Whether a fault may have kept a member from telling a client anything from `from` to `to`.
+    /// Returns whether a fault may have kept the member from responding between `from` and `to`.
     fn is_kept_silent(&self, subscription: &Subscription<'_>, from: Nanos, to: Nanos) -> bool {
         let hits = |life: &&FaultSpan| {
             life.members.is_empty() || life.members.contains(&subscription.member)
@@ -593,7 +593,7 @@ fn revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
 
-/// The beginning of a value.
+/// Returns a prefix of a value, for messages.
 fn short(value: &[u8]) -> String {
     const LONG: usize = 60;
     match value.get(..LONG) {
@@ -602,7 +602,7 @@ fn short(value: &[u8]) -> String {
     }
 }
 
-/// An event in words.
+/// Formats an event.
 fn told(event: &Event) -> String {
     let kv = event.kv.clone().unwrap_or_default();
     let key = kv.key.escape_ascii();

@@ -8,41 +8,41 @@ use baton_proto::mvccpb::Event;
 use crate::history::{History, Member, Nanos, WatchEvent};
 use crate::workload::witness::SILENCE;
 
-/// A watcher on a stream, from its request to its end.
+/// A watch on one stream, from its create request to its end.
 #[derive(Debug)]
 pub struct Subscription<'a> {
     /// The watcher.
     pub watcher: u32,
     /// The member.
     pub member: Member,
-    /// When it was asked for.
+    /// Time of the create request.
     pub asked: Nanos,
-    /// What was asked for.
+    /// The create request.
     pub request: &'a pb::WatchCreateRequest,
-    /// Whether the same watcher sat somewhere before.
+    /// Whether the watcher had an earlier subscription.
     pub resumed: bool,
-    /// What it was told, fragments joined.
+    /// The responses, with fragments reassembled.
     pub messages: Vec<Message<'a>>,
-    /// When the client ended it.
+    /// When the client cancelled the watch.
     pub cancelled: Option<Nanos>,
-    /// When its stream broke.
+    /// When the stream broke.
     pub broken: Option<Nanos>,
-    /// Whether that was its client, who had heard nothing for long.
+    /// Whether the client itself closed the stream, after a long silence.
     pub fell_silent: bool,
 }
 
-/// A message, whole.
+/// A reassembled response.
 #[derive(Debug)]
 pub struct Message<'a> {
-    /// When the last part of it came.
+    /// Arrival time of the last fragment.
     pub at: Nanos,
-    /// Its last part, which says what it is.
+    /// The last fragment, which carries the flags.
     pub head: &'a pb::WatchResponse,
-    /// The events of all its parts.
+    /// The events of all fragments.
     pub events: Vec<&'a Event>,
-    /// In how many parts it came.
+    /// Number of fragments.
     pub parts: usize,
-    /// Whether the client had asked for the end of the watch before.
+    /// Whether the client had already cancelled the watch.
     pub after_cancel: bool,
 }
 
@@ -53,36 +53,36 @@ impl Message<'_> {
         header.map_or(0, |header| header.revision)
     }
 
-    /// Whether it says nothing but how far the watch is.
+    /// Returns whether this is a progress notification.
     pub fn is_progress(&self) -> bool {
         let head = self.head;
         self.events.is_empty() && !head.created && !head.canceled && head.compact_revision == 0
     }
 }
 
-/// A message that came for a watch that nobody had asked for.
+/// A response for a watch that was never requested.
 #[derive(Debug)]
 pub struct StrayMessage {
-    /// The number it was kept under.
+    /// The watcher number under which it was recorded.
     pub watcher: u32,
-    /// Where it came from.
+    /// The member that sent it.
     pub member: Member,
-    /// When.
+    /// Arrival time.
     pub at: Nanos,
-    /// The id it carried.
+    /// Its watch ID.
     pub watch_id: i64,
 }
 
-/// Everything that watchers were told.
+/// All responses to watchers.
 #[derive(Debug, Default)]
 pub struct Subscriptions<'a> {
-    /// In the order in which they were asked for.
+    /// In order of creation.
     pub subscriptions: Vec<Subscription<'a>>,
-    /// What belongs to none.
+    /// Responses that belong to no subscription.
     pub strays: Vec<StrayMessage>,
 }
 
-/// Sorts the steps of all watchers.
+/// Groups the watch events of a history into subscriptions.
 pub fn sort(history: &History) -> Subscriptions<'_> {
     let mut sorted = Subscriptions::default();
     let mut current: BTreeMap<u32, usize> = BTreeMap::new();
