@@ -4,7 +4,7 @@ mod support;
 
 use rustix::process::{Pid, Signal};
 use support::background::{Background, only_child, signal_group, wait_for_exit};
-use support::proxy::Wire;
+use support::proxy::Proxy;
 use support::{SHORT_TTL, Server, Tool, WARNING_TTL};
 
 /// Writes its PID to the file `first` and to standard output, ignores SIGTERM and never exits.

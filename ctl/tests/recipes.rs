@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use rustix::process::Signal;
 use support::background::Background;
-use support::proxy::Wire;
+use support::proxy::Proxy;
 use support::{Server, Tool, WARNING_TTL};
 
 /// The conformance suite covers what these commands do.
