@@ -8,7 +8,6 @@ use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 
 use crate::fault::{Draw, Family, Fault, REAL, Target};
-pub use crate::fault::{POINTS, point_action, someone};
 use crate::plan::{DiskKind, Load, Plan, PlannedFault, Server, Workload};
 use crate::seed;
 use crate::workload::members::NO_STRICT_RECONFIG;

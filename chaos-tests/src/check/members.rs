@@ -10,7 +10,7 @@ use baton_proto::etcdserverpb as pb;
 
 use super::effects::{is_ok, needs_quorum};
 use super::fault_spans::{self, fault_spans};
-use super::order_search::{ABSENT, Found, Needs, Step, Value, search};
+use super::order_search::{ABSENT, Precondition, SearchResult, Step, Value, search};
 use crate::history::{Answer, History, Member, MemberEvent, Nanos, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 use crate::workload::final_reads::FINAL;
@@ -248,18 +248,20 @@ impl Cluster {
             let seen = self.new_member(member.id, member.is_learner, &member.peer_ur_ls);
             steps.extend(
                 seen.iter()
-                    .map(|(id, of, value)| ((*id, *of), step(Needs::Is(*value), None))),
+                    .map(|(id, of, value)| ((*id, *of), step(Precondition::Is(*value), None))),
             );
         }
         if members.is_some() {
             for id in self.given.keys() {
-                let absent = step(Needs::Is(ABSENT), None);
+                let absent = step(Precondition::Is(ABSENT), None);
                 steps.entry((*id, Attribute::Presence)).or_insert(absent);
             }
         }
         // Ignore an operation's view of its own change.
         let changed = changed.into_iter();
-        steps.extend(changed.map(|(id, of, value)| ((id, of), step(Needs::Nothing, Some(value)))));
+        steps.extend(
+            changed.map(|(id, of, value)| ((id, of), step(Precondition::Nothing, Some(value)))),
+        );
         for (of, step) in steps {
             self.tracks.entry(of).or_default().push(step);
         }
@@ -271,12 +273,12 @@ impl Cluster {
             judgement.count("values compared", steps.len());
             let mut left = BUDGET;
             match search(steps, &mut left) {
-                Found::Order => {}
-                Found::OutOfSteps => {
+                SearchResult::Order => {}
+                SearchResult::OutOfSteps => {
                     let what = format!("what was said of member {id:x} takes too long to order");
                     judgement.inconclusive.push(what);
                 }
-                Found::None(operations) => {
+                SearchResult::None(operations) => {
                     let what = match of {
                         Attribute::Presence => "whether it is there",
                         Attribute::Vote => "whether it has a vote",

@@ -7,7 +7,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::etcdserverpb::request_op::Request as Op;
 use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
-use baton_proto::v1::hold_request::RecipeEvent as Wanted;
+use baton_proto::v1::hold_request::What as Wanted;
 use baton_proto::v1::{AddGuardRequest, HoldRequest};
 use rand::Rng;
 use tokio::time::{sleep, timeout};

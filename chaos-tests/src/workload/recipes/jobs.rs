@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_client::{Outcome, Put};
-use baton_proto::v1::hold_request::RecipeEvent as Wanted;
+use baton_proto::v1::hold_request::What as Wanted;
 use baton_proto::v1::job::Content;
 use baton_proto::v1::{
     self as rpc, AcknowledgeJobRequest, AcknowledgeJobsRequest, DoneJob, ExtendJobsRequest,

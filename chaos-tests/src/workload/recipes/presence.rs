@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use baton_proto::v1::hold_request::RecipeEvent as Wanted;
+use baton_proto::v1::hold_request::What as Wanted;
 use baton_proto::v1::{
     BarrierRequest, FindServiceRequest, FindServiceResponse, HoldRequest, Instance,
     ListGroupRequest, ListGroupResponse,

@@ -1,7 +1,7 @@
 //! Recipe operations for semaphores, read-write locks, multi-locks and elections.
 
 use baton_proto::v1::HoldRequest;
-use baton_proto::v1::hold_request::RecipeEvent as Wanted;
+use baton_proto::v1::hold_request::What as Wanted;
 use baton_recipes::{Error, Grant, LossReason, SessionId};
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
