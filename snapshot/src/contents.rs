@@ -19,7 +19,7 @@ use crate::format::DIGEST;
 use crate::read::{Database, Error, Rows};
 
 /// Number of bytes to read between progress callbacks.
-const TOLD_AT: u64 = 256 << 10;
+const PROGRESS_BYTES: u64 = 256 << 10;
 /// Length of an encoded revision. A tombstone has one more byte.
 const REVISION: usize = 17;
 
@@ -257,7 +257,7 @@ impl Summary {
     pub fn of(database: &Database, mut read: impl FnMut(u64)) -> Result<Self, Error> {
         let mut hash = 0;
         let mut revision = 0;
-        let mut untold = 0;
+        let mut unreported = 0;
         // Hashes of the keys are enough to count them.
         #[allow(clippy::disallowed_types, reason = "their order does not matter")]
         let mut keys = std::collections::HashSet::new();
@@ -266,9 +266,9 @@ impl Summary {
             let mut add = |key: &[u8], value: &[u8]| {
                 hash = crc32c::crc32c_append(hash, key);
                 hash = crc32c::crc32c_append(hash, value);
-                untold += (key.len() + value.len()) as u64;
-                if untold >= TOLD_AT {
-                    read(std::mem::take(&mut untold));
+                unreported += (key.len() + value.len()) as u64;
+                if unreported >= PROGRESS_BYTES {
+                    read(std::mem::take(&mut unreported));
                 }
             };
             if name != bucket::KEY {
@@ -291,7 +291,7 @@ impl Summary {
                 }
             }
         }
-        read(untold);
+        read(unreported);
         // Reports damage now, rather than when the server imports the snapshot.
         Extensions::read(database)?;
         Ok(Self {

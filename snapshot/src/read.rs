@@ -17,9 +17,9 @@ const DEPTH_MAX: usize = 32;
 /// Maximum size of a page including its overflow pages. No etcd row comes close.
 const PAGE_BYTES_MAX: u64 = 1 << 30;
 /// Chunk size for hashing, in bytes.
-const PIECE: usize = 1 << 20;
+const CHUNK_BYTES: usize = 1 << 20;
 /// Read-ahead for sequential page reads, in bytes.
-const AHEAD: u64 = 256 << 10;
+const READ_AHEAD_BYTES: u64 = 256 << 10;
 
 /// An error from reading a snapshot file.
 #[derive(Debug, thiserror::Error)]
@@ -180,10 +180,10 @@ impl Database {
         mut read: impl FnMut(u64),
     ) -> Result<[u8; DIGEST], Error> {
         let mut hash = Context::new(&SHA256);
-        let mut piece = vec![0; PIECE];
+        let mut piece = vec![0; CHUNK_BYTES];
         let mut at = 0;
         while at < self.hashed_bytes() {
-            let bytes = (self.hashed_bytes() - at).min(PIECE as u64);
+            let bytes = (self.hashed_bytes() - at).min(CHUNK_BYTES as u64);
             let piece = &mut piece[..bytes as usize];
             self.file.read_exact_at(piece, at)?;
             hash.update(piece);
@@ -282,7 +282,7 @@ impl<'a> Pages<'a> {
             self.next = id;
         }
         if self.ahead.is_empty() {
-            let ahead = if follows { AHEAD } else { 0 };
+            let ahead = if follows { READ_AHEAD_BYTES } else { 0 };
             let count = ahead / u64::from(page_size);
             self.fetch(count.clamp(1, end - id))?;
         }

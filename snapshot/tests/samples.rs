@@ -15,22 +15,22 @@ fn sample(name: &str) -> PathBuf {
 
 fn expected(version: &str) -> Value {
     let json =
-        std::fs::read(sample(&format!("etcd-{version}.expected.json"))).expect("it is there");
-    serde_json::from_slice(&json).expect("it is JSON")
+        std::fs::read(sample(&format!("etcd-{version}.expected.json"))).expect("the sample exists");
+    serde_json::from_slice(&json).expect("valid JSON")
 }
 
-/// The list at `place`, each element as `read` has it.
-fn list<T>(value: &Value, place: &str, read: impl Fn(&Value) -> T) -> Vec<T> {
-    let list = value[place].as_array().expect("a list");
+/// Parses each element of the list at `field` with `read`.
+fn list<T>(value: &Value, field: &str, read: impl Fn(&Value) -> T) -> Vec<T> {
+    let list = value[field].as_array().expect("a list");
     list.iter().map(read).collect()
 }
 
-fn int(value: &Value, place: &str) -> i64 {
-    value[place].as_i64().expect("a number")
+fn int(value: &Value, field: &str) -> i64 {
+    value[field].as_i64().expect("a number")
 }
 
-fn text(value: &Value, place: &str) -> String {
-    value[place].as_str().expect("text").to_owned()
+fn text(value: &Value, field: &str) -> String {
+    value[field].as_str().expect("text").to_owned()
 }
 
 /// Reads base64.
@@ -80,13 +80,13 @@ fn keys_at(database: &Database, revision: i64) -> Vec<KeyValue> {
 }
 
 #[test]
-fn snapshots_of_etcd_hold_what_their_servers_said() {
+fn etcd_snapshots_match_what_their_servers_reported() {
     // The hashes are those of `etcdctl snapshot status`.
     for (version, status_hash) in [("3.4", 495_200_207), ("3.7", 1_067_996_074)] {
         let database =
             Database::open(&sample(&format!("etcd-{version}.snapshot"))).expect("it opens");
         let expected = expected(version);
-        let hash = database.copy(std::io::sink(), |_| {}).expect("it is read");
+        let hash = database.copy(std::io::sink(), |_| {}).expect("read");
         assert_eq!(database.digest(), Some(hash));
 
         let revision = int(&expected, "revision");
@@ -96,7 +96,7 @@ fn snapshots_of_etcd_hold_what_their_servers_said() {
             assert_eq!(keys_at(&database, revision), list(older, "keys", pair));
         }
 
-        let contents = Contents::read(&database).expect("it is read");
+        let contents = Contents::read(&database).expect("read");
         assert_eq!(
             contents.compact_revision,
             int(&expected, "compact_revision")
@@ -117,13 +117,13 @@ fn snapshots_of_etcd_hold_what_their_servers_said() {
         );
         assert!(!contents.is_auth_enabled);
 
-        let summary = Summary::of(&database, |_| {}).expect("it is read");
+        let summary = Summary::of(&database, |_| {}).expect("read");
         assert_eq!((summary.hash, summary.revision), (status_hash, revision));
         assert_eq!(summary.keys, list(&expected, "keys", pair).len());
     }
 }
 
-/// One key at revision 2, in the smallest file that etcd takes, whose buckets are within the tree of buckets.
+/// The smallest file that etcd accepts: one key at revision 2, with all buckets inline.
 #[test]
 fn the_smallest_snapshot_is_read() {
     let mut file = vec![0; 3 * 4096];
@@ -158,12 +158,12 @@ fn the_smallest_snapshot_is_read() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("smallest");
     // Without a SHA-256, as a copied `member/snap/db`.
-    std::fs::write(&path, &file).expect("it is written");
+    std::fs::write(&path, &file).expect("write");
     let database = Database::open(&path).expect("it opens");
     assert_eq!(database.digest(), None);
-    let hash = database.copy(std::io::sink(), |_| {}).expect("it is read");
+    let hash = database.copy(std::io::sink(), |_| {}).expect("read");
     assert_eq!(hash[..4], [0x13, 0x8d, 0xd8, 0xf9]);
-    let summary = Summary::of(&database, |_| {}).expect("it is read");
+    let summary = Summary::of(&database, |_| {}).expect("read");
     let expected = Summary {
         hash: 3_695_029,
         revision: 2,
@@ -173,32 +173,29 @@ fn the_smallest_snapshot_is_read() {
     };
     assert_eq!(summary, expected);
 
-    // Damaged, the first page is passed over for the second.
+    // If the first meta page is corrupt, the second is used.
     file[0x20] ^= 1;
-    std::fs::write(&path, &file).expect("it is written");
+    std::fs::write(&path, &file).expect("write");
     let database = Database::open(&path).expect("it opens");
-    assert_eq!(
-        Summary::of(&database, |_| {}).expect("it is read"),
-        expected
-    );
+    assert_eq!(Summary::of(&database, |_| {}).expect("read"), expected);
     file[0x1020] ^= 1;
-    std::fs::write(&path, &file).expect("it is written");
+    std::fs::write(&path, &file).expect("write");
     assert!(matches!(Database::open(&path), Err(Error::Foreign)));
 }
 
 #[test]
-fn a_changed_or_shortened_snapshot_is_refused() {
-    let mut file = std::fs::read(sample("etcd-3.7.snapshot")).expect("it is there");
+fn a_modified_or_truncated_snapshot_is_rejected() {
+    let mut file = std::fs::read(sample("etcd-3.7.snapshot")).expect("the sample exists");
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("changed");
     let last = file.len() - 40;
     file[last] ^= 1;
-    std::fs::write(&path, &file).expect("it is written");
+    std::fs::write(&path, &file).expect("write");
     let database = Database::open(&path).expect("it opens");
-    let found = database.copy(std::io::sink(), |_| {}).expect("it is read");
+    let found = database.copy(std::io::sink(), |_| {}).expect("read");
     let error = database.check_digest(found).expect_err("it differs");
     assert!(error.to_string().contains("expected sha256"), "{error}");
 
-    std::fs::write(&path, &file[..file.len() - 4096 - 32]).expect("it is written");
+    std::fs::write(&path, &file[..file.len() - 4096 - 32]).expect("write");
     assert!(matches!(Database::open(&path), Err(Error::Short { .. })));
 }

@@ -24,13 +24,13 @@ fn fill(rows: &Rows) -> impl Fn(&mut Writer<'_>) -> std::io::Result<()> {
 
 fn write(path: &Path, rows: &Rows) {
     let mut file = std::fs::File::create(path).expect("a file");
-    let layout = Layout::of(fill(rows)).expect("it is laid out");
-    let digest = layout.write(&mut file, fill(rows)).expect("it is written");
+    let layout = Layout::of(fill(rows)).expect("layout");
+    let digest = layout.write(&mut file, fill(rows)).expect("write");
     assert_eq!(file.metadata().expect("its size").len(), layout.bytes());
-    file.write_all(&digest).expect("it is written");
+    file.write_all(&digest).expect("write");
 }
 
-/// Rows of all sizes, so that trees have up to four levels and pages that go on in others.
+/// Returns rows of all sizes, so that trees have up to four levels and overflow pages.
 fn random_rows(random: &mut SmallRng, count: usize, key_max: usize) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut rows = std::collections::BTreeMap::new();
     for _ in 0..count {
@@ -47,7 +47,7 @@ fn random_rows(random: &mut SmallRng, count: usize, key_max: usize) -> Vec<(Vec<
 }
 
 #[test]
-fn what_is_written_is_read_back() {
+fn written_rows_are_read_back() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("db");
     for seed in 0..60 {
@@ -61,10 +61,10 @@ fn what_is_written_is_read_back() {
         ];
         write(&path, &rows);
         let database = Database::open(&path).expect("it opens");
-        let hash = database.copy(std::io::sink(), |_| {}).expect("it is read");
+        let hash = database.copy(std::io::sink(), |_| {}).expect("read");
         assert_eq!(database.digest(), Some(hash));
         let mut arriving = Arriving::default();
-        let file = std::fs::read(&path).expect("it is read");
+        let file = std::fs::read(&path).expect("read");
         for piece in file.chunks(random.random_range(1..50_000)) {
             arriving.add(piece);
         }
@@ -85,7 +85,7 @@ fn what_is_written_is_read_back() {
     }
 }
 
-/// Rows of changes, most of them alike, as those of one program are.
+/// Returns revision rows of mostly similar size, as one application would write them.
 fn random_changes(random: &mut SmallRng) -> Vec<(Vec<u8>, Vec<u8>)> {
     let usual = 1 << random.random_range(0..15);
     let most = [1, 300, 3000][random.random_range(0..3)];
@@ -121,9 +121,9 @@ fn changes_that_are_only_counted_are_read_back_and_leave_few_pages_free() {
             writer.bucket(bucket::META)?;
             writer.row(b"term", b"1")
         };
-        let layout = Layout::of(fill).expect("it is laid out");
+        let layout = Layout::of(fill).expect("layout");
         let mut file = std::fs::File::create(&path).expect("a file");
-        layout.write(&mut file, fill).expect("it is written");
+        layout.write(&mut file, fill).expect("write");
         assert_eq!(file.metadata().expect("its size").len(), layout.bytes());
         let content = bytes + 40 * rows;
         let most = content + content / 10 + 50_000;
@@ -142,15 +142,15 @@ fn changes_that_are_only_counted_are_read_back_and_leave_few_pages_free() {
 }
 
 #[test]
-fn more_changes_than_were_counted_are_refused() {
+fn more_changes_than_were_counted_are_rejected() {
     let fill =
         |writer: &mut Writer<'_>| writer.keys(1, 100, |writer| writer.row(b"a", &[0; 100_000]));
-    let layout = Layout::of(fill).expect("it is laid out");
+    let layout = Layout::of(fill).expect("layout");
     assert!(layout.write(std::io::sink(), fill).is_err());
 }
 
 #[test]
-fn rows_out_of_order_are_refused() {
+fn rows_out_of_order_are_rejected() {
     let write = |rows: &[&[u8]]| {
         Layout::of(|writer| {
             writer.bucket(bucket::KEY)?;
@@ -169,28 +169,28 @@ fn rows_out_of_order_are_refused() {
 }
 
 #[test]
-fn other_rows_than_were_laid_out_are_refused() {
+fn rows_that_differ_from_the_layout_are_rejected() {
     let one = vec![(bucket::KEY, vec![(b"a".to_vec(), vec![0; 100])])];
     let other = vec![(bucket::KEY, vec![(b"a".to_vec(), vec![0; 5000])])];
-    let layout = Layout::of(fill(&one)).expect("it is laid out");
+    let layout = Layout::of(fill(&one)).expect("layout");
     assert!(layout.write(std::io::sink(), fill(&other)).is_err());
 }
 
-/// Whatever is wrong with a file, reading it ends, and ends with rows or an error.
+/// Reading a corrupt file always terminates, with rows or an error.
 #[test]
-fn damaged_files_are_read_or_refused() {
+fn corrupt_files_are_read_or_rejected() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().join("damaged");
     let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/samples");
-    let whole = std::fs::read(samples.join("etcd-3.7.snapshot")).expect("it is there");
-    // Without its SHA-256, which would tell at once.
+    let whole = std::fs::read(samples.join("etcd-3.7.snapshot")).expect("the sample exists");
+    // Drop the SHA-256, which would reveal the corruption at once.
     let whole = &whole[..whole.len() - 32];
     let mut refused = 0;
     for seed in 0..1500 {
         let mut random = SmallRng::seed_from_u64(seed);
         let mut file = whole.to_vec();
         for _ in 0..random.random_range(1..8) {
-            // Mostly where pages say how they are made.
+            // Mostly in page headers.
             let page = 4096 * random.random_range(0..file.len() / 4096);
             let within = if random.random_bool(0.7) { 200 } else { 4096 };
             let at = page + random.random_range(0..within);
@@ -203,7 +203,7 @@ fn damaged_files_are_read_or_refused() {
         if random.random_bool(0.1) {
             file.truncate(random.random_range(0..file.len()));
         }
-        std::fs::write(&path, &file).expect("it is written");
+        std::fs::write(&path, &file).expect("write");
         let read = Database::open(&path).and_then(|database| {
             Contents::read(&database)?;
             Summary::of(&database, |_| {})

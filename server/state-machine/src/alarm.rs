@@ -20,9 +20,9 @@ impl Alarms {
         &self.raised
     }
 
-    pub fn restore(&mut self, member: u64, alarm: AlarmType, is_of_member_alone: bool) {
+    pub fn restore(&mut self, member: u64, alarm: AlarmType, is_member_local: bool) {
         self.raised.insert((member, alarm));
-        if is_of_member_alone {
+        if is_member_local {
             self.differing.insert(member);
         }
     }
@@ -33,7 +33,7 @@ impl Alarms {
     }
 
     /// Marks a member as diverged. Returns the row unless the member already had a CORRUPT alarm.
-    pub fn set_differing(&mut self, member: u64) -> Option<RowChange> {
+    pub fn mark_diverged(&mut self, member: u64) -> Option<RowChange> {
         // An existing cluster-wide alarm stays cluster-wide.
         let is_new = self.raised.insert((member, AlarmType::Corrupt));
         is_new.then(|| {
@@ -57,10 +57,10 @@ impl Alarms {
 
     fn any(&self, alarm: AlarmType) -> bool {
         let mut raised = self.raised.iter();
-        raised.any(|(member, raised)| *raised == alarm && !self.is_of_member_alone(*member, alarm))
+        raised.any(|(member, raised)| *raised == alarm && !self.is_member_local(*member, alarm))
     }
 
-    pub fn is_of_member_alone(&self, member: u64, alarm: AlarmType) -> bool {
+    pub fn is_member_local(&self, member: u64, alarm: AlarmType) -> bool {
         alarm == AlarmType::Corrupt && self.differs(member)
     }
 

@@ -2,9 +2,9 @@
 
 use bytes::{Bytes, BytesMut};
 
-/// Size of the first chunk in bytes. Each further chunk doubles, up to [`PIECE_MAX`].
-const PIECE: usize = 1 << 10;
-const PIECE_MAX: usize = 32 << 10;
+/// Size of the first chunk in bytes. Each further chunk doubles, up to [`CHUNK_MAX`].
+const CHUNK_MIN: usize = 1 << 10;
+const CHUNK_MAX: usize = 32 << 10;
 
 /// Copies bytes into shared chunks, because an allocation costs more than a small copy. A chunk is freed with its last copy,
 /// so use one arena only for data with similar lifetimes.
@@ -18,11 +18,11 @@ pub struct Arena {
 impl Arena {
     /// Returns a copy of `bytes`.
     pub fn of(&mut self, bytes: &[u8]) -> Bytes {
-        if bytes.len() > PIECE_MAX / 8 {
+        if bytes.len() > CHUNK_MAX / 8 {
             return Bytes::copy_from_slice(bytes);
         }
         if self.piece.capacity() < bytes.len() {
-            self.len = (self.len * 2).clamp(PIECE.max(bytes.len()), PIECE_MAX);
+            self.len = (self.len * 2).clamp(CHUNK_MIN.max(bytes.len()), CHUNK_MAX);
             self.piece = BytesMut::with_capacity(self.len);
         }
         self.piece.extend_from_slice(bytes);

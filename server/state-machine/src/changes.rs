@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_what_was_pushed_and_not_taken() {
+    fn iteration_returns_the_changes_that_were_pushed_and_not_removed() {
         for seed in 0..200 {
             let mut rng = StdRng::seed_from_u64(seed);
             let (mut changes, mut expected) = (Changes::default(), Vec::new());
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn most_take_a_few_bytes() {
+    fn most_changes_encode_in_a_few_bytes() {
         let mut changes = Changes::default();
         for version in 1..=64 {
             changes.push(Change {

@@ -16,14 +16,14 @@ use prost::Message;
 use crate::{Applied, ApplyError, Remembered, Response, RowChange, State, rows};
 
 /// Maximum number of stored responses.
-const ANSWERS_MAX: usize = 100_000;
+const RESPONSES_MAX: usize = 100_000;
 /// Maximum size of a stored response, including its request ID. For a larger one, only the fact that it was applied is
 /// stored.
-const ANSWER_BYTES_MAX: usize = 512;
+const RESPONSE_BYTES_MAX: usize = 512;
 /// The size limit for calls, which may write many keys at once.
 const CALL_BYTES_MAX: usize = 4096;
 /// Maximum total size. Only the responses of calls can reach it.
-const BYTES_MAX: usize = ANSWERS_MAX * ANSWER_BYTES_MAX;
+const BYTES_MAX: usize = RESPONSES_MAX * RESPONSE_BYTES_MAX;
 
 /// The stored responses.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -144,7 +144,7 @@ impl DedupTable {
         };
         let bytes_max = match is_call {
             true => CALL_BYTES_MAX,
-            false => ANSWER_BYTES_MAX,
+            false => RESPONSE_BYTES_MAX,
         };
         if stored.encoded_len() > bytes_max {
             stored.answer = None;
@@ -155,13 +155,13 @@ impl DedupTable {
         let stored = Bytes::from(stored.encode_to_vec());
         let number = self.first + self.kept.len() as u64;
         let mut rows = vec![rows::answer(number, Some(stored.clone()))];
-        self.take_in(number, stored);
-        rows.extend(self.forget(ANSWERS_MAX));
+        self.insert_encoded(number, stored);
+        rows.extend(self.forget(RESPONSES_MAX));
         rows
     }
 
     /// Adds an encoded response. Returns false if it is malformed, a duplicate or out of sequence.
-    pub fn take_in(&mut self, number: u64, stored: Bytes) -> bool {
+    pub fn insert_encoded(&mut self, number: u64, stored: Bytes) -> bool {
         if self.kept.is_empty() {
             self.first = number;
         }
@@ -213,7 +213,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_answers_are_forgotten_first() {
+    fn the_oldest_responses_are_evicted_first() {
         let named = |name: &'static str| RetryableRequest {
             retry_id: name.into(),
             asked: 0,
@@ -237,7 +237,7 @@ mod tests {
         let mut restored = DedupTable::default();
         for (key, value) in rows {
             let number = key.strip_prefix(rows::ANSWER).and_then(rows::number_of);
-            assert!(restored.take_in(number.unwrap(), value));
+            assert!(restored.insert_encoded(number.unwrap(), value));
         }
         assert_eq!(restored, answers);
     }

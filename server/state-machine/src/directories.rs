@@ -41,7 +41,7 @@ impl Created {
 }
 
 impl Item for Created {
-    const IS_FAR: bool = false;
+    const IS_INDIRECT: bool = false;
 
     fn key(&self) -> &[u8] {
         &self.0
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_looked_up_is_what_a_scan_finds() {
+    fn index_lookups_match_a_scan() {
         for seed in 0..2000 {
             let mut rng = StdRng::seed_from_u64(seed);
             let state = populated(&mut rng);
@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn a_condition_settled_by_the_ends_is_what_asking_each_key_says() {
+    fn a_condition_decided_by_the_oldest_and_newest_keys_matches_a_scan() {
         for seed in 0..2000 {
             let mut rng = StdRng::seed_from_u64(seed);
             let state = populated(&mut rng);

@@ -108,7 +108,7 @@ pub(crate) struct KeyEntry {
 }
 
 impl Item for KeyEntry {
-    const IS_FAR: bool = true;
+    const IS_INDIRECT: bool = true;
 
     fn key(&self) -> &[u8] {
         self.newest.key()

@@ -249,7 +249,7 @@ impl<'a> Claim<'a> {
         let mut conditions = self.conditions.iter().copied().flatten();
         let tokens = &self.caller.fencing_tokens;
         tokens.contains(&holder.fencing_token)
-            || conditions.any(|condition| is_only_true_of(condition, holder))
+            || conditions.any(|condition| identifies_hold(condition, holder))
     }
 
     fn refusal(&self, prefix: &Bytes, lock: &Bytes, holder: Option<Holder>) -> ApplyError {
@@ -268,7 +268,7 @@ impl<'a> Claim<'a> {
 
 /// Whether a true condition identifies exactly this hold. A condition that the key exists or has changed is not enough,
 /// because it is also true for later holds of the same session.
-fn is_only_true_of(condition: &Compare, holder: &Holder) -> bool {
+fn identifies_hold(condition: &Compare, holder: &Holder) -> bool {
     condition.target == CompareTarget::Create as i32
         && condition.result == CompareResult::Equal as i32
         && condition.range_end.is_empty()

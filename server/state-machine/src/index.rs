@@ -112,7 +112,7 @@ fn start(keys: &Keys, bound: Bound<&[u8]>) -> Slot {
     match bound {
         Bound::Unbounded => Slot::START,
         Bound::Included(key) => keys.search(key).unwrap_or_else(|place| place),
-        Bound::Excluded(key) => keys.search(key).map_or_else(|place| place, Slot::behind),
+        Bound::Excluded(key) => keys.search(key).map_or_else(|place| place, Slot::after),
     }
 }
 
@@ -180,7 +180,7 @@ impl Index {
                 continue;
             }
             if let Some((_, Some(value))) = entry.live()
-                && self.values.give_up(value)
+                && self.values.evict(value)
             {
                 entry.forget_value();
                 if self.values.excess() == 0 {
@@ -194,7 +194,7 @@ impl Index {
 
     /// Whether no value has been evicted so far.
     pub fn has_all_values(&self) -> bool {
-        self.values.are_all_here()
+        self.values.is_complete()
     }
 
     /// Number of live keys.

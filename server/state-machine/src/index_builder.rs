@@ -2,10 +2,7 @@
 //!
 //! Sorting a million keys once takes a fraction of the time of inserting them one by one.
 
-#[allow(
-    clippy::disallowed_types,
-    reason = "nobody goes through it in its order"
-)]
+#[allow(clippy::disallowed_types, reason = "it is never iterated")]
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, DefaultHasher, Hasher};
 
@@ -19,14 +16,14 @@ use crate::sorted::Sorted;
 use crate::values::{ValueCacheLimits, Values};
 
 /// Number of entries to prefetch: slightly more than a CPU loads concurrently.
-const FETCHED: usize = 32;
+const PREFETCH: usize = 32;
 
 #[derive(Debug, Default)]
 pub(crate) struct IndexBuilder {
     /// Ordered by each key's oldest change.
     entries: Vec<KeyEntry>,
     /// Positions in `entries`, filled lazily because a new key needs no lookup.
-    places: Places,
+    positions: Positions,
     has_deleted: bool,
     size: Size,
     values: Values,
@@ -43,13 +40,13 @@ impl IndexBuilder {
     }
 
     /// Adds a row. Rows must arrive in revision order.
-    pub fn take_in(&mut self, change: &Change, key: &[u8], value: &[u8]) {
+    pub fn add(&mut self, change: &Change, key: &[u8], value: &[u8]) {
         self.size.add(change);
         self.has_deleted |= change.is_tombstone();
-        let value = self.values.take_in(value);
+        let value = self.values.admit(value);
         let is_new = change.version == 1 && !self.has_deleted;
-        if !is_new && let Some(place) = self.place(key) {
-            let before = self.entries[place].push(change, value);
+        if !is_new && let Some(position) = self.position(key) {
+            let before = self.entries[position].push(change, value);
             self.values.remove(before.as_deref());
             return;
         }
@@ -64,19 +61,19 @@ impl IndexBuilder {
     }
 
     /// Returns the position of a key that has an earlier row.
-    fn place(&mut self, key: &[u8]) -> Option<usize> {
-        for place in self.places.len()..self.entries.len() {
-            let mut hash = hash(self.entries[place].key());
+    fn position(&mut self, key: &[u8]) -> Option<usize> {
+        for position in self.positions.len()..self.entries.len() {
+            let mut hash = hash(self.entries[position].key());
             // Resolve hash collisions by linear probing.
-            while self.places.contains_key(&hash) {
+            while self.positions.contains_key(&hash) {
                 hash = hash.wrapping_add(1);
             }
-            self.places.insert(hash, place);
+            self.positions.insert(hash, position);
         }
         let mut hash = hash(key);
-        while let Some(place) = self.places.get(&hash) {
-            if self.entries[*place].key() == key {
-                return Some(*place);
+        while let Some(position) = self.positions.get(&hash) {
+            if self.entries[*position].key() == key {
+                return Some(*position);
             }
             hash = hash.wrapping_add(1);
         }
@@ -85,40 +82,41 @@ impl IndexBuilder {
 
     /// Returns the index, and the keys that are attached to leases.
     pub fn finish(self) -> (Index, Vec<(i64, Bytes)>) {
-        drop(self.places);
+        drop(self.positions);
         let (mut live, mut deleted) = (Vec::new(), Vec::new());
         let mut directories = Listing::default();
         let mut attached = Vec::new();
         // Cache misses dominate, so read each key only once and prefetch in batches.
-        for (place, entry) in self.entries.iter().enumerate() {
-            if place % FETCHED == 0 {
-                let next = self.entries[place..].iter().take(FETCHED);
+        for (position, entry) in self.entries.iter().enumerate() {
+            if position % PREFETCH == 0 {
+                let next = self.entries[position..].iter().take(PREFETCH);
                 std::hint::black_box(next.map(KeyEntry::first_byte).max());
             }
             let (key, newest) = (entry.key(), entry.newest());
-            let lead = (lead(&key[self.shared..]), place);
+            let sort_key = (sort_key(&key[self.shared..]), position);
             if newest.is_tombstone() {
-                deleted.push(lead);
+                deleted.push(sort_key);
                 continue;
             }
-            live.push(lead);
+            live.push(sort_key);
             directories.add(key, newest.create_revision);
             if newest.lease != 0 {
                 attached.push((newest.lease, Bytes::copy_from_slice(key)));
             }
         }
-        for places in [&mut live, &mut deleted] {
+        for positions in [&mut live, &mut deleted] {
             // A stable sort is fast when the keys arrived mostly in order.
-            places.sort_by(|(lead, place), (other_lead, other)| {
-                let key = |place: usize| self.entries[place].key();
-                lead.cmp(other_lead)
-                    .then_with(|| key(*place).cmp(key(*other)))
+            positions.sort_by(|(sort_key, position), (other_sort_key, other)| {
+                let key = |position: usize| self.entries[position].key();
+                sort_key
+                    .cmp(other_sort_key)
+                    .then_with(|| key(*position).cmp(key(*other)))
             });
         }
         let mut entries: Vec<_> = self.entries.into_iter().map(Some).collect();
-        let mut sorted = |places: Vec<(u128, usize)>| {
-            let places = places.into_iter().map(|(_, place)| place);
-            Sorted::of(places.filter_map(|place| entries[place].take()))
+        let mut sorted = |positions: Vec<(u128, usize)>| {
+            let positions = positions.into_iter().map(|(_, position)| position);
+            Sorted::of(positions.filter_map(|position| entries[position].take()))
         };
         let (live, deleted) = (sorted(live), sorted(deleted));
         let index = Index::new(live, deleted, directories.sorted(), self.size, self.values);
@@ -127,11 +125,8 @@ impl IndexBuilder {
 }
 
 /// Entry positions by key hash. Storing the keys would double the memory use.
-#[allow(
-    clippy::disallowed_types,
-    reason = "nobody goes through it in its order"
-)]
-type Places = HashMap<u64, usize, BuildHasherDefault<IdentityHasher>>;
+#[allow(clippy::disallowed_types, reason = "it is never iterated")]
+type Positions = HashMap<u64, usize, BuildHasherDefault<IdentityHasher>>;
 
 /// A pass-through hasher for values that are already hashes.
 #[derive(Debug, Default)]
@@ -158,9 +153,9 @@ fn hash(key: &[u8]) -> u64 {
 }
 
 /// Returns the first 16 bytes after the shared prefix, which suffice to order most keys.
-fn lead(rest: &[u8]) -> u128 {
-    let mut lead = [0; 16];
-    let len = rest.len().min(lead.len());
-    lead[..len].copy_from_slice(&rest[..len]);
-    u128::from_be_bytes(lead)
+fn sort_key(rest: &[u8]) -> u128 {
+    let mut sort_key = [0; 16];
+    let len = rest.len().min(sort_key.len());
+    sort_key[..len].copy_from_slice(&rest[..len]);
+    u128::from_be_bytes(sort_key)
 }

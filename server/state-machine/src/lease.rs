@@ -91,12 +91,12 @@ impl LeaseTable {
     }
 
     /// Whether the current writer is cached as permitted to write all keys of the lease.
-    pub fn is_known_to_writer(&self, id: i64) -> bool {
+    pub fn is_writer_cached(&self, id: i64) -> bool {
         self.writer.is_some() && self.known.get(&id) == self.writer.as_ref()
     }
 
     /// Caches that the current writer may write all keys of the lease.
-    pub fn make_known_to_writer(&mut self, id: i64) {
+    pub fn cache_writer(&mut self, id: i64) {
         if let Some(writer) = self.writer.clone().filter(|_| self.contains(id)) {
             self.known.insert(id, writer);
         }
@@ -104,7 +104,7 @@ impl LeaseTable {
 
     /// Attaches a key. False if there is no such lease.
     pub fn attach(&mut self, id: i64, key: Bytes) -> bool {
-        if !self.known.is_empty() && !self.is_known_to_writer(id) {
+        if !self.known.is_empty() && !self.is_writer_cached(id) {
             self.known.remove(&id);
         }
         match self.leases.get_mut(&id) {

@@ -143,7 +143,7 @@ impl Loading {
         if !(tombstone && planted(Mutant::RevisionReused)) {
             self.state.revision = self.state.revision.max(rev.main);
         }
-        self.keys.take_in(&change, &kv.key, &kv.value);
+        self.keys.add(&change, &kv.key, &kv.value);
         Ok(())
     }
 }
@@ -171,7 +171,7 @@ impl State {
             self.compact_revision = i64::from_be_bytes(revision);
         } else if let Some(number) = key.strip_prefix(rows::ANSWER) {
             let number = rows::number_of(number).ok_or_else(|| malformed("not a number"))?;
-            if !self.answers.take_in(number, value) {
+            if !self.answers.insert_encoded(number, value) {
                 return Err(malformed("not the next answer"));
             }
         } else if key == rows::HISTORY {

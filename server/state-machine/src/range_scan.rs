@@ -15,7 +15,7 @@ use crate::key_range::KeyRange;
 use crate::{Archive, State};
 
 /// Maximum number of keys to look up at once through the directory index.
-const LOOKED_UP_MAX: usize = 4096;
+const LOOKUP_MAX: usize = 4096;
 
 /// An incremental range read. It reads at a fixed revision regardless of entries applied between steps, provided that
 /// compaction removes nothing visible at [`revision`](Self::revision).
@@ -158,7 +158,7 @@ impl RangeScan {
         let most = match self.keep {
             Keep::Nothing => 0,
             Keep::Best(most)
-                if by_creation && most.saturating_mul(covering.directories()) <= LOOKED_UP_MAX =>
+                if by_creation && most.saturating_mul(covering.directories()) <= LOOKUP_MAX =>
             {
                 most
             }

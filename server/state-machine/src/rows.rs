@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_row_key_is_refused() {
+    fn a_malformed_row_key_is_rejected() {
         let good = Rev { main: 77, sub: 3 }.row_key();
         let mut separator = good;
         separator[8] = b'-';

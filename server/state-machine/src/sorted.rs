@@ -16,7 +16,7 @@ const ROOM_MIN: usize = BLOCK / 8;
 /// An item that is ordered by an immutable key.
 pub(crate) trait Item {
     /// Whether the key is behind a pointer.
-    const IS_FAR: bool;
+    const IS_INDIRECT: bool;
 
     fn key(&self) -> &[u8];
 }
@@ -131,7 +131,7 @@ impl Slot {
     pub const START: Self = Slot { block: 0, at: 0 };
 
     /// Returns the slot after this one.
-    pub fn behind(self) -> Self {
+    pub fn after(self) -> Self {
         Slot {
             at: self.at + 1,
             ..self
@@ -154,7 +154,7 @@ impl<T: Item> Sorted<T> {
     }
 
     fn push_block(&mut self, block: Vec<T>) {
-        if T::IS_FAR {
+        if T::IS_INDIRECT {
             self.marks.push(Mark::of(&block));
         }
         self.blocks.push(block);
@@ -181,11 +181,11 @@ impl<T: Item> Sorted<T> {
 
     /// Returns the slot of the item with this key, or the insertion point as the error.
     pub fn search(&self, key: &[u8]) -> Result<Slot, Slot> {
-        let behind = match T::IS_FAR {
+        let after = match T::IS_INDIRECT {
             true => self.marks.partition_point(|mark| mark.from[..] <= *key),
             false => self.blocks.partition_point(|b| b[0].key() <= key),
         };
-        let block = behind.saturating_sub(1);
+        let block = after.saturating_sub(1);
         let Some(items) = self.blocks.get(block) else {
             return Err(Slot::START);
         };
@@ -193,16 +193,16 @@ impl<T: Item> Sorted<T> {
             Some(mark) => mark.search(items, key),
             None => items.binary_search_by(|item| item.key().cmp(key)),
         };
-        let place = |at| Slot { block, at };
-        found.map(place).map_err(place)
+        let slot = |at| Slot { block, at };
+        found.map(slot).map_err(slot)
     }
 
-    pub fn get(&self, place: Slot) -> &T {
-        &self.blocks[place.block][place.at]
+    pub fn get(&self, slot: Slot) -> &T {
+        &self.blocks[slot.block][slot.at]
     }
 
-    pub fn get_mut(&mut self, place: Slot) -> &mut T {
-        &mut self.blocks[place.block][place.at]
+    pub fn get_mut(&mut self, slot: Slot) -> &mut T {
+        &mut self.blocks[slot.block][slot.at]
     }
 
     pub fn first(&self) -> Option<&T> {
@@ -214,22 +214,22 @@ impl<T: Item> Sorted<T> {
     }
 
     /// Inserts an item at the insertion point that [`search`](Self::search) returned.
-    pub fn insert(&mut self, place: Slot, item: T) {
+    pub fn insert(&mut self, slot: Slot, item: T) {
         self.len += 1;
-        let Some(block) = self.blocks.get_mut(place.block) else {
+        let Some(block) = self.blocks.get_mut(slot.block) else {
             // Many collections never get a second block, so reserve only one.
             self.blocks.reserve_exact(1);
             self.push_block(vec![item]);
             return;
         };
         if block.len() < BLOCK {
-            block.insert(place.at, item);
-            if let Some(mark) = self.marks.get_mut(place.block) {
-                mark.insert(block, place.at);
+            block.insert(slot.at, item);
+            if let Some(mark) = self.marks.get_mut(slot.block) {
+                mark.insert(block, slot.at);
             }
             return;
         }
-        self.insert_into_full(place, item);
+        self.insert_into_full(slot, item);
     }
 
     /// Rebuilds the mark of a block whose items changed.
@@ -242,8 +242,8 @@ impl<T: Item> Sorted<T> {
     /// Inserts into a full block by moving items to a neighbour or by splitting the block.
     fn insert_into_full(&mut self, Slot { block, at }: Slot, item: T) {
         let room = |block: usize| self.blocks.get(block).map_or(0, |it| BLOCK - it.len());
-        let (before, behind) = (block.checked_sub(1).map_or(0, room), room(block + 1));
-        if behind < ROOM_MIN && before >= ROOM_MIN {
+        let (before, after) = (block.checked_sub(1).map_or(0, room), room(block + 1));
+        if after < ROOM_MIN && before >= ROOM_MIN {
             let moved = before / 2;
             let [first, second] = self.two(block - 1);
             first.extend(second.drain(..moved));
@@ -255,11 +255,11 @@ impl<T: Item> Sorted<T> {
             self.mark(block);
             return;
         }
-        let stay = if behind >= ROOM_MIN {
-            BLOCK - behind / 2
+        let stay = if after >= ROOM_MIN {
+            BLOCK - after / 2
         } else {
             self.blocks.insert(block + 1, Vec::new());
-            if T::IS_FAR {
+            if T::IS_INDIRECT {
                 self.marks.insert(block + 1, Mark::default());
             }
             // Split near the end, so that blocks stay full when items arrive mostly in order.
@@ -282,15 +282,15 @@ impl<T: Item> Sorted<T> {
         two.expect("whoever asks has seen both")
     }
 
-    pub fn remove(&mut self, place: Slot) -> T {
-        let block = &mut self.blocks[place.block];
-        let item = block.remove(place.at);
-        if let Some(mark) = self.marks.get_mut(place.block) {
-            mark.heads.remove(place.at);
+    pub fn remove(&mut self, slot: Slot) -> T {
+        let block = &mut self.blocks[slot.block];
+        let item = block.remove(slot.at);
+        if let Some(mark) = self.marks.get_mut(slot.block) {
+            mark.heads.remove(slot.at);
         }
         self.len -= 1;
         if block.len() < BLOCK / 4 {
-            self.join(place.block);
+            self.join(slot.block);
         }
         item
     }
@@ -315,7 +315,7 @@ impl<T: Item> Sorted<T> {
     }
 
     fn take_block(&mut self, number: usize) -> Vec<T> {
-        if T::IS_FAR {
+        if T::IS_INDIRECT {
             self.marks.remove(number);
         }
         self.blocks.remove(number)
@@ -361,10 +361,10 @@ mod tests {
 
     /// A key alone.
     #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-    struct Key<const IS_FAR: bool>(Vec<u8>);
+    struct Key<const IS_INDIRECT: bool>(Vec<u8>);
 
-    impl<const IS_FAR: bool> Item for Key<IS_FAR> {
-        const IS_FAR: bool = IS_FAR;
+    impl<const IS_INDIRECT: bool> Item for Key<IS_INDIRECT> {
+        const IS_INDIRECT: bool = IS_INDIRECT;
 
         fn key(&self) -> &[u8] {
             &self.0
@@ -372,14 +372,14 @@ mod tests {
     }
 
     /// Keys that sort like their numbers.
-    fn in_order<const IS_FAR: bool>(number: u32) -> Key<IS_FAR> {
+    fn in_order<const IS_INDIRECT: bool>(number: u32) -> Key<IS_INDIRECT> {
         Key(format!("some/{number:07}").into())
     }
 
     /// Keys in scrambled order and of varying length, some of them prefixes of others.
-    fn mixed<const IS_FAR: bool>(number: u32) -> Key<IS_FAR> {
+    fn mixed<const IS_INDIRECT: bool>(number: u32) -> Key<IS_INDIRECT> {
         let digits = [b"\0", b"a", b"/", b"\xff"];
-        let digits = (0..7).map(|place| digits[(number >> (2 * place)) as usize % 4]);
+        let digits = (0..7).map(|slot| digits[(number >> (2 * slot)) as usize % 4]);
         let digits: Vec<u8> = digits.flatten().copied().collect();
         Key([
             &[b'p'; 40][..number as usize % 3 * 20],
@@ -389,10 +389,10 @@ mod tests {
     }
 
     /// Compares each range with a `BTreeSet`, from both ends.
-    fn check<const IS_FAR: bool>(
-        sorted: &Sorted<Key<IS_FAR>>,
-        set: &BTreeSet<Key<IS_FAR>>,
-        ends: impl Iterator<Item = [Key<IS_FAR>; 2]>,
+    fn check<const IS_INDIRECT: bool>(
+        sorted: &Sorted<Key<IS_INDIRECT>>,
+        set: &BTreeSet<Key<IS_INDIRECT>>,
+        ends: impl Iterator<Item = [Key<IS_INDIRECT>; 2]>,
     ) {
         assert!(sorted.iter().eq(set));
         assert_eq!(sorted.len(), set.len());
@@ -403,21 +403,21 @@ mod tests {
                 .iter()
                 .all(|block| (1..=BLOCK).contains(&block.len()))
         );
-        let place = |bound: &Key<IS_FAR>| match sorted.search(&bound.0) {
-            Ok(place) | Err(place) => place,
+        let slot = |bound: &Key<IS_INDIRECT>| match sorted.search(&bound.0) {
+            Ok(slot) | Err(slot) => slot,
         };
         for mut ends in ends {
             ends.sort();
             let [from, to] = ends;
-            let found = sorted.between(place(&from), place(&to));
+            let found = sorted.between(slot(&from), slot(&to));
             assert!(found.eq(set.range(&from..&to)), "{from:?}..{to:?}");
-            let found = sorted.between(place(&from), place(&to)).rev();
+            let found = sorted.between(slot(&from), slot(&to)).rev();
             assert!(found.eq(set.range(&from..&to).rev()), "{from:?}..{to:?}");
-            assert_eq!(sorted.between(place(&to), place(&from)).count(), 0);
+            assert_eq!(sorted.between(slot(&to), slot(&from)).count(), 0);
         }
     }
 
-    fn holds_what_a_set_holds<const IS_FAR: bool>(seed: u64, key: fn(u32) -> Key<IS_FAR>) {
+    fn compare_with_a_set<const IS_INDIRECT: bool>(seed: u64, key: fn(u32) -> Key<IS_INDIRECT>) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut set: BTreeSet<_> = (0..rng.random_range(0..3000)).map(key).collect();
         let mut sorted = Sorted::of(set.iter().cloned());
@@ -434,12 +434,12 @@ mod tests {
                 let found = sorted.search(&item.0);
                 assert_eq!(found.is_ok(), set.contains(&item));
                 match found {
-                    Ok(place) if !rng.random_bool(grows) => {
-                        assert_eq!(sorted.remove(place), item);
+                    Ok(slot) if !rng.random_bool(grows) => {
+                        assert_eq!(sorted.remove(slot), item);
                         set.remove(&item);
                     }
-                    Err(place) if rng.random_bool(grows) => {
-                        sorted.insert(place, item.clone());
+                    Err(slot) if rng.random_bool(grows) => {
+                        sorted.insert(slot, item.clone());
                         set.insert(item);
                     }
                     _ => {}
@@ -449,18 +449,18 @@ mod tests {
             check(&sorted, &set, ends);
         }
         for item in set {
-            let place = sorted.search(&item.0).expect("it is there");
-            sorted.remove(place);
+            let slot = sorted.search(&item.0).expect("it is there");
+            sorted.remove(slot);
         }
         assert!(sorted.is_empty() && sorted.blocks.is_empty() && sorted.marks.is_empty());
     }
 
     #[test]
-    fn it_holds_what_a_set_holds() {
+    fn sorted_behaves_like_a_set() {
         for seed in 0..15 {
-            holds_what_a_set_holds::<true>(seed, in_order);
-            holds_what_a_set_holds::<true>(seed, mixed);
-            holds_what_a_set_holds::<false>(seed, mixed);
+            compare_with_a_set::<true>(seed, in_order);
+            compare_with_a_set::<true>(seed, mixed);
+            compare_with_a_set::<false>(seed, mixed);
         }
     }
 
@@ -468,15 +468,15 @@ mod tests {
     fn fill(items: impl Iterator<Item = u32>) -> f64 {
         let mut sorted = Sorted::default();
         for item in items.map(|item| Key::<true>(item.to_be_bytes().into())) {
-            if let Err(place) = sorted.search(&item.0) {
-                sorted.insert(place, item);
+            if let Err(slot) = sorted.search(&item.0) {
+                sorted.insert(slot, item);
             }
         }
         sorted.len() as f64 / (sorted.blocks.len() * BLOCK) as f64
     }
 
     #[test]
-    fn blocks_stay_full_in_whatever_order_items_come() {
+    fn blocks_stay_full_for_any_insertion_order() {
         assert!(fill(0..100_000) > 0.99);
         // Several writers, none of them far ahead.
         assert!(fill((0..100_000).map(|n| n ^ 0b111)) > 0.9);

@@ -239,7 +239,7 @@ impl State {
         self.alarms.admit_growth()?;
         self.admit_write(caller, &request.key, &Bytes::new())?;
         self.check_lease(request)?;
-        if txn::keeps_something(request) && !self.exists(&request.key) {
+        if txn::needs_existing_key(request) && !self.exists(&request.key) {
             return Err(ApplyError::KeyNotFound);
         }
         let mut next = NextRevision::begin(self, changes);
@@ -426,7 +426,7 @@ impl State {
         let member = found.member_id;
         let is_member = self.members.all().contains_key(&member);
         if let Some(row) = is_member
-            .then(|| self.alarms.set_differing(member))
+            .then(|| self.alarms.mark_diverged(member))
             .flatten()
         {
             changes.rows.push(row);
@@ -591,7 +591,7 @@ impl State {
     /// Returns the alarms that restrict a member: all except the divergence alarms of other members.
     pub fn alarms_of(&self, member: u64) -> impl Iterator<Item = &(u64, AlarmType)> {
         let concerns = move |(about, alarm): &&(u64, AlarmType)| {
-            *about == member || !self.alarms.is_of_member_alone(*about, *alarm)
+            *about == member || !self.alarms.is_member_local(*about, *alarm)
         };
         self.alarms.raised().iter().filter(concerns)
     }

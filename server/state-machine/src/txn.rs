@@ -213,7 +213,7 @@ fn check_one<'a>(
             Some(Request::RequestRange(range)) => check_range(state, range)?,
             Some(Request::RequestPut(put)) => {
                 state.check_lease(put)?;
-                if keeps_something(put) && !exists_after(state, earlier, &put.key) {
+                if needs_existing_key(put) && !exists_after(state, earlier, &put.key) {
                     return Err(ApplyError::KeyNotFound);
                 }
             }
@@ -237,7 +237,7 @@ fn check_range(state: &State, range: &RangeRequest) -> Result<(), ApplyError> {
 }
 
 /// Whether the put needs the key to exist.
-pub(crate) fn keeps_something(put: &PutRequest) -> bool {
+pub(crate) fn needs_existing_key(put: &PutRequest) -> bool {
     put.ignore_value || put.ignore_lease
 }
 

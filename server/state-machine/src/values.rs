@@ -60,7 +60,7 @@ impl Values {
     }
 
     /// Accounts for evicting a value if it is long. If this returns true, the index must drop the value.
-    pub fn give_up(&mut self, value: &[u8]) -> bool {
+    pub fn evict(&mut self, value: &[u8]) -> bool {
         let bytes = self.counted(Some(value));
         self.long_bytes -= bytes;
         self.some_are_gone |= bytes > 0;
@@ -73,7 +73,7 @@ impl Values {
     }
 
     /// Admits a value loaded from the archive, or returns `None` if the cache has no room.
-    pub fn take_in<'a>(&mut self, value: &'a [u8]) -> Option<&'a [u8]> {
+    pub fn admit<'a>(&mut self, value: &'a [u8]) -> Option<&'a [u8]> {
         if self.long_bytes + self.counted(Some(value)) > self.kept.long_bytes {
             self.some_are_gone = true;
             return None;
@@ -82,7 +82,7 @@ impl Values {
         Some(value)
     }
 
-    pub fn are_all_here(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         !self.some_are_gone
     }
 
@@ -114,7 +114,7 @@ mod tests {
     use super::*;
     use crate::{KeyRange, Loading, RowChange, State, Table};
 
-    const KEPT: ValueCacheLimits = ValueCacheLimits {
+    const LIMITS: ValueCacheLimits = ValueCacheLimits {
         long_bytes: 1000,
         short: 10,
     };
@@ -125,13 +125,13 @@ mod tests {
         let values = state.index.live(&all).filter_map(|entry| entry.live()?.1);
         values
             .map(<[u8]>::len)
-            .filter(|len| *len > KEPT.short)
+            .filter(|len| *len > LIMITS.short)
             .sum()
     }
 
     #[test]
-    fn a_state_has_no_more_long_values_in_memory_than_it_keeps() {
-        let mut state = Loading::keeping(KEPT).finish().unwrap();
+    fn cached_long_values_stay_within_the_limit() {
+        let mut state = Loading::keeping(LIMITS).finish().unwrap();
         let mut rows: Vec<RowChange> = Vec::new();
         for number in 0..2000_usize {
             let key = Bytes::from((number * 7 % 90).to_string());
@@ -157,7 +157,7 @@ mod tests {
         assert!(long_bytes(&state) > 900, "there is room for some");
         let rows = rows.into_iter().filter(|row| row.table == Table::Rev);
         let mut rows = rows.map(|row| (row.table, row.key, row.value.unwrap()));
-        let loaded = long_bytes(&Loading::keeping(KEPT).load(&mut rows).unwrap());
+        let loaded = long_bytes(&Loading::keeping(LIMITS).load(&mut rows).unwrap());
         assert!((900..=1000).contains(&loaded), "{loaded} bytes");
     }
 }

@@ -237,7 +237,7 @@ mod tests {
     /// A range is allowed only if each of its keys is. Longer keys lie between the tested ones, so for the converse the test
     /// also checks each key's successor (the key plus a zero byte).
     #[test]
-    fn what_is_allowed_is_what_each_key_is_allowed() {
+    fn a_range_is_permitted_exactly_if_each_of_its_keys_is() {
         let keys = keys();
         let mut random = SmallRng::seed_from_u64(7);
         let (mut allowed, mut refused) = (0, 0);
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_permission_for_no_key_is_none() {
+    fn a_permission_for_an_empty_range_is_invalid() {
         let permission = |key: &'static [u8], end: &'static [u8]| Permission {
             perm_type: 0,
             key: Bytes::from_static(key),

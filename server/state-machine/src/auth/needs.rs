@@ -234,9 +234,9 @@ fn may_write_all(
     leases: &mut LeaseTable,
     lease: i64,
 ) -> Result<(), ApplyError> {
-    if !leases.is_known_to_writer(lease) {
+    if !leases.is_writer_cached(lease) {
         check_keys(rights, Access::Write, keys_of(leases, lease))?;
-        leases.make_known_to_writer(lease);
+        leases.cache_writer(lease);
     }
     Ok(())
 }

@@ -111,7 +111,7 @@ impl Tree {
             prev_node: before,
             time: change.time,
         };
-        self.tell(event, Vec::new(), changes)
+        self.emit(event, Vec::new(), changes)
     }
 
     /// Creates the missing parent directories. No ancestor may be a file.
@@ -166,7 +166,7 @@ impl Tree {
             time: change.time,
             refresh: change.refresh,
         };
-        Ok(self.tell(event, Vec::new(), changes))
+        Ok(self.emit(event, Vec::new(), changes))
     }
 
     fn delete(
@@ -212,7 +212,7 @@ impl Tree {
             time,
             refresh: false,
         };
-        self.tell(event, removed, changes)
+        self.emit(event, removed, changes)
     }
 
     /// Checks a change's preconditions against the file.
@@ -236,7 +236,7 @@ impl Tree {
         }
     }
 
-    fn tell(&mut self, event: V2Event, removed: Vec<Bytes>, changes: &mut Changes) -> Arc<V2Event> {
+    fn emit(&mut self, event: V2Event, removed: Vec<Bytes>, changes: &mut Changes) -> Arc<V2Event> {
         let event = Arc::new(event);
         let (row, oldest) = self.history.add(Arc::clone(&event));
         self.bytes += row.bytes();

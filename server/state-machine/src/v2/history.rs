@@ -11,9 +11,9 @@ use super::{EVENT, Refusal, Tree, code};
 use crate::{RowChange, Table};
 
 /// How many events are kept.
-const KEPT: usize = 1000;
+const EVENTS_MAX: usize = 1000;
 /// The index before the first change. It matches a new etcd, which has already published its own attributes.
-const BEGINNING: u64 = 3;
+const INITIAL_INDEX: u64 = 3;
 
 /// Events with consecutive indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,12 +21,14 @@ pub(super) struct History(VecDeque<Arc<V2Event>>);
 
 impl History {
     pub(super) fn index(&self) -> u64 {
-        self.0.back().map_or(BEGINNING, |event| index_of(event))
+        self.0.back().map_or(INITIAL_INDEX, |event| index_of(event))
     }
 
     /// Appends an event. Returns its row and that of the evicted event, if any.
     pub(super) fn add(&mut self, event: Arc<V2Event>) -> (RowChange, Option<RowChange>) {
-        let oldest = (self.0.len() == KEPT).then(|| self.0.pop_front()).flatten();
+        let oldest = (self.0.len() == EVENTS_MAX)
+            .then(|| self.0.pop_front())
+            .flatten();
         let row = row_of(&event);
         self.0.push_back(event);
         (row, oldest.map(|oldest| row_of(&oldest)))
@@ -54,8 +56,8 @@ impl Tree {
     /// Some of the events were evicted.
     pub fn since(&self, index: u64) -> Result<impl Iterator<Item = &Arc<V2Event>>, Refusal> {
         let History(events) = &self.history;
-        // Indexes below `BEGINNING` count towards the window too, although they have no events.
-        let oldest = (self.index() + 1).saturating_sub(KEPT as u64).max(1);
+        // Indexes below `INITIAL_INDEX` count towards the window too, although they have no events.
+        let oldest = (self.index() + 1).saturating_sub(EVENTS_MAX as u64).max(1);
         if index < oldest {
             let cause = format!("the requested history has been cleared [{oldest}/{index}]");
             return Err(self.refusal(code::HISTORY_CLEARED, cause.as_bytes()));

@@ -6,7 +6,7 @@ use std::ops::Bound;
 use baton_proto::log::{V2Action, V2Event, V2Node};
 use bytes::Bytes;
 
-use super::{Refusal, Tree, behind, is_private, parents, with};
+use super::{Refusal, Tree, directory_end, is_private, parents, with};
 
 /// An incremental read of a node and, for a directory, its contents. Nodes that change between steps are reread, so the
 /// result is consistent as of the last step.
@@ -51,7 +51,7 @@ impl Listing {
         if !node.dir {
             return Ok(true);
         }
-        let end = Bytes::from(behind(&self.key));
+        let end = Bytes::from(directory_end(&self.key));
         let range = |next| tree.nodes.range((next, Bound::Excluded(end.clone())));
         let mut rest = range(self.next.clone());
         for _ in 0..most {
@@ -61,7 +61,7 @@ impl Listing {
             match self.left_out(key) {
                 Some(above) if above == key => self.next = Bound::Excluded(key.clone()),
                 Some(above) => {
-                    self.next = Bound::Included(behind(above).into());
+                    self.next = Bound::Included(directory_end(above).into());
                     rest = range(self.next.clone());
                 }
                 None => {
@@ -80,7 +80,9 @@ impl Listing {
         };
         if node.dir && matches!(event.action(), V2Action::Delete | V2Action::Expire) {
             let first = Bytes::from(with(&node.key, b'/'));
-            let gone = self.found.range(first..Bytes::from(behind(&node.key)));
+            let gone = self
+                .found
+                .range(first..Bytes::from(directory_end(&node.key)));
             for key in gone.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
                 self.found.remove(&key);
             }

@@ -158,7 +158,7 @@ impl Tree {
 
     /// Iterates over all descendants of a directory.
     fn below(&self, key: &[u8]) -> impl Iterator<Item = (&Bytes, &V2Node)> {
-        let (first, end) = (with(key, b'/'), behind(key));
+        let (first, end) = (with(key, b'/'), directory_end(key));
         self.nodes
             .range::<[u8], _>((Bound::Included(&first[..]), Bound::Excluded(&end[..])))
     }
@@ -281,7 +281,7 @@ fn parents(key: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Returns the exclusive upper bound of the paths in directory `key`.
-fn behind(key: &[u8]) -> Vec<u8> {
+fn directory_end(key: &[u8]) -> Vec<u8> {
     with(key, b'/' + 1)
 }
 

@@ -17,7 +17,7 @@ fn alarm(action: AlarmAction, member_id: u64, alarm: AlarmType) -> AlarmRequest 
 
 fn listed(world: &mut World, request: AlarmRequest) -> Vec<(u64, AlarmType)> {
     let Ok(Response::Alarm(response)) = world.apply(request).outcome else {
-        panic!("refused")
+        panic!("rejected")
     };
     response
         .alarms
@@ -35,14 +35,14 @@ fn with_alarm(kind: AlarmType) -> World {
 }
 
 #[test]
-fn raising_and_clearing_lists_the_alarm_concerned() {
+fn raising_and_clearing_return_the_affected_alarm() {
     let mut world = World::new();
     let raise = alarm(AlarmAction::Activate, 1, AlarmType::Nospace);
     assert_eq!(listed(&mut world, raise), [(1, AlarmType::Nospace)]);
     assert_eq!(
         listed(&mut world, raise),
         [(1, AlarmType::Nospace)],
-        "also where it is raised already"
+        "also if the alarm is already raised"
     );
     let clear = alarm(AlarmAction::Deactivate, 1, AlarmType::Nospace);
     assert_eq!(listed(&mut world, clear), [(1, AlarmType::Nospace)]);
@@ -50,7 +50,7 @@ fn raising_and_clearing_lists_the_alarm_concerned() {
 }
 
 #[test]
-fn a_list_is_of_a_type_or_of_all_and_of_any_member() {
+fn listing_filters_by_type_but_not_by_member() {
     let mut world = World::new();
     world.apply(alarm(AlarmAction::Activate, 2, AlarmType::Corrupt));
     world.apply(alarm(AlarmAction::Activate, 1, AlarmType::Nospace));
@@ -66,7 +66,7 @@ fn a_list_is_of_a_type_or_of_all_and_of_any_member() {
 }
 
 #[test]
-fn what_names_no_alarm_or_action_raises_none() {
+fn an_unknown_alarm_type_or_action_raises_nothing() {
     let mut world = World::new();
     assert_eq!(
         listed(&mut world, alarm(AlarmAction::Activate, 1, AlarmType::None)),
@@ -98,7 +98,7 @@ fn what_names_no_alarm_or_action_raises_none() {
 }
 
 #[test]
-fn only_a_change_of_the_alarms_is_told() {
+fn only_a_change_of_the_alarms_has_an_effect() {
     let mut world = World::new();
     let raise = alarm(AlarmAction::Activate, 1, AlarmType::Nospace);
     assert_eq!(world.apply(raise).effects, [Effect::AlarmsChanged]);
@@ -106,10 +106,10 @@ fn only_a_change_of_the_alarms_is_told() {
 }
 
 #[test]
-fn without_space_nothing_may_grow() {
+fn nospace_rejects_puts_and_lease_grants() {
     let mut world = with_alarm(AlarmType::Nospace);
-    assert_eq!(world.refused(put("b", "")), ApplyError::NoSpace);
-    assert_eq!(world.refused(grant(8, 60)), ApplyError::NoSpace);
+    assert_eq!(world.rejected(put("b", "")), ApplyError::NoSpace);
+    assert_eq!(world.rejected(grant(8, 60)), ApplyError::NoSpace);
     let nested = TxnRequest {
         failure: vec![put("b", "").op()],
         ..Default::default()
@@ -118,11 +118,11 @@ fn without_space_nothing_may_grow() {
         success: vec![nested.op()],
         ..Default::default()
     };
-    assert_eq!(world.refused(txn), ApplyError::NoSpace);
+    assert_eq!(world.rejected(txn), ApplyError::NoSpace);
 }
 
 #[test]
-fn without_space_reading_and_shrinking_go_on() {
+fn nospace_allows_reads_deletes_compactions_and_revocations() {
     let mut world = with_alarm(AlarmType::Nospace);
     assert!(world.range(everything()).is_ok());
     assert!(world.apply(delete("a")).outcome.is_ok());
@@ -136,16 +136,16 @@ fn without_space_reading_and_shrinking_go_on() {
 }
 
 #[test]
-fn a_corrupt_cluster_neither_reads_nor_writes() {
+fn the_corrupt_alarm_rejects_reads_and_writes() {
     let mut world = with_alarm(AlarmType::Corrupt);
-    assert_eq!(world.refused(put("b", "")), ApplyError::Corrupt);
-    assert_eq!(world.refused(delete("a")), ApplyError::Corrupt);
-    assert_eq!(world.refused(TxnRequest::default()), ApplyError::Corrupt);
-    assert_eq!(world.refused(compact(2)), ApplyError::Corrupt);
-    assert_eq!(world.refused(grant(8, 60)), ApplyError::Corrupt);
-    assert_eq!(world.refused(revoke(7)), ApplyError::Corrupt);
+    assert_eq!(world.rejected(put("b", "")), ApplyError::Corrupt);
+    assert_eq!(world.rejected(delete("a")), ApplyError::Corrupt);
+    assert_eq!(world.rejected(TxnRequest::default()), ApplyError::Corrupt);
+    assert_eq!(world.rejected(compact(2)), ApplyError::Corrupt);
+    assert_eq!(world.rejected(grant(8, 60)), ApplyError::Corrupt);
+    assert_eq!(world.rejected(revoke(7)), ApplyError::Corrupt);
     assert_eq!(
-        world.refused(Expire {
+        world.rejected(Expire {
             term: 0,
             lease_ids: vec![7],
             ..Expire::default()
@@ -160,7 +160,7 @@ fn a_corrupt_cluster_neither_reads_nor_writes() {
 }
 
 #[test]
-fn a_cleared_alarm_refuses_nothing() {
+fn a_cleared_alarm_rejects_nothing() {
     let mut world = with_alarm(AlarmType::Corrupt);
     world.apply(alarm(AlarmAction::Deactivate, 1, AlarmType::Corrupt));
     assert!(world.apply(put("b", "")).outcome.is_ok());

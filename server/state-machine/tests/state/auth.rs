@@ -55,8 +55,8 @@ fn caller(user: &str) -> Option<Caller> {
     })
 }
 
-/// Users count. `root` may do everything, `ann` read and write `a` to `b`, and read `c`; `bob` write `b`.
-fn guarded() -> World {
+/// Authentication is enabled. `root` may do everything, `ann` may read and write [`a`, `b`) and read `c`, and `bob` may write `b`.
+fn with_auth_enabled() -> World {
     let mut world = World::new();
     let mut done = |op: Request| {
         world.apply(op).outcome.unwrap();
@@ -92,7 +92,7 @@ fn with_previous(put: PutRequest) -> PutRequest {
 
 #[track_caller]
 fn denied(world: &mut World, op: impl Into<Request>) {
-    assert_eq!(world.refused(op), ApplyError::PermissionDenied);
+    assert_eq!(world.rejected(op), ApplyError::PermissionDenied);
 }
 
 #[track_caller]
@@ -101,8 +101,8 @@ fn allowed(world: &mut World, op: impl Into<Request>) {
 }
 
 #[test]
-fn keys_are_for_those_whose_roles_give_them() {
-    let mut world = guarded();
+fn key_access_follows_role_permissions() {
+    let mut world = with_auth_enabled();
     world.caller = caller("ann");
     allowed(&mut world, put("a1", ""));
     denied(&mut world, put("b", ""));
@@ -125,17 +125,17 @@ fn keys_are_for_those_whose_roles_give_them() {
     may_read("ann", get("c")).unwrap();
     may_read("root", range("\0", "\0")).unwrap();
     for forbidden in [get("b"), range("c", "\0"), range("c", "d")] {
-        let refusal = may_read("ann", forbidden).unwrap_err();
-        assert_eq!(refusal, ApplyError::PermissionDenied);
+        let error = may_read("ann", forbidden).unwrap_err();
+        assert_eq!(error, ApplyError::PermissionDenied);
     }
 }
 
 #[test]
-fn those_who_do_not_say_who_they_are_may_do_nothing() {
-    let mut world = guarded();
+fn anonymous_callers_are_rejected_while_authentication_is_enabled() {
+    let mut world = with_auth_enabled();
     world.caller = caller("");
-    assert_eq!(world.refused(put("a", "")), ApplyError::UserEmpty);
-    assert_eq!(world.refused(grant(1, 60)), ApplyError::UserEmpty);
+    assert_eq!(world.rejected(put("a", "")), ApplyError::UserEmpty);
+    assert_eq!(world.rejected(grant(1, 60)), ApplyError::UserEmpty);
     world.caller = caller("gone");
     denied(&mut world, put("a", ""));
     world.caller = None;
@@ -145,10 +145,10 @@ fn those_who_do_not_say_who_they_are_may_do_nothing() {
     allowed(&mut world, put("a", ""));
 }
 
-/// CVE-2026-33343: what is nested in a transaction was not looked at.
+/// CVE-2026-33343: nested transactions were not authorized.
 #[test]
-fn a_nested_transaction_gives_no_more_rights() {
-    let mut world = guarded();
+fn a_nested_transaction_is_authorized() {
+    let mut world = with_auth_enabled();
     world.caller = caller("ann");
     for forbidden in [get("b").op(), put("b", "").op(), delete("b").op()] {
         let mut nested = txn(vec![forbidden]);
@@ -166,20 +166,22 @@ fn a_nested_transaction_gives_no_more_rights() {
         key: bytes("b"),
         ..Default::default()
     };
-    let asking = TxnRequest {
+    let conditional = TxnRequest {
         compare: vec![compare],
         ..txn(vec![put("a", "").op()])
     };
-    denied(&mut world, asking.clone());
-    let may = world.state.may_read_txn(world.caller.as_ref(), &asking);
+    denied(&mut world, conditional.clone());
+    let may = world
+        .state
+        .may_read_txn(world.caller.as_ref(), &conditional);
     assert_eq!(may, Err(ApplyError::PermissionDenied));
     allowed(&mut world, txn(vec![put("a", "").op(), get("c").op()]));
 }
 
-/// CVE-2026-44283: a put in a transaction told the value before, and took part in any lease.
+/// CVE-2026-44283: a put in a transaction could read the previous value and attach to any lease without permission.
 #[test]
-fn a_put_in_a_transaction_needs_the_rights_of_a_put() {
-    let mut world = guarded();
+fn a_put_in_a_transaction_needs_the_permissions_of_a_put() {
+    let mut world = with_auth_enabled();
     allowed(&mut world, grant(7, 60));
     allowed(&mut world, leased("a", "", 7));
     world.caller = caller("bob");
@@ -190,8 +192,8 @@ fn a_put_in_a_transaction_needs_the_rights_of_a_put() {
 }
 
 #[test]
-fn a_lease_is_ended_by_those_who_may_delete_its_keys() {
-    let mut world = guarded();
+fn revoking_a_lease_needs_write_permission_for_its_keys() {
+    let mut world = with_auth_enabled();
     world.caller = caller("ann");
     allowed(&mut world, grant(7, 60));
     allowed(&mut world, leased("a", "", 7));
@@ -202,7 +204,7 @@ fn a_lease_is_ended_by_those_who_may_delete_its_keys() {
     };
     assert_eq!(touch(&world, "ann"), Ok(()));
     assert_eq!(touch(&world, "bob"), Err(ApplyError::PermissionDenied));
-    // Somebody else attaches a key after ann was found to have the right to all.
+    // Another user attaches a key after ann's permission for all keys of the lease was cached.
     world.caller = caller("root");
     allowed(&mut world, leased("b", "", 7));
     world.caller = caller("ann");
@@ -216,8 +218,8 @@ fn a_lease_is_ended_by_those_who_may_delete_its_keys() {
 }
 
 #[test]
-fn a_right_that_was_taken_away_counts_from_the_next_entry_on() {
-    let mut world = guarded();
+fn a_revoked_role_applies_from_the_next_entry() {
+    let mut world = with_auth_enabled();
     world.caller = caller("ann");
     allowed(&mut world, grant(7, 60));
     allowed(&mut world, leased("a", "", 7));
@@ -230,7 +232,7 @@ fn a_right_that_was_taken_away_counts_from_the_next_entry_on() {
 
 #[test]
 fn only_root_changes_users_and_roles() {
-    let mut world = guarded();
+    let mut world = with_auth_enabled();
     world.caller = caller("ann");
     denied(&mut world, user_add("eve"));
     denied(&mut world, grant_role("ann", "root"));
@@ -241,16 +243,16 @@ fn only_root_changes_users_and_roles() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused() {
+fn invalid_auth_requests_are_rejected() {
     let mut world = World::new();
     let enable = pb::AuthEnableRequest::default();
-    assert_eq!(world.refused(enable), ApplyError::RootUserMissing);
+    assert_eq!(world.rejected(enable), ApplyError::RootUserMissing);
     allowed(&mut world, user_add("root"));
-    assert_eq!(world.refused(enable), ApplyError::RootRoleMissing);
+    assert_eq!(world.rejected(enable), ApplyError::RootRoleMissing);
     allowed(&mut world, grant_role("root", "root"));
     allowed(&mut world, enable);
     allowed(&mut world, enable);
-    for (op, refusal) in [
+    for (op, error) in [
         (user_add("").into(), ApplyError::UserEmpty),
         (user_add("root").into(), ApplyError::UserExists),
         (role_add("").into(), ApplyError::RoleEmpty),
@@ -285,13 +287,13 @@ fn what_makes_no_sense_is_refused() {
         ),
     ] {
         let op: Request = op;
-        assert_eq!(world.refused(op), refusal);
+        assert_eq!(world.rejected(op), error);
     }
 }
 
 #[test]
-fn a_token_is_assigned_for_the_password_that_was_looked_at() {
-    let mut world = guarded();
+fn a_token_is_assigned_only_for_the_password_that_was_verified() {
+    let mut world = with_auth_enabled();
     let assign = |auth_revision| AssignToken {
         user: "ann".into(),
         token_hash: bytes("hash"),
@@ -311,12 +313,15 @@ fn a_token_is_assigned_for_the_password_that_was_looked_at() {
     };
     let ended = Effect::TokensEnded { user: "ann".into() };
     assert!(world.apply(change).effects.contains(&ended));
-    assert_eq!(world.refused(assign(revision)), ApplyError::AuthRevisionOld);
+    assert_eq!(
+        world.rejected(assign(revision)),
+        ApplyError::AuthRevisionOld
+    );
 }
 
 #[test]
 fn users_and_roles_survive_a_restart() {
-    let mut world = guarded();
+    let mut world = with_auth_enabled();
     let delete_role = pb::AuthRoleDeleteRequest { role: "bob".into() };
     allowed(&mut world, delete_role);
     assert!(!world.state.auth().has_role("bob", "bob"));
@@ -324,8 +329,8 @@ fn users_and_roles_survive_a_restart() {
 }
 
 #[test]
-fn whoever_was_identified_before_users_changed_is_asked_again() {
-    let mut world = guarded();
+fn a_caller_with_a_stale_auth_revision_is_rejected() {
+    let mut world = with_auth_enabled();
     let before = world.state.auth().revision();
     world.caller = Some(Caller {
         user: "ann".into(),
@@ -340,12 +345,12 @@ fn whoever_was_identified_before_users_changed_is_asked_again() {
         auth_revision: before,
         ..Caller::default()
     });
-    assert_eq!(world.refused(put("a", "v")), ApplyError::AuthRevisionOld);
+    assert_eq!(world.rejected(put("a", "v")), ApplyError::AuthRevisionOld);
 }
 
 /// `ann` holds the lock `a` with lease 1, to which a member has attached both kinds of markers.
-fn marked() -> World {
-    let mut world = guarded();
+fn with_markers() -> World {
+    let mut world = with_auth_enabled();
     allowed(&mut world, grant(1, 60));
     for key in [
         "a/1",
@@ -361,7 +366,7 @@ fn marked() -> World {
 
 #[test]
 fn markers_do_not_lock_a_holder_out_of_its_lease() {
-    let mut world = marked();
+    let mut world = with_markers();
     let ann = world.caller.as_ref();
     assert_eq!(world.state.may_touch_lease(ann, Access::Write, 1), Ok(()));
     assert_eq!(world.state.readable_lease_keys(ann, 1), ["a/1"]);
@@ -371,7 +376,7 @@ fn markers_do_not_lock_a_holder_out_of_its_lease() {
 
 #[test]
 fn markers_do_not_open_a_lease_to_other_users() {
-    let mut world = marked();
+    let mut world = with_markers();
     world.caller = caller("bob");
     let renewal = world
         .state
@@ -383,7 +388,7 @@ fn markers_do_not_open_a_lease_to_other_users() {
 
 #[test]
 fn other_reserved_keys_still_protect_their_lease() {
-    let mut world = marked();
+    let mut world = with_markers();
     world.caller = None;
     allowed(&mut world, leased("baton.recipes/queue/q/claim/x", "", 1));
     world.caller = caller("ann");
@@ -392,7 +397,7 @@ fn other_reserved_keys_still_protect_their_lease() {
 
 #[test]
 fn a_command_of_an_older_level_gets_the_old_verdict_whatever_was_cached() {
-    let mut world = marked();
+    let mut world = with_markers();
     allowed(&mut world, leased("a2", "", 1));
     world.level = RECIPE_RULES_LEVEL - 1;
     denied(&mut world, leased("a2", "", 1));
@@ -401,7 +406,7 @@ fn a_command_of_an_older_level_gets_the_old_verdict_whatever_was_cached() {
 
 #[test]
 fn candidacies_and_markers_need_permission_for_their_hold() {
-    let mut world = guarded();
+    let mut world = with_auth_enabled();
     let reserved = allow("ann", Readwrite, "baton.recipes/", "baton.recipes0");
     allowed(&mut world, reserved);
     world.caller = caller("ann");
@@ -435,7 +440,7 @@ const LANE: &str = "baton.recipes/lanes/1/0";
 
 /// `ann` and `bob` may use their own sessions, and the caller is `ann`, whose lease 1 holds the lock `a`.
 fn with_sessions() -> World {
-    let mut world = guarded();
+    let mut world = with_auth_enabled();
     for role in ["ann", "bob"] {
         allowed(
             &mut world,
@@ -484,7 +489,7 @@ fn own_sessions_need_the_permission_and_the_feature_level() {
     world.level = RECIPE_RULES_LEVEL - 1;
     denied(&mut world, leased(SESSION, "", 1));
 
-    let mut world = guarded();
+    let mut world = with_auth_enabled();
     world.level = RECIPE_RULES_LEVEL;
     world.caller = caller("ann");
     allowed(&mut world, grant(1, 60));

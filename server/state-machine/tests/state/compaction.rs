@@ -5,29 +5,29 @@ use baton_state_machine::{ApplyError, CompactCursor, Effect, EventKind, KeyRange
 use crate::world::{World, bytes, compact, delete, everything, put};
 
 #[test]
-fn compaction_goes_forward_up_to_the_present() {
+fn the_compact_revision_only_advances_up_to_the_current_revision() {
     let mut world = World::new();
     world.apply(put("a", ""));
     world.apply(put("a", ""));
-    assert_eq!(world.refused(compact(4)), ApplyError::FutureRevision);
+    assert_eq!(world.rejected(compact(4)), ApplyError::FutureRevision);
     assert_eq!(
         world.apply(compact(3)).effects,
         [Effect::Compacted { revision: 3 }]
     );
-    assert_eq!(world.refused(compact(3)), ApplyError::Compacted);
-    assert_eq!(world.refused(compact(2)), ApplyError::Compacted);
-    assert_eq!(world.refused(compact(-1)), ApplyError::Compacted);
+    assert_eq!(world.rejected(compact(3)), ApplyError::Compacted);
+    assert_eq!(world.rejected(compact(2)), ApplyError::Compacted);
+    assert_eq!(world.rejected(compact(-1)), ApplyError::Compacted);
 }
 
 #[test]
 fn compacting_revision_0_of_a_fresh_store_succeeds_once() {
     let mut world = World::new();
     assert!(world.apply(compact(0)).outcome.is_ok());
-    assert_eq!(world.refused(compact(0)), ApplyError::Compacted);
+    assert_eq!(world.rejected(compact(0)), ApplyError::Compacted);
 }
 
 #[test]
-fn the_newest_change_of_a_key_stays_and_older_ones_go() {
+fn compaction_keeps_the_latest_version_and_removes_older_ones() {
     let mut world = World::new();
     for value in ["1", "2", "3"] {
         world.apply(put("a", value));
@@ -39,7 +39,7 @@ fn the_newest_change_of_a_key_stays_and_older_ones_go() {
 }
 
 #[test]
-fn a_deleted_key_goes_entirely() {
+fn compaction_removes_a_deleted_key_entirely() {
     let mut world = World::new();
     world.apply(put("a", ""));
     world.apply(delete("a"));
@@ -71,7 +71,7 @@ fn a_tombstone_at_the_compact_revision_is_still_seen_by_a_watch_from_there() {
 }
 
 #[test]
-fn the_revision_survives_a_restart_although_all_keys_are_gone() {
+fn the_revision_survives_a_restart_after_all_keys_are_deleted() {
     let mut world = World::new();
     world.apply(put("a", ""));
     world.apply(delete("a"));
@@ -81,7 +81,7 @@ fn the_revision_survives_a_restart_although_all_keys_are_gone() {
 }
 
 #[test]
-fn nothing_a_scan_still_reads_is_removed() {
+fn compaction_keeps_the_rows_of_a_running_scan() {
     let mut world = World::new();
     world.apply(put("a", "1"));
     let mut scan = world.state.begin_range(&everything()).unwrap();
@@ -118,7 +118,7 @@ fn a_key_with_many_changes_is_compacted_in_several_steps() {
 }
 
 #[test]
-fn removal_visits_as_many_keys_at_a_time_as_it_is_told() {
+fn a_compaction_step_respects_its_batch_size() {
     let mut world = World::new();
     for key in ["a", "b", "c", "a", "b", "c"] {
         world.apply(put(key, ""));

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::world::{IntoOp, Request, Rows, delete, get, if_created, put};
 
-/// Applies a request with this name. Only the member that was asked has an archive.
+/// Applies a request with `name` as its request ID. There is no archive, as on a member that did not receive the request.
 fn apply(state: &mut State, name: &str, op: impl Into<Request>) -> Applied {
     let caller = Caller {
         retry_id: Bytes::copy_from_slice(name.as_bytes()),
@@ -23,7 +23,7 @@ fn apply(state: &mut State, name: &str, op: impl Into<Request>) -> Applied {
 }
 
 #[test]
-fn a_request_that_is_sent_again_gets_its_first_answer_and_changes_nothing() {
+fn a_retry_returns_the_first_response_and_changes_nothing() {
     let (mut state, mut rows) = (State::new(), Rows::default());
     let count = TxnRequest {
         success: vec![put("k", "v").op(), get("k").op(), delete("k").op()],
@@ -34,23 +34,23 @@ fn a_request_that_is_sent_again_gets_its_first_answer_and_changes_nothing() {
         ("txn", count.into()),
         ("del", delete("k").into()),
     ];
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for (name, request) in &requests {
         let first = apply(&mut state, name, request.clone());
         rows.write(&first.rows);
-        answers.push((first.revision, first.outcome.unwrap()));
+        responses.push((first.revision, first.outcome.unwrap()));
     }
-    let Response::Txn(txn) = &answers[1].1 else {
-        panic!("{answers:?}");
+    let Response::Txn(txn) = &responses[1].1 else {
+        panic!("{responses:?}");
     };
     assert!(format!("{txn:?}").contains("value: b\"v\""), "{txn:?}");
-    // Another member that was started since then answers the same.
+    // A member that has restarted since returns the same responses.
     for mut state in [State::load(&mut rows.all()).unwrap(), state] {
         let before = state.revision();
-        for ((name, request), answer) in requests.iter().zip(&answers) {
-            let again = apply(&mut state, name, request.clone());
-            assert_eq!((again.revision, again.outcome.unwrap()), *answer);
-            assert!(again.rows.is_empty() && again.events.is_empty());
+        for ((name, request), response) in requests.iter().zip(&responses) {
+            let retry = apply(&mut state, name, request.clone());
+            assert_eq!((retry.revision, retry.outcome.unwrap()), *response);
+            assert!(retry.rows.is_empty() && retry.events.is_empty());
         }
         assert_eq!(state.revision(), before);
         let other = apply(&mut state, "put", put("k", "other"));
@@ -59,7 +59,7 @@ fn a_request_that_is_sent_again_gets_its_first_answer_and_changes_nothing() {
 }
 
 #[test]
-fn what_was_refused_may_be_done_later_and_a_long_answer_is_known_to_have_been_given() {
+fn a_rejected_request_can_be_retried_and_an_oversized_response_is_not_replayed() {
     let mut state = State::new();
     let keep = || {
         let mut put = put("k", "");
@@ -76,12 +76,12 @@ fn what_was_refused_may_be_done_later_and_a_long_answer_is_known_to_have_been_gi
         delete
     };
     apply(&mut state, "del", delete()).outcome.unwrap();
-    let again = apply(&mut state, "del", delete());
-    assert_eq!(again.outcome.unwrap_err(), ApplyError::AnswerTooLong);
+    let retry = apply(&mut state, "del", delete());
+    assert_eq!(retry.outcome.unwrap_err(), ApplyError::AnswerTooLong);
 }
 
 #[test]
-fn a_call_that_is_sent_again_writes_nothing_else_and_its_first_answer_can_be_made_again() {
+fn a_retried_call_writes_nothing_and_can_recall_its_first_response() {
     let (mut state, mut rows) = (State::new(), Rows::default());
     let call = |asked, note: &str| Caller {
         retry_id: "call".into(),
@@ -91,9 +91,9 @@ fn a_call_that_is_sent_again_writes_nothing_else_and_its_first_answer_can_be_mad
         }),
         ..Caller::default()
     };
-    let mut write = |caller: &Caller, value: &str, is_still: i64| {
+    let mut write = |caller: &Caller, value: &str, create_revision: i64| {
         let txn = TxnRequest {
-            compare: vec![if_created("k", "", is_still)],
+            compare: vec![if_created("k", "", create_revision)],
             success: vec![put("k", value).op()],
             ..TxnRequest::default()
         };
@@ -107,14 +107,14 @@ fn a_call_that_is_sent_again_writes_nothing_else_and_its_first_answer_can_be_mad
         let outcome = applied.outcome;
         (outcome, state.recall(&call(1, "")), state.revision())
     };
-    // Somebody was faster.
+    // Another client won the race.
     let (outcome, recalled, _) = write(&call(1, "too late"), "a", 7);
     assert!(matches!(outcome, Ok(Response::Txn(txn)) if !txn.succeeded));
     assert_eq!(recalled, Ok(None));
     let (outcome, _, revision) = write(&call(1, "first"), "b", 0);
-    let first = outcome.expect("it is written");
-    let (again, recalled, now) = write(&call(1, "second"), "c", revision);
-    assert_eq!((again, now), (Err(ApplyError::RetryDiffers), revision));
+    let first = outcome.expect("the write succeeds");
+    let (retry, recalled, now) = write(&call(1, "second"), "c", revision);
+    assert_eq!((retry, now), (Err(ApplyError::RetryDiffers), revision));
     let remembered = Remembered {
         note: "first".into(),
         response: Some(first),

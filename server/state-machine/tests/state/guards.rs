@@ -16,8 +16,8 @@ fn guard(prefix: &str, lock: &str) -> AddGuard {
     }
 }
 
-/// Writes under `state/` need the lock `job`. Session 7 holds it, and 8 waits. A client asks, with these tokens.
-fn scene() -> World {
+/// Writes under `state/` require the lock `job`, which session 7 holds and session 8 waits for. The caller has no tokens.
+fn with_guard() -> World {
     let mut world = World::new();
     world.apply(guard("state/", "job")).outcome.unwrap();
     for lease in [7, 8] {
@@ -29,7 +29,7 @@ fn scene() -> World {
 }
 
 impl World {
-    fn shows(&mut self, tokens: &[i64]) {
+    fn present_tokens(&mut self, tokens: &[i64]) {
         self.caller.as_mut().unwrap().fencing_tokens = tokens.to_vec();
     }
 
@@ -38,9 +38,9 @@ impl World {
         self.state.create_revision(key.as_bytes()).unwrap()
     }
 
-    /// Who is said to hold the lock that the request lacks.
-    fn holder_told(&mut self, op: impl Into<Request>) -> Option<i64> {
-        match self.refused(op) {
+    /// Applies a request that a guard must reject, and returns the holder's fencing token from the error.
+    fn rejected_with_holder(&mut self, op: impl Into<Request>) -> Option<i64> {
+        match self.rejected(op) {
             ApplyError::NotHeld(why) => Some(why.holder.as_ref()?.fencing_token),
             error => panic!("{error}"),
         }
@@ -48,8 +48,8 @@ impl World {
 }
 
 #[test]
-fn whoever_shows_no_token_of_the_holder_changes_nothing_under_a_guard() {
-    let mut world = scene();
+fn a_guarded_write_needs_the_fencing_token_of_the_holder() {
+    let mut world = with_guard();
     let (holder, waiter) = (world.token(7), world.token(8));
     let in_txn = TxnRequest {
         success: vec![put("free", "v").op(), delete("state/a").op()],
@@ -68,37 +68,40 @@ fn whoever_shows_no_token_of_the_holder_changes_nothing_under_a_guard() {
         nested.into(),
     ];
     for tokens in [&[][..], &[waiter], &[holder + 100]] {
-        world.shows(tokens);
+        world.present_tokens(tokens);
         for change in &changes {
-            assert_eq!(world.holder_told(change.clone()), Some(holder));
+            assert_eq!(world.rejected_with_holder(change.clone()), Some(holder));
         }
         world.apply(put("state", "v")).outcome.unwrap();
     }
-    world.shows(&[1, holder]);
+    world.present_tokens(&[1, holder]);
     for change in changes {
         world.apply(change).outcome.unwrap();
     }
 }
 
 #[test]
-fn a_token_counts_for_as_long_as_its_hold() {
-    let mut world = scene();
+fn a_token_is_valid_only_during_its_hold() {
+    let mut world = with_guard();
     let (first, second) = (world.token(7), world.token(8));
-    world.shows(&[first]);
+    world.present_tokens(&[first]);
     world.apply(leased("state/a", "v", 7)).outcome.unwrap();
-    // The end of a lease takes what was bound to it, whoever holds the lock.
+    // Revoking a lease deletes its keys, regardless of who holds the lock.
     world.apply(revoke(7)).outcome.unwrap();
     assert_eq!(world.value("state/a"), None);
-    assert_eq!(world.holder_told(put("state/a", "v")), Some(second));
-    world.shows(&[second]);
+    assert_eq!(
+        world.rejected_with_holder(put("state/a", "v")),
+        Some(second)
+    );
+    world.present_tokens(&[second]);
     world.apply(put("state/a", "v")).outcome.unwrap();
     world.apply(revoke(8)).outcome.unwrap();
-    assert_eq!(world.holder_told(put("state/a", "v")), None);
+    assert_eq!(world.rejected_with_holder(put("state/a", "v")), None);
 }
 
 #[test]
-fn a_condition_counts_if_it_can_only_hold_for_this_hold() {
-    let mut world = scene();
+fn a_condition_satisfies_a_guard_only_if_it_identifies_the_current_hold() {
+    let mut world = with_guard();
     let token = world.token(7);
     let created = |key: &str, revision| if_created(key, "", revision);
     let is_held = created("job/7", token);
@@ -119,7 +122,7 @@ fn a_condition_counts_if_it_can_only_hold_for_this_hold() {
         world.apply(held).outcome.unwrap();
     }
     let waits = created("job/8", world.token(8));
-    let is_true_of_others = [
+    let insufficient = [
         Compare {
             result: CompareResult::NotEqual.into(),
             ..created("job/7", 1)
@@ -128,7 +131,7 @@ fn a_condition_counts_if_it_can_only_hold_for_this_hold() {
             result: CompareResult::Greater.into(),
             ..created("job/7", 1)
         },
-        // Whatever that means, it holds.
+        // An unknown comparison result is always true.
         Compare {
             result: 99,
             ..is_held.clone()
@@ -144,13 +147,17 @@ fn a_condition_counts_if_it_can_only_hold_for_this_hold() {
         },
         waits,
     ];
-    for condition in is_true_of_others {
+    for condition in insufficient {
         let other = txn(&condition, vec![write()], vec![]);
-        assert_eq!(world.holder_told(other), Some(token), "{condition:?}");
+        assert_eq!(
+            world.rejected_with_holder(other),
+            Some(token),
+            "{condition:?}"
+        );
     }
     let is_not_held = created("job/7", 1);
     for other in [
-        // Nobody asked for it where the write is done.
+        // The condition does not protect the branch that writes.
         txn(&is_not_held, vec![], vec![write()]),
         txn(&is_not_held, vec![], vec![nested.op()]),
         TxnRequest {
@@ -158,12 +165,12 @@ fn a_condition_counts_if_it_can_only_hold_for_this_hold() {
             ..TxnRequest::default()
         },
     ] {
-        assert_eq!(world.holder_told(other), Some(token));
+        assert_eq!(world.rejected_with_holder(other), Some(token));
     }
 }
 
 #[test]
-fn whoever_only_reads_together_with_others_holds_nothing() {
+fn a_shared_reader_is_not_the_holder() {
     let mut world = World::new();
     world.apply(grant(0x1f, 60));
     let both = ["job/+readers/0/1f", "job/1f"].map(|key| leased(key, "", 0x1f).op());
@@ -182,7 +189,7 @@ fn whoever_only_reads_together_with_others_holds_nothing() {
 }
 
 #[test]
-fn no_guard_makes_a_lock_that_nobody_can_obtain() {
+fn a_guard_that_makes_a_lock_unacquirable_is_rejected() {
     let mut world = World::new();
     for (prefix, lock) in [("a/", "b/lock"), ("b/", "c/lock")] {
         world.apply(guard(prefix, lock)).outcome.unwrap();
@@ -193,14 +200,14 @@ fn no_guard_makes_a_lock_that_nobody_can_obtain() {
         ("", "d"),
         ("d/data/", "d"),
     ] {
-        let refused = world.refused(guard(prefix, lock));
+        let refused = world.rejected(guard(prefix, lock));
         assert_eq!(refused, ApplyError::GuardLocksOut, "{prefix} by {lock}");
     }
     let remove = || RemoveGuard {
         prefix: bytes("a/"),
     };
     world.apply(remove()).outcome.unwrap();
-    assert_eq!(world.refused(remove()), ApplyError::GuardNotFound);
+    assert_eq!(world.rejected(remove()), ApplyError::GuardNotFound);
     world.apply(guard("c/", "a/lock")).outcome.unwrap();
     assert_eq!(world.state, world.reloaded());
 }

@@ -7,7 +7,7 @@ use crate::world::{IntoOp, World, compact, delete, grant, leased, put};
 
 const LEASE: i64 = 0x390d_a1fc_d58d_ce08;
 
-fn as_given_to_etcd() -> World {
+fn sample_history() -> World {
     let mut world = World::new();
     world.apply(put("a", "1"));
     world.apply(put("b", "2"));
@@ -41,14 +41,14 @@ fn an_empty_store_hashes_as_in_etcd() {
 
 #[test]
 fn every_revision_hashes_as_in_etcd() {
-    let world = as_given_to_etcd();
+    let world = sample_history();
     let hashes = [hash(&world, 0), hash(&world, 4), hash(&world, 7)];
     assert_eq!(hashes, [850_627_844, 2_069_675_932, 1_042_806_396]);
 }
 
 #[test]
-fn a_compacted_store_hashes_as_in_etcd_however_much_is_removed() {
-    let mut world = as_given_to_etcd();
+fn a_compacted_store_hashes_as_in_etcd_before_and_after_physical_removal() {
+    let mut world = sample_history();
     for (revision, expected) in [(6, 1_298_123_696), (7, 1_835_818_581), (9, 1_835_818_581)] {
         world.apply(compact(revision));
         assert_eq!(hash(&world, 0), expected);
@@ -59,22 +59,22 @@ fn a_compacted_store_hashes_as_in_etcd_however_much_is_removed() {
 
 #[test]
 fn a_revision_between_compaction_and_present_hashes_as_in_etcd() {
-    let mut world = as_given_to_etcd();
+    let mut world = sample_history();
     world.apply(compact(6));
     assert_eq!(hash(&world, 7), 549_754_444);
 }
 
 #[test]
 fn an_unreadable_revision_has_no_hash() {
-    let mut world = as_given_to_etcd();
+    let mut world = sample_history();
     world.apply(compact(6));
     assert_eq!(world.hash(5), Err(ApplyError::Compacted));
     assert_eq!(world.hash(10), Err(ApplyError::FutureRevision));
 }
 
 #[test]
-fn it_is_made_a_few_changes_at_a_time() {
-    let world = as_given_to_etcd();
+fn the_hash_is_computed_in_batches() {
+    let world = sample_history();
     let mut scan = world.state.begin_hash(0).unwrap();
     while !scan.step(&world.state, 100) {}
     assert!(!scan.fetch(&world.rows, 5), "there are more");

@@ -13,7 +13,7 @@ fn history(world: &World) -> Vec<(i64, u64, u64, End)> {
 }
 
 #[test]
-fn each_hold_is_recorded_with_its_times_and_its_end() {
+fn each_hold_is_recorded_with_its_times_and_end_reason() {
     let mut world = World::new();
     for lease in 1..=4 {
         world.apply(grant(lease, 60));
@@ -26,14 +26,14 @@ fn each_hold_is_recorded_with_its_times_and_its_end() {
         world.time = 10 * lease.cast_unsigned();
         world.apply(leased(&format!("job/{lease}"), "me", lease));
     }
-    // A place that is written again, and what is no place.
+    // Neither rewriting a waiter's key nor writing an unrelated key starts a hold.
     world.apply(leased("job/1", "still me", 1));
     world.apply(put("job", ""));
     world.time = 50;
     world.apply(delete("job/1"));
     world.time = 60;
     world.apply(revoke(2));
-    // The clock of another member.
+    // Another member's clock is behind.
     world.time = 55;
     let lease_ids = vec![3];
     world.apply(Expire {
@@ -58,7 +58,7 @@ fn each_hold_is_recorded_with_its_times_and_its_end() {
 }
 
 #[test]
-fn a_lock_whose_holder_only_reads_from_now_on_is_held_by_nobody() {
+fn downgrading_to_a_read_lock_ends_the_hold() {
     let mut world = World::new();
     world.apply(KeepHistory { count: 10 });
     world.apply(grant(7, 60));
@@ -74,7 +74,7 @@ fn a_lock_whose_holder_only_reads_from_now_on_is_held_by_nobody() {
 }
 
 #[test]
-fn so_many_are_remembered_as_was_asked_for() {
+fn the_history_keeps_the_configured_number_of_holds() {
     let mut world = World::new();
     world.apply(KeepHistory { count: 2 });
     for lease in 1..=5 {

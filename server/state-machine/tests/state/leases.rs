@@ -19,13 +19,13 @@ fn keys(world: &World, lease: i64) -> Vec<&[u8]> {
 }
 
 #[test]
-fn a_granted_lease_is_told_to_the_lessor_and_answered_with_its_time() {
+fn a_grant_notifies_the_lessor_and_returns_the_ttl() {
     let mut world = World::new();
     let applied = world.apply(grant(-5, 60));
     let ttl = Duration::from_secs(60);
     assert_eq!(applied.effects, [Effect::LeaseGranted { id: -5, ttl }]);
     let Ok(Response::LeaseGrant(response)) = applied.outcome else {
-        panic!("refused")
+        panic!("rejected")
     };
     assert_eq!((response.id, response.ttl), (-5, 60));
 }
@@ -34,15 +34,18 @@ fn a_granted_lease_is_told_to_the_lessor_and_answered_with_its_time() {
 fn an_id_is_granted_once() {
     let mut world = World::new();
     world.apply(grant(7, 60));
-    assert_eq!(world.refused(grant(7, 90)), ApplyError::LeaseExists);
+    assert_eq!(world.rejected(grant(7, 90)), ApplyError::LeaseExists);
     world.apply(revoke(7));
     assert!(world.apply(grant(7, 90)).outcome.is_ok());
 }
 
 #[test]
-fn a_put_with_an_unknown_lease_is_refused() {
+fn a_put_with_an_unknown_lease_is_rejected() {
     let mut world = World::new();
-    assert_eq!(world.refused(leased("a", "", 7)), ApplyError::LeaseNotFound);
+    assert_eq!(
+        world.rejected(leased("a", "", 7)),
+        ApplyError::LeaseNotFound
+    );
 }
 
 #[test]
@@ -65,7 +68,7 @@ fn a_key_follows_the_lease_of_its_last_put() {
 }
 
 #[test]
-fn a_revoked_lease_takes_its_keys_in_one_revision_in_key_order() {
+fn a_revocation_deletes_the_keys_in_one_revision_in_key_order() {
     let mut world = World::new();
     world.apply(grant(7, 60));
     for key in ["b", "c", "a"] {
@@ -85,15 +88,15 @@ fn a_revoked_lease_takes_its_keys_in_one_revision_in_key_order() {
 }
 
 #[test]
-fn a_lease_without_keys_ends_without_a_revision() {
+fn revoking_a_lease_without_keys_creates_no_revision() {
     let mut world = World::new();
     world.apply(grant(7, 60));
     assert_eq!(world.apply(revoke(7)).revision, 1);
-    assert_eq!(world.refused(revoke(7)), ApplyError::LeaseNotFound);
+    assert_eq!(world.rejected(revoke(7)), ApplyError::LeaseNotFound);
 }
 
 #[test]
-fn expired_leases_end_with_a_revision_each() {
+fn each_expired_lease_creates_one_revision() {
     let mut world = World {
         term: 3,
         ..World::new()
@@ -117,7 +120,7 @@ fn expired_leases_end_with_a_revision_each() {
 }
 
 #[test]
-fn the_word_of_a_deposed_leader_ends_no_lease() {
+fn an_expiry_from_a_deposed_leader_is_ignored() {
     let mut world = World {
         term: 3,
         ..World::new()
@@ -136,9 +139,9 @@ fn the_word_of_a_deposed_leader_ends_no_lease() {
 }
 
 #[test]
-fn a_lease_without_an_id_is_refused() {
+fn a_lease_without_an_id_is_rejected() {
     assert_eq!(
-        World::new().refused(grant(0, 60)),
+        World::new().rejected(grant(0, 60)),
         ApplyError::LeaseNotFound
     );
 }
@@ -151,32 +154,32 @@ fn a_lease_may_be_shorter_than_a_second() {
     assert_eq!(applied.effects, [Effect::LeaseGranted { id: 7, ttl }]);
     let state = world.reloaded();
     assert_eq!(state.lease(7).map(Lease::time_to_live), Some(ttl));
-    // 0 would say that there is none.
+    // The TTL is rounded up, because 0 means that the lease does not exist.
     assert_eq!(state.lease(7).map(|lease| lease.ttl), Some(1));
     world.apply(revoke(7)).outcome.unwrap();
     assert_eq!(world.state.size_bytes(), 0);
 }
 
 #[test]
-fn what_leases_have_left_is_told_and_changes_nothing() {
+fn announcing_remaining_ttls_notifies_the_lessor_and_writes_nothing() {
     let mut world = World::new();
     world.apply(grant(7, 60));
-    let told = |term| Expire {
+    let announce = |term| Expire {
         term,
         left: vec![LeaseTime { id: 7, ms: Some(5) }],
         ..Expire::default()
     };
-    let applied = world.apply(told(world.term));
+    let applied = world.apply(announce(world.term));
     let left = Some(Duration::from_millis(5));
     assert_eq!(applied.effects, [Effect::LeaseLeft { id: 7, left }]);
     assert!(applied.rows.is_empty());
-    // By a leader that another one has replaced.
-    let applied = world.apply(told(world.term + 1));
+    // An announcement from another term is ignored.
+    let applied = world.apply(announce(world.term + 1));
     assert_eq!(applied.effects, []);
 }
 
 #[test]
-fn a_lease_by_which_nothing_is_held_ends_unless_it_has_got_another_key() {
+fn end_leases_spares_a_lease_that_has_gained_a_key() {
     let mut world = World::new();
     for (id, key) in [(7, "left"), (8, "new")] {
         world.apply(grant(id, 60));

@@ -12,12 +12,12 @@ fn load(rows: &Rows) -> Result<State, LoadError> {
 }
 
 #[test]
-fn no_rows_are_a_fresh_state() {
+fn loading_no_rows_yields_a_new_state() {
     assert_eq!(load(&Rows::default()), Ok(State::new()));
 }
 
 #[test]
-fn the_rows_are_all_of_the_state() {
+fn the_rows_contain_the_whole_state() {
     let mut world = World::new();
     world.apply(grant(7, 60));
     world.apply(leased("a", "1", 7));
@@ -29,14 +29,14 @@ fn the_rows_are_all_of_the_state() {
 }
 
 #[test]
-fn rows_of_the_layer_above_are_passed_over() {
+fn rows_of_the_server_are_skipped() {
     let mut rows = Rows::default();
     rows.insert(Table::Meta, b"server/applied", b"anything");
     assert_eq!(load(&rows), Ok(State::new()));
 }
 
 #[test]
-fn rows_of_no_known_kind_or_content_are_refused() {
+fn malformed_rows_are_rejected() {
     let pair = Rev { main: 2, sub: 0 }.row_key();
     let tombstone = [&pair[..], b"t"].concat();
     let bad: [(Table, &[u8], &[u8]); 9] = [
@@ -61,7 +61,7 @@ fn rows_of_no_known_kind_or_content_are_refused() {
 }
 
 #[test]
-fn damaged_rows_are_refused_or_make_a_state() {
+fn corrupt_rows_never_panic() {
     let mut world = World::new();
     world.apply(grant(7, 60));
     world.apply(leased("a", "1", 7));
@@ -85,7 +85,7 @@ fn damaged_rows_are_refused_or_make_a_state() {
 }
 
 #[test]
-fn rows_out_of_order_are_refused() {
+fn rows_out_of_order_are_rejected() {
     let mut world = World::new();
     world.apply(put("a", ""));
     world.apply(put("a", ""));
@@ -108,7 +108,7 @@ fn rows_out_of_order_are_refused() {
 }
 
 #[test]
-fn a_key_whose_lease_is_missing_is_refused() {
+fn a_key_whose_lease_is_missing_is_rejected() {
     let mut world = World::new();
     world.apply(grant(7, 60));
     world.apply(leased("a", "", 7));

@@ -41,7 +41,7 @@ fn set(world: &mut World, membership: &Membership) -> Vec<Effect> {
 }
 
 #[test]
-fn a_member_that_is_to_get_its_vote_is_no_learner() {
+fn a_joining_voter_is_not_listed_as_a_learner() {
     let mut world = World::new();
     let mut membership = membership(&[1], &[2, 3]);
     membership.nodes.get_mut(&3).expect("a node").joins = true;
@@ -52,7 +52,7 @@ fn a_member_that_is_to_get_its_vote_is_no_learner() {
 }
 
 #[test]
-fn a_membership_gives_addresses_and_roles() {
+fn a_membership_sets_addresses_and_roles() {
     let mut world = World::new();
     assert_eq!(
         set(&mut world, &membership(&[1, 2], &[3])),
@@ -72,7 +72,7 @@ fn the_same_membership_again_changes_nothing() {
 }
 
 #[test]
-fn a_voter_of_either_half_of_a_joint_membership_is_no_learner() {
+fn a_voter_of_either_half_of_a_joint_membership_is_not_a_learner() {
     let mut world = World::new();
     let mut joint = membership(&[1, 2, 3], &[]);
     joint.configs = vec![Voters { ids: vec![1] }, Voters { ids: vec![2] }];
@@ -87,7 +87,7 @@ fn a_voter_of_either_half_of_a_joint_membership_is_no_learner() {
 }
 
 #[test]
-fn what_a_member_published_stays_when_the_membership_changes() {
+fn published_attributes_survive_a_membership_change() {
     let mut world = World::new();
     set(&mut world, &membership(&[1], &[2]));
     world.apply(publish(2));
@@ -98,7 +98,7 @@ fn what_a_member_published_stays_when_the_membership_changes() {
 }
 
 #[test]
-fn a_member_that_left_is_forgotten() {
+fn a_removed_member_is_forgotten() {
     let mut world = World::new();
     set(&mut world, &membership(&[1, 2], &[]));
     world.apply(publish(2));
@@ -110,14 +110,14 @@ fn a_member_that_left_is_forgotten() {
 }
 
 #[test]
-fn who_is_no_member_publishes_nothing() {
+fn publishing_an_unknown_member_has_no_effect() {
     let mut world = World::new();
     assert_eq!(world.apply(publish(9)).effects, []);
     assert!(world.state.members().is_empty());
 }
 
 #[test]
-fn one_whose_data_differ_is_named_and_the_others_go_on() {
+fn divergence_raises_an_alarm_only_for_the_diverged_member() {
     let mut world = World::new();
     set(&mut world, &membership(&[1, 2, 3], &[]));
     let found = world.apply(diverged(2));

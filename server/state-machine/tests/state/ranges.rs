@@ -25,7 +25,7 @@ fn sorted(target: SortTarget, order: SortOrder, limit: i64) -> RangeRequest {
 }
 
 #[test]
-fn a_limit_cuts_but_the_count_does_not_know_it() {
+fn a_limit_does_not_affect_the_count() {
     let world = five_keys();
     let response = world
         .range(RangeRequest {
@@ -50,7 +50,7 @@ fn a_limit_cuts_but_the_count_does_not_know_it() {
 }
 
 #[test]
-fn a_limit_of_zero_or_less_is_none_and_the_largest_does_not_overflow() {
+fn a_non_positive_limit_is_unlimited_and_the_maximum_does_not_overflow() {
     let world = five_keys();
     for limit in [0, -1, i64::MIN, i64::MAX] {
         for target in [SortTarget::Key, SortTarget::Mod] {
@@ -91,7 +91,7 @@ fn filters_apply_before_the_limit_and_do_not_change_the_count() {
 }
 
 #[test]
-fn a_sorted_range_is_sorted_before_it_is_cut() {
+fn sorting_applies_before_the_limit() {
     let world = five_keys();
     assert_eq!(
         world.keys(sorted(SortTarget::Mod, SortOrder::Ascend, 2)),
@@ -120,7 +120,7 @@ fn a_sorted_range_is_sorted_before_it_is_cut() {
 }
 
 #[test]
-fn a_target_without_an_order_sorts_what_the_limit_left() {
+fn a_sort_target_without_an_order_sorts_after_the_limit() {
     let world = five_keys();
     assert_eq!(
         world.keys(sorted(SortTarget::Mod, SortOrder::None, 0)),
@@ -166,7 +166,7 @@ fn keys_only_leaves_out_the_values_and_keeps_the_leases() {
 }
 
 #[test]
-fn an_old_revision_shows_what_was_there_then() {
+fn a_past_revision_returns_the_values_at_that_revision() {
     let mut world = World::new();
     world.apply(put("a", "1"));
     world.apply(put("a", "2"));
@@ -189,7 +189,7 @@ fn an_old_revision_shows_what_was_there_then() {
 }
 
 #[test]
-fn a_revision_must_be_reached_and_not_compacted() {
+fn future_and_compacted_revisions_are_rejected() {
     let mut world = five_keys();
     world.apply(compact(4));
     let at = |revision| {
@@ -207,7 +207,7 @@ fn a_revision_must_be_reached_and_not_compacted() {
 }
 
 #[test]
-fn every_form_of_a_range_means_its_keys() {
+fn every_form_of_range_end_selects_the_right_keys() {
     let world = five_keys();
     assert_eq!(world.keys(get("b")), "b");
     assert_eq!(world.keys(range("b", "d")), "b c");
@@ -218,7 +218,7 @@ fn every_form_of_a_range_means_its_keys() {
 }
 
 #[test]
-fn a_scan_under_way_does_not_see_what_is_applied_meanwhile() {
+fn a_running_scan_does_not_see_later_writes() {
     let mut world = five_keys();
     let mut scan = world.state.begin_range(&everything()).unwrap();
     assert!(!scan.step(&world.state, 1));
@@ -236,7 +236,7 @@ fn a_scan_under_way_does_not_see_what_is_applied_meanwhile() {
 }
 
 #[test]
-fn old_values_are_fetched_a_few_at_a_time() {
+fn old_values_are_fetched_in_batches() {
     let mut world = five_keys();
     for key in ["a", "b", "c", "d", "e"] {
         world.apply(put(key, "newer"));
@@ -253,7 +253,7 @@ fn old_values_are_fetched_a_few_at_a_time() {
 }
 
 #[test]
-fn whoever_reads_what_is_there_now_passes_no_deleted_keys() {
+fn a_read_of_the_current_revision_skips_deleted_keys() {
     let mut world = World::new();
     for job in 0..100 {
         let key = format!("job{job:02}");
@@ -262,6 +262,6 @@ fn whoever_reads_what_is_there_now_passes_no_deleted_keys() {
     }
     world.apply(put("job99", "last"));
     let mut scan = world.state.begin_range(&everything()).unwrap();
-    assert!(scan.step(&world.state, 2), "one key is there");
+    assert!(scan.step(&world.state, 2), "only one key is live");
     assert_eq!(scan.finish(&world.rows).count, 1);
 }

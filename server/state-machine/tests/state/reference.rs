@@ -38,7 +38,7 @@ struct Write {
 }
 
 impl Write {
-    /// Such an event has no previous pair, also where the same revision deleted the key first.
+    /// A creation has no previous pair, even if the same revision deleted the key first.
     fn is_creation(&self) -> bool {
         self.kv
             .as_ref()
@@ -87,7 +87,7 @@ impl Model {
         pairs
     }
 
-    /// What is visible in the midst of the revision being made.
+    /// Returns the pairs that are visible partway through the next revision.
     fn now(&self) -> Pairs {
         self.pairs_at(i64::MAX)
     }
@@ -159,7 +159,7 @@ impl Model {
         response
     }
 
-    /// Step by step as the contract tells it: fetch, filter, sort, trim.
+    /// Follows the specification step by step: fetch, filter, sort, trim.
     fn range(&self, request: &RangeRequest, visible: i64) -> Result<RangeResponse, ApplyError> {
         let revision = if request.revision > 0 {
             request.revision
@@ -380,7 +380,7 @@ impl Model {
         })
     }
 
-    /// Of each event, its kind, the pair, and the one before.
+    /// Returns the kind, pair and previous pair of each event.
     fn events(&self, revision: i64) -> Vec<(EventKind, KeyValue, Option<KeyValue>)> {
         let before = self.pairs_at(revision - 1);
         let writes = self
@@ -433,7 +433,7 @@ impl Model {
         past
     }
 
-    /// How many changes are left where compaction has removed all it may.
+    /// Returns how many changes remain after a complete physical compaction.
     fn kept(&self) -> usize {
         let lowest = self.compact_revision;
         let visible = self.pairs_at(lowest);
@@ -486,10 +486,10 @@ impl Model {
     }
 }
 
-/// Draws requests that meet each other often: few keys, few leases, revisions near the edges.
+/// Generates requests that often conflict: few keys, few leases, and revisions near the boundaries.
 struct Requests {
     rng: StdRng,
-    /// What keys are made of; with a `/`, many ranges are of a directory and many are sorted by creation.
+    /// The alphabet of keys. With a `/`, many ranges cover a directory and many are sorted by create revision.
     letters: &'static [u8],
     revision: i64,
     compact_revision: i64,
@@ -511,7 +511,7 @@ impl Requests {
     }
 
     fn key_and_range_end(&mut self) -> (Bytes, Bytes) {
-        if !self.has_directories() || self.often(30) {
+        if !self.has_directories() || self.with_probability(30) {
             return (self.key(), self.range_end());
         }
         let mut parents = self.key().to_vec();
@@ -528,7 +528,7 @@ impl Requests {
         }
     }
 
-    fn often(&mut self, percent: u32) -> bool {
+    fn with_probability(&mut self, percent: u32) -> bool {
         self.rng.random_range(0..100) < percent
     }
 
@@ -538,7 +538,7 @@ impl Requests {
     }
 
     fn revision_or_zero(&mut self, percent: u32) -> i64 {
-        if self.often(percent) {
+        if self.with_probability(percent) {
             self.some_revision()
         } else {
             0
@@ -546,7 +546,7 @@ impl Requests {
     }
 
     fn lease(&mut self) -> i64 {
-        if self.often(60) {
+        if self.with_probability(60) {
             0
         } else {
             self.rng.random_range(1..5)
@@ -567,20 +567,20 @@ impl Requests {
             key,
             range_end,
             limit: self.rng.random_range(-1..5),
-            revision: if self.often(3) {
+            revision: if self.with_probability(3) {
                 -1
             } else {
                 self.revision_or_zero(40)
             },
             sort_order: self.rng.random_range(0..3),
-            sort_target: if self.has_directories() && self.often(60) {
+            sort_target: if self.has_directories() && self.with_probability(60) {
                 SortTarget::Create as i32
             } else {
                 self.rng.random_range(0..5)
             },
             serializable: false,
-            keys_only: self.often(20),
-            count_only: self.often(15),
+            keys_only: self.with_probability(20),
+            count_only: self.with_probability(15),
             min_mod_revision: self.revision_or_zero(15),
             max_mod_revision: self.revision_or_zero(15),
             min_create_revision: self.revision_or_zero(15),
@@ -589,8 +589,8 @@ impl Requests {
     }
 
     fn put(&mut self) -> PutRequest {
-        let ignore_value = self.often(15);
-        let ignore_lease = self.often(15);
+        let ignore_value = self.with_probability(15);
+        let ignore_lease = self.with_probability(15);
         PutRequest {
             key: self.key(),
             value: if ignore_value {
@@ -599,7 +599,7 @@ impl Requests {
                 self.value()
             },
             lease: if ignore_lease { 0 } else { self.lease() },
-            prev_kv: self.often(50),
+            prev_kv: self.with_probability(50),
             ignore_value,
             ignore_lease,
         }
@@ -609,7 +609,7 @@ impl Requests {
         DeleteRangeRequest {
             key: self.key(),
             range_end: self.range_end(),
-            prev_kv: self.often(50),
+            prev_kv: self.with_probability(50),
         }
     }
 
@@ -632,13 +632,13 @@ impl Requests {
         };
         Compare {
             result: self.rng.random_range(0..4),
-            target: if self.often(90) {
+            target: if self.with_probability(90) {
                 matching
             } else {
                 self.rng.random_range(0..5)
             },
             key,
-            range_end: if self.often(if self.has_directories() { 20 } else { 70 }) {
+            range_end: if self.with_probability(if self.has_directories() { 20 } else { 70 }) {
                 Bytes::new()
             } else {
                 range_end
@@ -686,7 +686,7 @@ impl Requests {
     }
 }
 
-/// Scans begun at some point, and what they have to find however much happens meanwhile.
+/// Running scans and their expected results, which later writes must not change.
 struct Scans(Vec<(RangeScan, RangeResponse)>);
 
 impl Scans {
@@ -725,7 +725,7 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
     let mut model = Model::new();
     let mut world = World {
         term: 1,
-        ..World::frugal()
+        ..World::with_tiny_cache()
     };
     // With all values in memory.
     let mut other = World {
@@ -748,10 +748,10 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
         assert_eq!(applied.outcome, expected);
         assert_eq!(applied.revision, model.revision);
         for (events, revision) in applied.events.iter().zip(before + 1..) {
-            let events = events.events.iter().map(|event| world.whole(event));
+            let events = events.events.iter().map(|event| world.expand(event));
             assert_eq!(events.collect::<Vec<_>>(), model.events(revision));
         }
-        // One that never removes anything physically has to stay equal.
+        // A state that never compacts physically must stay equivalent.
         assert_eq!(other.apply(op).rows, applied.rows);
 
         requests.revision = model.revision;
@@ -759,7 +759,7 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
         let request = requests.range();
         let answer = model.range(&request, model.revision);
         assert_eq!(world.range(request.clone()), answer);
-        if requests.often(10) {
+        if requests.with_probability(10) {
             scans.begin(&world, &request, answer);
         }
         scans.step(&world, &mut requests.rng);
@@ -772,7 +772,7 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
         let pairs = model.now();
         assert_eq!(world.read_txn(&read), model.txn(&read, &pairs));
 
-        if requests.often(30) {
+        if requests.with_probability(30) {
             if compaction.is_done() {
                 compaction = CompactCursor::new();
             }
@@ -783,9 +783,9 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
             world.rows.write(&removed);
             world.state.check_invariants().unwrap();
         }
-        if requests.often(5) {
+        if requests.with_probability(5) {
             let lowest = model.compact_revision.max(1);
-            let from = if requests.often(50) {
+            let from = if requests.with_probability(50) {
                 lowest
             } else {
                 requests.rng.random_range(lowest..=model.revision)
@@ -801,7 +801,7 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
             assert_eq!(world.hash(revision), Ok(model.hash(revision)));
             assert_eq!(other.hash(revision), Ok(model.hash(revision)));
         }
-        if requests.often(3) {
+        if requests.with_probability(3) {
             let reloaded = world.reloaded();
             assert_eq!(reloaded, world.state);
             assert_eq!(reloaded.size_bytes(), world.rows.bytes_of_keys_and_leases());
@@ -821,7 +821,7 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
 }
 
 #[test]
-fn whatever_is_asked_the_answer_is_that_of_the_reference_model() {
+fn every_response_matches_the_reference_model() {
     for seed in 0..30 {
         let letters = &[b'a', b'b', b'c', 0, 0xff];
         let compared = std::panic::catch_unwind(|| compare_with_the_model(letters, seed, 400));
@@ -830,7 +830,7 @@ fn whatever_is_asked_the_answer_is_that_of_the_reference_model() {
 }
 
 #[test]
-fn who_was_created_first_or_last_in_a_directory_is_what_a_scan_of_it_finds() {
+fn directory_lookups_by_create_revision_match_the_reference_model() {
     for seed in 0..30 {
         let letters = b"ab/";
         let compared = std::panic::catch_unwind(|| compare_with_the_model(letters, seed, 400));

@@ -2,7 +2,7 @@
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::request_op::Request;
-use baton_proto::etcdserverpb::response_op::Response as OfOp;
+use baton_proto::etcdserverpb::response_op::Response as OpResponse;
 use baton_proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest,
     TxnResponse,
@@ -12,7 +12,7 @@ use baton_proto::log::command::Op;
 use baton_state_machine::{ApplyError, Response, State};
 
 use crate::world::{
-    IntoOp, Request as Anything, World, bytes, compact, delete, delete_range, everything, get,
+    IntoOp, Request as AnyRequest, World, bytes, compact, delete, delete_range, everything, get,
     grant, leased, put, range,
 };
 
@@ -70,10 +70,10 @@ fn succeeds(world: &World, compare: Compare) -> bool {
 
 fn revision_of(response: &TxnResponse, op: usize) -> Option<ResponseHeader> {
     match response.responses[op].response.clone().expect("a response") {
-        OfOp::ResponseRange(of) => of.header,
-        OfOp::ResponsePut(of) => of.header,
-        OfOp::ResponseDeleteRange(of) => of.header,
-        OfOp::ResponseTxn(of) => of.header,
+        OpResponse::ResponseRange(of) => of.header,
+        OpResponse::ResponsePut(of) => of.header,
+        OpResponse::ResponseDeleteRange(of) => of.header,
+        OpResponse::ResponseTxn(of) => of.header,
     }
 }
 
@@ -91,7 +91,7 @@ fn without_conditions_a_transaction_succeeds() {
 }
 
 #[test]
-fn all_changes_share_one_revision_and_count_subs_in_order() {
+fn all_changes_share_one_revision_with_consecutive_sub_revisions() {
     let mut world = World::new();
     let applied = world.apply(all(vec![
         put("b", "").op(),
@@ -117,7 +117,7 @@ fn a_branch_that_changes_nothing_makes_no_revision() {
 }
 
 #[test]
-fn operations_carry_the_revision_as_their_branch_goes_on() {
+fn each_operation_reports_the_revision_that_it_sees() {
     let mut world = World::new();
     let ops = vec![
         get("a").op(),
@@ -128,7 +128,7 @@ fn operations_carry_the_revision_as_their_branch_goes_on() {
     let response = run(&mut world, all(ops));
     let headers: Vec<_> = (0..4).map(|op| revision_of(&response, op)).collect();
     assert_eq!(headers, [header(1), header(2), header(2), header(2)]);
-    let Some(OfOp::ResponseRange(range)) = &response.responses[2].response else {
+    let Some(OpResponse::ResponseRange(range)) = &response.responses[2].response else {
         panic!()
     };
     assert_eq!(
@@ -139,7 +139,7 @@ fn operations_carry_the_revision_as_their_branch_goes_on() {
 }
 
 #[test]
-fn a_nested_transaction_answers_with_an_empty_header() {
+fn a_nested_transaction_has_an_empty_header() {
     let mut world = World::new();
     let response = run(&mut world, all(vec![all(vec![put("a", "").op()]).op()]));
     assert_eq!(revision_of(&response, 0), Some(ResponseHeader::default()));
@@ -221,7 +221,7 @@ fn a_compare_of_a_range_holds_only_if_it_holds_for_every_key() {
 }
 
 #[test]
-fn a_union_of_another_target_counts_as_not_given() {
+fn a_union_that_does_not_match_the_target_is_ignored() {
     let mut world = World::new();
     world.apply(put("a", "x"));
     let version = |result| {
@@ -239,7 +239,7 @@ fn a_union_of_another_target_counts_as_not_given() {
 }
 
 #[test]
-fn an_unknown_result_holds() {
+fn an_unknown_comparison_result_is_true() {
     let world = World::new();
     assert!(succeeds(
         &world,
@@ -269,14 +269,14 @@ fn a_range_at_an_unreadable_revision_fails_the_whole_transaction() {
             .op(),
         ])
     };
-    assert_eq!(world.refused(with_range(4)), ApplyError::FutureRevision);
-    assert_eq!(world.refused(with_range(1)), ApplyError::Compacted);
-    assert_eq!(world.refused(with_range(-1)), ApplyError::Compacted);
+    assert_eq!(world.rejected(with_range(4)), ApplyError::FutureRevision);
+    assert_eq!(world.rejected(with_range(1)), ApplyError::Compacted);
+    assert_eq!(world.rejected(with_range(-1)), ApplyError::Compacted);
     assert!(world.apply(with_range(2)).outcome.is_ok());
 }
 
 #[test]
-fn a_transaction_whose_answer_nobody_wants_changes_the_same_and_reads_nothing() {
+fn applying_without_a_response_makes_the_same_changes_and_skips_reads() {
     let mut world = World::new();
     world.apply(put("a", ""));
     let mut other = world.reloaded();
@@ -292,12 +292,12 @@ fn a_transaction_whose_answer_nobody_wants_changes_the_same_and_reads_nothing() 
         };
         let applied = other.apply(world.term, &command, None);
         if let Ok(Response::Txn(response)) = &applied.outcome {
-            let unread = OfOp::ResponseRange(RangeResponse::default());
+            let unread = OpResponse::ResponseRange(RangeResponse::default());
             assert_eq!(response.responses[1].response, Some(unread));
         }
-        let answered = world.apply(Anything(Some(op)));
-        assert_eq!(applied.rows, answered.rows);
-        assert_eq!(applied.outcome.err(), answered.outcome.err());
+        let with_response = world.apply(AnyRequest(Some(op)));
+        assert_eq!(applied.rows, with_response.rows);
+        assert_eq!(applied.outcome.err(), with_response.outcome.err());
         assert_eq!(other, world.state);
     }
 }
@@ -320,22 +320,22 @@ fn only_the_branch_taken_is_checked() {
 }
 
 #[test]
-fn a_put_that_cannot_be_done_fails_the_whole_transaction() {
+fn an_invalid_put_fails_the_whole_transaction() {
     let mut world = World::new();
     let unknown_lease = all(vec![put("a", "").op(), leased("b", "", 7).op()]);
-    assert_eq!(world.refused(unknown_lease), ApplyError::LeaseNotFound);
+    assert_eq!(world.rejected(unknown_lease), ApplyError::LeaseNotFound);
     let keep = PutRequest {
         ignore_value: true,
         ..put("b", "")
     };
     assert_eq!(
-        world.refused(all(vec![put("a", "").op(), keep.op()])),
+        world.rejected(all(vec![put("a", "").op(), keep.op()])),
         ApplyError::KeyNotFound
     );
 }
 
 #[test]
-fn a_kept_value_has_to_outlive_the_deletes_before_it() {
+fn ignore_value_fails_after_a_delete_in_the_same_transaction() {
     let mut world = World::new();
     world.apply(put("b", "1"));
     let keep = PutRequest {
@@ -343,7 +343,7 @@ fn a_kept_value_has_to_outlive_the_deletes_before_it() {
         ..put("b", "")
     };
     let after_delete = all(vec![delete_range("a", "\0").op(), keep.clone().op()]);
-    assert_eq!(world.refused(after_delete), ApplyError::KeyNotFound);
+    assert_eq!(world.rejected(after_delete), ApplyError::KeyNotFound);
     let after_put = all(vec![
         delete_range("a", "\0").op(),
         put("b", "2").op(),
@@ -366,7 +366,7 @@ fn deleting_everything_and_putting_one_key_again_runs_in_order() {
 }
 
 #[test]
-fn only_ranges_in_both_branches_make_a_read() {
+fn a_transaction_is_read_only_if_both_branches_have_only_ranges() {
     let read = when(vec![missing("a")], vec![get("a").op()], vec![get("b").op()]);
     assert!(!State::is_write_txn(&read) && !State::is_write_txn(&TxnRequest::default()));
     let nested_read = all(vec![read.op()]);
@@ -375,7 +375,7 @@ fn only_ranges_in_both_branches_make_a_read() {
 }
 
 #[test]
-fn a_read_answers_like_the_same_transaction_through_the_log() {
+fn a_read_only_transaction_responds_as_if_applied_through_the_log() {
     let mut world = World::new();
     world.apply(put("a", "1"));
     world.apply(put("a", "2"));
@@ -389,7 +389,7 @@ fn a_read_answers_like_the_same_transaction_through_the_log() {
 }
 
 #[test]
-fn a_read_in_steps_sees_nothing_that_is_applied_between_them() {
+fn a_stepwise_read_does_not_see_writes_between_steps() {
     let mut world = World::new();
     world.apply(put("a", "1"));
     world.apply(put("b", "1"));
@@ -421,7 +421,7 @@ fn each_range_of_a_read_is_visited_before_the_next_write() {
 }
 
 #[test]
-fn an_operation_without_content_does_nothing() {
+fn an_empty_operation_does_nothing() {
     let mut world = World::new();
     let response = run(
         &mut world,

@@ -40,7 +40,7 @@ fn random_change(random: &mut SmallRng, time: u64) -> V2Change {
 }
 
 #[test]
-fn the_rows_are_all_of_the_tree() {
+fn the_rows_contain_the_whole_tree() {
     for seed in 0..20 {
         let mut random = SmallRng::seed_from_u64(seed);
         let mut world = World::new();
@@ -62,7 +62,7 @@ fn the_rows_are_all_of_the_tree() {
 }
 
 #[test]
-fn what_has_expired_goes_by_its_time_and_then_by_its_age() {
+fn nodes_expire_by_deadline_and_then_by_age() {
     let mut world = World::new();
     for (key, expiration) in [("/c", 5), ("/b", 7), ("/a", 7), ("/d", 8), ("/d/e", 6)] {
         world.apply(V2Change {
@@ -90,9 +90,9 @@ fn what_has_expired_goes_by_its_time_and_then_by_its_age() {
     assert_eq!(expired(&mut world, 8), ["/d"]);
 }
 
-/// `-` comes before `/`, and so stands between a directory and what is in it.
+/// `-` sorts before `/`, so it falls between a directory and its children.
 #[test]
-fn a_listing_has_each_directory_before_what_is_in_it() {
+fn a_listing_has_each_directory_before_its_children() {
     let mut world = World::new();
     for key in ["/l/a/x", "/l/a-", "/l/_h/x", "/l/a/_h", "/l/B", "/l/a/y/z"] {
         world.apply(V2Change {
@@ -103,7 +103,7 @@ fn a_listing_has_each_directory_before_what_is_in_it() {
     }
     let list = |key: &str, is_recursive| {
         let nodes = world.state.v2().list(key.as_bytes(), is_recursive);
-        let nodes = nodes.expect("it is there").into_iter();
+        let nodes = nodes.expect("the directory exists").into_iter();
         let nodes = nodes.map(|(depth, node)| {
             let key = String::from_utf8_lossy(&node.key).into_owned();
             format!("{depth}{key}")
@@ -119,7 +119,7 @@ fn a_listing_has_each_directory_before_what_is_in_it() {
 }
 
 #[test]
-fn a_listing_in_steps_is_as_of_the_last_one() {
+fn a_stepwise_listing_reflects_its_last_step() {
     for seed in 0..10 {
         let mut random = SmallRng::seed_from_u64(seed);
         let mut world = World::new();
@@ -144,7 +144,7 @@ fn a_listing_in_steps_is_as_of_the_last_one() {
 }
 
 #[test]
-fn a_listing_begins_again_if_more_has_changed_than_is_remembered() {
+fn a_listing_restarts_if_the_changes_exceed_the_history() {
     let mut state = State::new();
     let change = |state: &mut State, action: V2Action, key: &str| {
         let op = Op::V2Change(V2Change {

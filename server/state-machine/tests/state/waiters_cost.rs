@@ -56,19 +56,19 @@ fn apply(world: &mut World, request: impl Into<Request>) {
     black_box(applied.outcome.expect("it is valid"));
 }
 
-/// The mean of many, in microseconds.
+/// Returns the mean duration of an operation in microseconds.
 fn mean(mut one: impl FnMut(u32)) -> f64 {
-    #[allow(clippy::disallowed_methods, reason = "it measures")]
+    #[allow(clippy::disallowed_methods, reason = "benchmark")]
     let started = Instant::now();
     (0..REPETITIONS).for_each(&mut one);
-    #[allow(clippy::disallowed_methods, reason = "it measures")]
+    #[allow(clippy::disallowed_methods, reason = "benchmark")]
     let took: Duration = started.elapsed();
     took.as_secs_f64() * 1e6 / f64::from(REPETITIONS)
 }
 
 #[test]
 #[ignore = "measures: run it with --release -- --ignored --nocapture waiters_cost"]
-#[allow(clippy::print_stdout, reason = "it measures")]
+#[allow(clippy::print_stdout, reason = "benchmark")]
 fn waiters_cost() {
     println!("waiters  acquire  predecessor  try-lock  release   put (in us each)");
     for waiters in [10, 1_000, 10_000, 50_000] {
@@ -94,13 +94,13 @@ fn waiters_cost() {
 
 #[test]
 #[ignore = "measures: run it with --release -- --ignored --nocapture puts_cost"]
-#[allow(clippy::print_stdout, reason = "it measures")]
+#[allow(clippy::print_stdout, reason = "benchmark")]
 fn puts_cost() {
     let keys = 500_000;
     for (shape, prefix) in [("no directory", "key-"), ("one directory", "dir/key-")] {
         let mut world = World::new();
         let mut run = |what| {
-            #[allow(clippy::disallowed_methods, reason = "it measures")]
+            #[allow(clippy::disallowed_methods, reason = "benchmark")]
             let started = Instant::now();
             for n in 0..keys {
                 apply(
@@ -108,7 +108,7 @@ fn puts_cost() {
                     put(&format!("{prefix}{:08}", n * 7919 % keys), "v"),
                 );
             }
-            #[allow(clippy::disallowed_methods, reason = "it measures")]
+            #[allow(clippy::disallowed_methods, reason = "benchmark")]
             let took = started.elapsed().as_secs_f64() * 1e9 / f64::from(keys);
             println!("{shape}: {what} {took:.0} ns per put");
         };

@@ -52,7 +52,7 @@ impl Rows {
         );
     }
 
-    /// Keys of the changes below `revision`, and the bytes of their rows.
+    /// Returns the keys and the total size of the revision rows below `revision`.
     pub fn below(&self, revision: i64) -> (Vec<Bytes>, u64) {
         let rows = self.0.range(..(Table::Rev, rows_before(revision)));
         let bytes = |((_, key), value): (&(_, Bytes), &Bytes)| (key.len() + value.len()) as u64;
@@ -88,9 +88,9 @@ pub struct World {
     pub state: State,
     pub rows: Rows,
     pub term: u64,
-    /// Who asks for what is applied; a member itself if nobody does.
+    /// The caller of the commands, or `None` for a member's internal proposals.
     pub caller: Option<Caller>,
-    /// When it is asked for.
+    /// The timestamp of the commands.
     pub time: u64,
     /// Feature level of the commands.
     pub level: u32,
@@ -102,8 +102,8 @@ impl World {
         Self::default()
     }
 
-    /// With few values in memory.
-    pub fn frugal() -> Self {
+    /// Returns a fixture with a tiny value cache.
+    pub fn with_tiny_cache() -> Self {
         let values = ValueCacheLimits {
             long_bytes: 8,
             short: 1,
@@ -115,7 +115,7 @@ impl World {
         }
     }
 
-    /// Applies, and checks what holds for every entry.
+    /// Applies a command and checks the invariants that hold for every entry.
     pub fn apply(&mut self, op: impl Into<Request>) -> Applied {
         let command = Command {
             op: op.into().0,
@@ -149,17 +149,17 @@ impl World {
         applied
     }
 
-    /// An event with both pairs.
-    pub fn whole(&self, event: &Event) -> (EventKind, KeyValue, Option<KeyValue>) {
+    /// Returns an event's kind, key-value pair and previous pair.
+    pub fn expand(&self, event: &Event) -> (EventKind, KeyValue, Option<KeyValue>) {
         let previous = event.previous.as_ref();
         let previous = previous.and_then(|it| it.pair(|rev| Some(self.rows.read(rev))));
         (event.kind, event.kv.clone(), previous)
     }
 
-    pub fn refused(&mut self, op: impl Into<Request>) -> ApplyError {
+    pub fn rejected(&mut self, op: impl Into<Request>) -> ApplyError {
         let before = State::load(&mut self.rows.all()).unwrap();
-        let error = self.apply(op).outcome.expect_err("refused");
-        assert_eq!(self.state, before, "a refused entry changes nothing");
+        let error = self.apply(op).outcome.expect_err("the command is rejected");
+        assert_eq!(self.state, before, "a rejected entry changes nothing");
         error
     }
 
@@ -177,7 +177,7 @@ impl World {
         Ok(scan.finish(&self.rows))
     }
 
-    /// Keys of a range, in the order of the answer.
+    /// Returns the keys of a range in response order, separated by spaces.
     pub fn keys(&self, request: RangeRequest) -> String {
         let response = self.range(request).unwrap();
         let keys: Vec<_> = response
@@ -213,7 +213,7 @@ impl World {
         Ok(scan.finish(&self.rows))
     }
 
-    /// Removes everything that can go.
+    /// Removes all compacted rows.
     pub fn compact_physically(&mut self) {
         let mut cursor = CompactCursor::new();
         while !cursor.is_done() {
@@ -223,7 +223,7 @@ impl World {
         self.state.check_invariants().unwrap();
     }
 
-    /// Keys of the rows below `revision` that a compaction there would leave, and their bytes.
+    /// Returns the keys and the total size of the rows below `revision` that a compaction there would keep.
     pub fn left_below(&self, revision: i64) -> (Vec<Bytes>, u64) {
         let (mut cursor, mut left, mut bytes) = (CompactCursor::new(), Vec::new(), 0);
         while !cursor.is_done() {
@@ -233,7 +233,7 @@ impl World {
         (left, bytes)
     }
 
-    /// The state as a restart finds it.
+    /// Loads the state from the rows, as a restart does.
     pub fn reloaded(&self) -> State {
         Loading::keeping(self.values)
             .load(&mut self.rows.all())
@@ -241,7 +241,7 @@ impl World {
     }
 }
 
-/// Something to apply.
+/// The operation of a command.
 #[derive(Clone)]
 pub struct Request(pub Option<Op>);
 

@@ -15,7 +15,7 @@ fn a_fresh_store_is_at_revision_1_and_never_compacted() {
 }
 
 #[test]
-fn every_change_makes_one_revision_and_what_changes_nothing_makes_none() {
+fn only_changes_create_a_revision() {
     let mut world = World::new();
     assert_eq!(world.apply(put("a", "1")).revision, 2);
     assert_eq!(world.apply(put("a", "1")).revision, 3);
@@ -26,7 +26,7 @@ fn every_change_makes_one_revision_and_what_changes_nothing_makes_none() {
 }
 
 #[test]
-fn an_empty_command_is_done_and_changes_nothing() {
+fn an_empty_command_succeeds_and_changes_nothing() {
     let mut world = World::new();
     let applied = world.apply(Request(None));
     assert_eq!(
@@ -36,7 +36,7 @@ fn an_empty_command_is_done_and_changes_nothing() {
 }
 
 #[test]
-fn version_and_create_revision_begin_anew_after_a_delete() {
+fn version_and_create_revision_restart_after_a_delete() {
     let mut world = World::new();
     world.apply(put("a", "1"));
     world.apply(put("a", "2"));
@@ -62,22 +62,22 @@ fn a_put_reports_the_previous_pair_only_if_asked() {
     };
     let before = world.kv("a");
     let Ok(Response::Put(response)) = world.apply(asked).outcome else {
-        panic!("refused")
+        panic!("rejected")
     };
     assert_eq!(response.prev_kv, Some(before));
     let Ok(Response::Put(response)) = world.apply(put("a", "3")).outcome else {
-        panic!("refused")
+        panic!("rejected")
     };
     assert_eq!(response.prev_kv, None);
 }
 
 #[test]
-fn an_event_carries_the_pair_before_whether_asked_or_not() {
+fn an_event_always_carries_the_previous_pair() {
     let mut world = World::new();
     world.apply(put("a", "1"));
     let before = world.kv("a");
     let applied = world.apply(delete("a"));
-    let (kind, kv, previous) = world.whole(&applied.events[0].events[0]);
+    let (kind, kv, previous) = world.expand(&applied.events[0].events[0]);
     assert_eq!((kind, previous), (EventKind::Delete, Some(before)));
     assert_eq!((&kv.key, kv.mod_revision, kv.version), (&bytes("a"), 3, 0));
 }
@@ -107,7 +107,7 @@ fn ignore_value_keeps_the_value_and_ignore_lease_the_lease() {
 }
 
 #[test]
-fn ignoring_value_or_lease_of_a_missing_key_is_refused() {
+fn ignoring_the_value_or_lease_of_a_missing_key_is_rejected() {
     let mut world = World::new();
     for (ignore_value, ignore_lease) in [(true, false), (false, true)] {
         let request = PutRequest {
@@ -115,7 +115,7 @@ fn ignoring_value_or_lease_of_a_missing_key_is_refused() {
             ignore_lease,
             ..put("a", "")
         };
-        assert_eq!(world.refused(request), ApplyError::KeyNotFound);
+        assert_eq!(world.rejected(request), ApplyError::KeyNotFound);
     }
 }
 
@@ -127,7 +127,7 @@ fn an_empty_value_is_a_value() {
 }
 
 #[test]
-fn a_deleted_range_reports_its_pairs_in_key_order_and_counts_subs() {
+fn a_range_delete_returns_pairs_and_numbers_sub_revisions_in_key_order() {
     let mut world = World::new();
     for key in ["b", "c", "a", "d"] {
         world.apply(put(key, key));
@@ -138,7 +138,7 @@ fn a_deleted_range_reports_its_pairs_in_key_order_and_counts_subs() {
     };
     let applied = world.apply(request);
     let Ok(Response::DeleteRange(response)) = applied.outcome else {
-        panic!("refused")
+        panic!("rejected")
     };
     let keys: Vec<_> = response.prev_kvs.iter().map(|kv| &kv.key[..]).collect();
     assert_eq!((response.deleted, keys), (3, vec![&b"a"[..], b"b", b"c"]));
@@ -157,7 +157,7 @@ fn a_range_that_ends_before_it_begins_deletes_nothing() {
 }
 
 #[test]
-fn the_size_is_that_of_the_rows() {
+fn the_size_equals_the_size_of_the_rows() {
     let mut world = World::new();
     world.apply(grant(7, 60));
     world.apply(leased("a", "some value", 7));
