@@ -251,10 +251,6 @@ impl Coordinator {
 }
 
 impl Held {
-    pub(crate) fn answer<T>(self, message: T) -> Response<T> {
-        self.respond(message)
-    } // TEMP-ALIAS
-
     /// Builds the response with the fencing token. The hold is released unless the response is sent.
     pub(crate) fn respond<T>(self, message: T) -> Response<T> {
         let Self {

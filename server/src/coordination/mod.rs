@@ -43,7 +43,6 @@ use wait_queue::WaitQueues;
 #[derive(Clone)]
 pub(crate) struct Coordinator {
     pub rpc: Context,
-    pub core: Core, // TEMP-ALIAS
     pub wait_queues: WaitQueues,
     pub job_queues: Arc<JobQueues>,
 }
@@ -53,7 +52,6 @@ impl Coordinator {
     pub(crate) fn new(rpc: Context) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (wait_queues, work) = WaitQueues::new(rpc.core.clone());
         let coordinator = Self {
-            core: rpc.core.clone(), // TEMP-ALIAS
             rpc,
             wait_queues,
             job_queues: Arc::default(),
@@ -106,30 +104,4 @@ async fn read(
     };
     let (mut range, _) = scan::range(coordinator.core(), caller, &request).await?;
     Ok(range.kvs.pop())
-}
-
-// TEMP-ALIAS
-impl Coordinator {
-    pub(crate) async fn standing(
-        &self,
-        caller: &Caller,
-        of: holders::QueueName,
-    ) -> Result<baton_proto::v1::LineResponse, RpcError> {
-        self.list_queue(caller, of).await
-    }
-    pub(crate) async fn free(
-        &self,
-        caller: &Caller,
-        of: holders::QueueName,
-        token: i64,
-    ) -> Result<baton_proto::v1::ReleaseResponse, RpcError> {
-        self.force_release(caller, of, token).await
-    }
-    pub(crate) async fn once<A: prost::Message + Default>(
-        &self,
-        caller: &Caller,
-        work: impl Future<Output = Result<A, RpcError>>,
-    ) -> Result<A, RpcError> {
-        self.deduplicate(caller, work).await
-    }
 }
