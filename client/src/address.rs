@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_text_is_an_endpoint_or_refused() {
+    fn parsing_arbitrary_text_never_panics() {
         let samples = [
             "http://db.example:2379/",
             "[::1]:5",
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn endpoints_are_read_as_etcdctl_reads_them() {
+    fn endpoints_are_parsed_as_in_etcdctl() {
         assert_eq!(tcp("127.0.0.1:2379"), ("127.0.0.1".into(), 2379, false));
         assert_eq!(tcp("db"), ("db".into(), 2379, false));
         assert_eq!(tcp("http://db:1/"), ("db".into(), 1, false));
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_endpoint_is_refused_with_what_to_write() {
+    fn invalid_endpoints_are_rejected_with_a_hint() {
         for text in [
             "",
             ":1",

@@ -5,7 +5,7 @@ use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use pb::auth_client::AuthClient;
 
-use crate::core::ask;
+use crate::core::call;
 use crate::retry::Rpc;
 use crate::{Client, Error};
 
@@ -15,10 +15,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn auth_enable(&self) -> Result<pb::AuthEnableResponse, Error> {
-        let sending = self.sending(Rpc::AuthChange);
-        ask!(
+        let policy = self.policy(Rpc::AuthChange);
+        call!(
             self,
-            sending,
+            policy,
             AuthClient.auth_enable(pb::AuthEnableRequest {})
         )
     }
@@ -28,10 +28,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn auth_disable(&self) -> Result<pb::AuthDisableResponse, Error> {
-        let sending = self.sending(Rpc::AuthChange);
-        ask!(
+        let policy = self.policy(Rpc::AuthChange);
+        call!(
             self,
-            sending,
+            policy,
             AuthClient.auth_disable(pb::AuthDisableRequest {})
         )
     }
@@ -41,10 +41,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn auth_status(&self) -> Result<pb::AuthStatusResponse, Error> {
-        let sending = self.sending(Rpc::AuthRead);
-        ask!(
+        let policy = self.policy(Rpc::AuthRead);
+        call!(
             self,
-            sending,
+            policy,
             AuthClient.auth_status(pb::AuthStatusRequest {})
         )
     }
@@ -62,9 +62,9 @@ impl Client {
             name: name.into(),
             password: password.into(),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::Authenticate),
+            self.policy(Rpc::Authenticate),
             AuthClient.authenticate(request)
         )
     }
@@ -85,9 +85,9 @@ impl Client {
             options: Some(authpb::UserAddOptions { no_password }),
             hashed_password: String::new(),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.user_add(request)
         )
     }
@@ -101,9 +101,9 @@ impl Client {
         name: impl Into<String>,
     ) -> Result<pb::AuthUserGetResponse, Error> {
         let request = pb::AuthUserGetRequest { name: name.into() };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthRead),
+            self.policy(Rpc::AuthRead),
             AuthClient.user_get(request)
         )
     }
@@ -113,10 +113,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn user_list(&self) -> Result<pb::AuthUserListResponse, Error> {
-        let sending = self.sending(Rpc::AuthRead);
-        ask!(
+        let policy = self.policy(Rpc::AuthRead);
+        call!(
             self,
-            sending,
+            policy,
             AuthClient.user_list(pb::AuthUserListRequest {})
         )
     }
@@ -130,9 +130,9 @@ impl Client {
         name: impl Into<String>,
     ) -> Result<pb::AuthUserDeleteResponse, Error> {
         let request = pb::AuthUserDeleteRequest { name: name.into() };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.user_delete(request)
         )
     }
@@ -151,9 +151,9 @@ impl Client {
             password: password.into(),
             hashed_password: String::new(),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.user_change_password(request)
         )
     }
@@ -171,9 +171,9 @@ impl Client {
             user: user.into(),
             role: role.into(),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.user_grant_role(request)
         )
     }
@@ -191,9 +191,9 @@ impl Client {
             name: user.into(),
             role: role.into(),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.user_revoke_role(request)
         )
     }
@@ -207,9 +207,9 @@ impl Client {
         name: impl Into<String>,
     ) -> Result<pb::AuthRoleAddResponse, Error> {
         let request = pb::AuthRoleAddRequest { name: name.into() };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.role_add(request)
         )
     }
@@ -223,9 +223,9 @@ impl Client {
         role: impl Into<String>,
     ) -> Result<pb::AuthRoleGetResponse, Error> {
         let request = pb::AuthRoleGetRequest { role: role.into() };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthRead),
+            self.policy(Rpc::AuthRead),
             AuthClient.role_get(request)
         )
     }
@@ -235,10 +235,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn role_list(&self) -> Result<pb::AuthRoleListResponse, Error> {
-        let sending = self.sending(Rpc::AuthRead);
-        ask!(
+        let policy = self.policy(Rpc::AuthRead);
+        call!(
             self,
-            sending,
+            policy,
             AuthClient.role_list(pb::AuthRoleListRequest {})
         )
     }
@@ -252,9 +252,9 @@ impl Client {
         role: impl Into<String>,
     ) -> Result<pb::AuthRoleDeleteResponse, Error> {
         let request = pb::AuthRoleDeleteRequest { role: role.into() };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.role_delete(request)
         )
     }
@@ -272,9 +272,9 @@ impl Client {
             name: role.into(),
             perm: Some(permission),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.role_grant_permission(request)
         )
     }
@@ -294,9 +294,9 @@ impl Client {
             key: key.into(),
             range_end: range_end.into(),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::AuthChange),
+            self.policy(Rpc::AuthChange),
             AuthClient.role_revoke_permission(request)
         )
     }

@@ -11,7 +11,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::connection::{Connector, Dialer, Raw, connector};
-use crate::core::{Core, Sending, ask};
+use crate::core::{Core, RequestPolicy, call};
 use crate::endpoints::Endpoints;
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
@@ -29,7 +29,7 @@ pub(crate) struct Shared {
     watches: Mutex<Option<mpsc::UnboundedSender<Command>>>,
     next_watch: AtomicU64,
     /// Channel to the lease renewal task, which is spawned on first use.
-    renewals: Mutex<Option<mpsc::UnboundedSender<renewals::Ask>>>,
+    renewals: Mutex<Option<mpsc::UnboundedSender<renewals::RenewalRequest>>>,
 }
 
 /// A client for a Baton or etcd cluster. Cloning is cheap, and clones share their connections, streams and auth token.
@@ -251,8 +251,8 @@ impl Client {
     }
 
     /// Returns the default send policy for `rpc`: require a leader, and time out after `request_timeout`.
-    pub(crate) fn sending(&self, rpc: Rpc<'_>) -> Sending {
-        Sending {
+    pub(crate) fn policy(&self, rpc: Rpc<'_>) -> RequestPolicy {
+        RequestPolicy {
             effect: retry::effect(rpc),
             require_leader: true,
             limit: Some(self.shared.core.options.request_timeout),
@@ -266,12 +266,12 @@ impl Client {
     pub async fn get(&self, get: impl Into<Get>) -> Result<pb::RangeResponse, Error> {
         let mut request = get.into().request;
         self.namespace.range(&mut request)?;
-        let sending = Sending {
+        let policy = RequestPolicy {
             // A serializable read is served from local state and needs no leader.
             require_leader: !request.serializable,
-            ..self.sending(Rpc::Range)
+            ..self.policy(Rpc::Range)
         };
-        let mut response = ask!(self, sending, KvClient.range(request))?;
+        let mut response = call!(self, policy, KvClient.range(request))?;
         self.namespace.strip_pairs(&mut response.kvs);
         Ok(response)
     }
@@ -284,11 +284,11 @@ impl Client {
     pub async fn range_stream(&self, get: impl Into<Get>) -> Result<RangeParts, Error> {
         let mut request = get.into().request;
         self.namespace.range(&mut request)?;
-        let sending = Sending {
+        let policy = RequestPolicy {
             require_leader: !request.serializable,
-            ..self.sending(Rpc::RangeStream)
+            ..self.policy(Rpc::RangeStream)
         };
-        let stream = ask!(self, sending, KvClient.range_stream(request))?;
+        let stream = call!(self, policy, KvClient.range_stream(request))?;
         Ok(RangeParts {
             parts: Parts::new(stream),
             namespace: self.namespace.clone(),
@@ -302,8 +302,8 @@ impl Client {
     pub async fn put(&self, put: impl Into<Put>) -> Result<pb::PutResponse, Error> {
         let mut request = put.into().request;
         self.namespace.put(&mut request)?;
-        let sending = self.sending(Rpc::Put);
-        let mut response = ask!(self, sending, KvClient.put(request))?;
+        let policy = self.policy(Rpc::Put);
+        let mut response = call!(self, policy, KvClient.put(request))?;
         self.namespace.strip_put(&mut response);
         Ok(response)
     }
@@ -318,8 +318,8 @@ impl Client {
     ) -> Result<pb::DeleteRangeResponse, Error> {
         let mut request = delete.into().request;
         self.namespace.delete(&mut request)?;
-        let sending = self.sending(Rpc::DeleteRange);
-        let mut response = ask!(self, sending, KvClient.delete_range(request))?;
+        let policy = self.policy(Rpc::DeleteRange);
+        let mut response = call!(self, policy, KvClient.delete_range(request))?;
         self.namespace.strip_pairs(&mut response.prev_kvs);
         Ok(response)
     }
@@ -331,8 +331,8 @@ impl Client {
     pub async fn txn(&self, txn: Txn) -> Result<pb::TxnResponse, Error> {
         let mut request = txn.request;
         self.namespace.txn(&mut request)?;
-        let sending = self.sending(Rpc::Txn(&request));
-        let mut response = ask!(self, sending, KvClient.txn(request))?;
+        let policy = self.policy(Rpc::Txn(&request));
+        let mut response = call!(self, policy, KvClient.txn(request))?;
         self.namespace.strip_txn(&mut response);
         Ok(response)
     }
@@ -347,12 +347,12 @@ impl Client {
         revision: i64,
         physical: bool,
     ) -> Result<pb::CompactionResponse, Error> {
-        let mut sending = self.sending(Rpc::Compact);
+        let mut policy = self.policy(Rpc::Compact);
         if physical {
-            sending.limit = None;
+            policy.limit = None;
         }
         let request = pb::CompactionRequest { revision, physical };
-        ask!(self, sending, KvClient.compact(request))
+        call!(self, policy, KvClient.compact(request))
     }
 
     /// Starts a watch and returns once the server has confirmed it. Every later change is delivered. All watches of a client
@@ -404,7 +404,7 @@ impl Client {
     }
 
     /// Returns the channel to the lease renewal task.
-    pub(crate) fn renewals(&self) -> mpsc::UnboundedSender<renewals::Ask> {
+    pub(crate) fn renewals(&self) -> mpsc::UnboundedSender<renewals::RenewalRequest> {
         served(&self.shared.renewals, |asks| {
             tokio::spawn(renewals::serve(self.shared.core.clone(), asks));
         })

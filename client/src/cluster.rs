@@ -3,7 +3,7 @@
 use baton_proto::etcdserverpb as pb;
 use pb::cluster_client::ClusterClient;
 
-use crate::core::{Sending, ask};
+use crate::core::{RequestPolicy, call};
 use crate::retry::Rpc;
 use crate::{Client, Error};
 
@@ -14,12 +14,12 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn member_list(&self, linearizable: bool) -> Result<pb::MemberListResponse, Error> {
-        let sending = Sending {
+        let policy = RequestPolicy {
             require_leader: linearizable,
-            ..self.sending(Rpc::MemberList)
+            ..self.policy(Rpc::MemberList)
         };
         let request = pb::MemberListRequest { linearizable };
-        ask!(self, sending, ClusterClient.member_list(request))
+        call!(self, policy, ClusterClient.member_list(request))
     }
 
     /// Adds a member with the given peer URLs. A learner replicates the Raft log but does not vote.
@@ -35,9 +35,9 @@ impl Client {
             peer_ur_ls: peer_urls,
             is_learner,
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::MemberAdd),
+            self.policy(Rpc::MemberAdd),
             ClusterClient.member_add(request)
         )
     }
@@ -48,9 +48,9 @@ impl Client {
     /// See [`Error`].
     pub async fn member_remove(&self, id: u64) -> Result<pb::MemberRemoveResponse, Error> {
         let request = pb::MemberRemoveRequest { id };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::MemberRemove),
+            self.policy(Rpc::MemberRemove),
             ClusterClient.member_remove(request)
         )
     }
@@ -68,9 +68,9 @@ impl Client {
             id,
             peer_ur_ls: peer_urls,
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::MemberUpdate),
+            self.policy(Rpc::MemberUpdate),
             ClusterClient.member_update(request)
         )
     }
@@ -81,9 +81,9 @@ impl Client {
     /// See [`Error`].
     pub async fn member_promote(&self, id: u64) -> Result<pb::MemberPromoteResponse, Error> {
         let request = pb::MemberPromoteRequest { id };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::MemberPromote),
+            self.policy(Rpc::MemberPromote),
             ClusterClient.member_promote(request)
         )
     }

@@ -16,7 +16,7 @@ use tokio::net::{TcpStream, UnixStream};
 use tonic::body::Body;
 
 use crate::address::{Address, Target};
-use crate::preface::Greeted;
+use crate::preface::PrefaceStream;
 use crate::{Error, Options, tls};
 
 /// HTTP/2 flow control window of each stream, in bytes.
@@ -142,7 +142,7 @@ async fn handshake(
     options: &Options,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) -> Opened {
-    let (stream, greeting) = Greeted::new(stream);
+    let (stream, preface) = PrefaceStream::new(stream);
     let opened = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
@@ -160,7 +160,7 @@ async fn handshake(
         });
         send
     });
-    match greeting.await {
+    match preface.await {
         Ok(Err(why)) => Err(why),
         Ok(Ok(())) | Err(_) => opened.map_err(|error| error.to_string()),
     }

@@ -9,30 +9,30 @@ use tonic::{Response, Status};
 
 use crate::connection::{Connection, Dialer, Raw};
 use crate::endpoints::{Endpoint, Endpoints};
-use crate::retry::{self, Effect, Fate, Next};
+use crate::retry::{self, Effect, Failure, Next};
 use crate::token::{Token, TokenError};
 use crate::{Error, Options, Refusal};
 
 /// Maximum number of token refreshes for one request before the auth error is returned.
 const MAX_REAUTHENTICATIONS: u32 = 3;
 
-/// Sends one request through a client: `ask!(client, sending, Service.method(request))`.
-macro_rules! ask {
-    ($client:expr, $sending:expr, $service:ident.$method:ident($request:expr)) => {{
+/// Sends one request through a client: `call!(client, policy, Service.method(request))`.
+macro_rules! call {
+    ($client:expr, $policy:expr, $service:ident.$method:ident($request:expr)) => {{
         let request = $request;
         let send = |via| {
             let request = request.clone();
             let mut service = $service::new(via).max_decoding_message_size(usize::MAX);
             async move { service.$method(request).await }
         };
-        $client.shared.core.call($sending, send).await
+        $client.shared.core.call($policy, send).await
     }};
 }
-pub(crate) use ask;
+pub(crate) use call;
 
 /// The retry and timeout policy of a request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sending {
+pub(crate) struct RequestPolicy {
     pub(crate) effect: Effect,
     /// Whether a member without a leader should reject the request immediately, so that the client fails over.
     pub(crate) require_leader: bool,
@@ -51,31 +51,31 @@ pub(crate) struct Core {
 
 impl Core {
     /// Sends a request, and retries until it succeeds, a retry is unsafe or pointless, or the timeout elapses.
-    pub(crate) async fn call<T, F, Fut>(&self, sending: Sending, send: F) -> Result<T, Error>
+    pub(crate) async fn call<T, F, Fut>(&self, policy: RequestPolicy, send: F) -> Result<T, Error>
     where
         F: Fn(Raw) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
         let started = Instant::now();
-        let deadline = sending.limit.map(|limit| started + limit);
+        let deadline = policy.limit.map(|limit| started + limit);
         // The last time an endpoint was processing the request.
         let mut taken = started;
         let mut read_timeout = self.options.attempt_timeout;
         let mut reauthentications = 0;
         // Set if an earlier attempt of an idempotent request may have taken effect.
-        let mut perhaps_done = None;
+        let mut unknown_outcome = None;
         loop {
             let reach_until = deadline.unwrap_or(taken + self.options.request_timeout);
-            let connected = self.connected(sending.require_leader);
+            let connected = self.connected(policy.require_leader);
             let connected = within(Some(reach_until), connected).await;
             let Some(connected) = connected else {
-                return Err(self.out_of_time(started, perhaps_done));
+                return Err(self.timeout_error(started, unknown_outcome));
             };
             let (endpoint, via) = connected?;
             let token = via.token.clone();
-            let attempt_deadline = match sending.effect {
+            let attempt_deadline = match policy.effect {
                 // Limit this attempt, because another endpoint may respond sooner.
-                Effect::Read if self.endpoints.count() > 1 && sending.limit.is_some() => {
+                Effect::Read if self.endpoints.count() > 1 && policy.limit.is_some() => {
                     let until = Instant::now() + read_timeout;
                     read_timeout = self.next_attempt_timeout(read_timeout);
                     Some(deadline.map_or(until, |deadline| deadline.min(until)))
@@ -92,8 +92,8 @@ impl Core {
                 Some(Err(status)) => status,
                 None => {
                     let why = format!("{}: no answer in time", endpoint.address);
-                    endpoint.fell_silent(why.clone());
-                    match sending.effect {
+                    endpoint.timed_out(why.clone());
+                    match policy.effect {
                         Effect::Read => continue,
                         Effect::Idempotent | Effect::Change => {
                             return Err(Error::Unknown { reason: why });
@@ -104,27 +104,29 @@ impl Core {
             if sent.elapsed() >= self.options.attempt_timeout {
                 taken = Instant::now();
             }
-            let fate = retry::fate(&status);
+            let failure = retry::classify(&status);
             let text = || format!("{}: {}", endpoint.address, status.message());
-            match retry::next(sending.effect, fate) {
+            match retry::next(policy.effect, failure) {
                 Next::Refuse => {
                     endpoint.answered();
                     self.endpoints.prefer(&endpoint);
-                    return Err(refused(&status, perhaps_done));
+                    return Err(refused(&status, unknown_outcome));
                 }
                 Next::Reauthenticate => {
                     reauthentications += 1;
                     if reauthentications > MAX_REAUTHENTICATIONS || !self.token.is_wanted() {
-                        return Err(refused(&status, perhaps_done));
+                        return Err(refused(&status, unknown_outcome));
                     }
                     self.token.rejected(token.as_ref()).await;
                 }
-                Next::Repeat if fate == Fate::NotDone && self.is_hopeless(&status) => {
-                    return Err(refused(&status, perhaps_done));
+                Next::Retry
+                    if failure == Failure::NotDone && self.is_only_endpoint_a_learner(&status) =>
+                {
+                    return Err(refused(&status, unknown_outcome));
                 }
-                Next::Repeat => {
-                    if fate == Fate::Unknown && sending.effect == Effect::Idempotent {
-                        perhaps_done = Some(text());
+                Next::Retry => {
+                    if failure == Failure::Unknown && policy.effect == Effect::Idempotent {
+                        unknown_outcome = Some(text());
                     }
                     endpoint.failed(text());
                 }
@@ -143,7 +145,7 @@ impl Core {
     }
 
     /// Whether retrying is pointless because the only endpoint is a learner.
-    fn is_hopeless(&self, status: &Status) -> bool {
+    fn is_only_endpoint_a_learner(&self, status: &Status) -> bool {
         self.endpoints.count() == 1
             && status.message() == "etcdserver: rpc not supported for learner"
     }
@@ -174,7 +176,7 @@ impl Core {
                     return Ok((endpoint, via));
                 }
                 Err(TokenError::Refused(refusal)) => return Err(Error::Refused(refusal)),
-                Err(TokenError::NoAnswer(why)) => {
+                Err(TokenError::Unavailable(why)) => {
                     // A busy server may need longer than one attempt to hash the password, every time.
                     if sent.elapsed() >= login_timeout {
                         login_timeout = self.next_attempt_timeout(login_timeout);
@@ -198,8 +200,8 @@ impl Core {
         self.token.get(via, timeout).await
     }
 
-    fn out_of_time(&self, started: Instant, perhaps_done: Option<String>) -> Error {
-        match perhaps_done {
+    fn timeout_error(&self, started: Instant, unknown_outcome: Option<String>) -> Error {
+        match unknown_outcome {
             Some(reason) => Error::Unknown { reason },
             None => self.unavailable(started.elapsed()),
         }
@@ -215,9 +217,9 @@ impl Core {
 }
 
 /// Converts a rejection into an error. The outcome is unknown if an earlier attempt may have taken effect.
-fn refused(status: &Status, perhaps_done: Option<String>) -> Error {
+fn refused(status: &Status, unknown_outcome: Option<String>) -> Error {
     let refusal = Refusal::of(status);
-    match perhaps_done {
+    match unknown_outcome {
         // Any key from an earlier attempt was deleted with the lease.
         Some(_) if refusal.is_lease_not_found() || refusal.is_session_expired() => refusal.into(),
         Some(reason) => Error::Unknown {

@@ -16,9 +16,9 @@ use crate::connection::{Connection, Dialer};
 use crate::simulation::chance;
 
 /// Initial backoff after a failure. It doubles with each consecutive failure.
-const FIRST_PAUSE: Duration = Duration::from_millis(25);
+const BACKOFF_FIRST: Duration = Duration::from_millis(25);
 /// Maximum backoff, before jitter.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 type Opening = Shared<BoxFuture<'static, Result<Connection, String>>>;
 
@@ -37,7 +37,7 @@ struct State {
     /// Consecutive failures since the last response.
     failures: u32,
     /// End of the current backoff.
-    pause_until: Option<Instant>,
+    backoff_until: Option<Instant>,
     last_failure: Option<String>,
 }
 
@@ -95,20 +95,20 @@ impl Endpoint {
         let now = Instant::now();
         state.last_failure = Some(why);
         // A broken connection fails many requests at once. Count them as one failure.
-        if state.pause_until.is_some_and(|until| until > now) {
+        if state.backoff_until.is_some_and(|until| until > now) {
             return;
         }
         let doublings = state.failures.min(16);
         state.failures = state.failures.saturating_add(1);
-        let pause = FIRST_PAUSE
+        let pause = BACKOFF_FIRST
             .saturating_mul(1 << doublings)
-            .min(LONGEST_PAUSE);
-        state.pause_until = Some(now + jittered(pause));
+            .min(BACKOFF_MAX);
+        state.backoff_until = Some(now + jittered(pause));
     }
 
     /// Records a timeout as a failure, and tells idle streams, which would not notice, to fail over. Only the connection may be
     /// dead, so later requests use a new one. In-flight requests can still complete on the old connection.
-    pub(crate) fn fell_silent(&self, why: String) {
+    pub(crate) fn timed_out(&self, why: String) {
         self.failed(why);
         let mut state = self.state.lock();
         let is_open = |opening: &mut Opening| opening.peek().is_some();
@@ -118,7 +118,7 @@ impl Endpoint {
     }
 
     /// Subscribes to this endpoint's future timeouts.
-    pub(crate) fn silences(&self) -> watch::Receiver<()> {
+    pub(crate) fn timeouts(&self) -> watch::Receiver<()> {
         self.silent.subscribe()
     }
 
@@ -126,11 +126,11 @@ impl Endpoint {
     pub(crate) fn answered(&self) {
         let mut state = self.state.lock();
         state.failures = 0;
-        state.pause_until = None;
+        state.backoff_until = None;
     }
 
-    fn pause_until(&self, now: Instant) -> Option<Instant> {
-        let until = self.state.lock().pause_until;
+    fn backoff_until(&self, now: Instant) -> Option<Instant> {
+        let until = self.state.lock().backoff_until;
         until.filter(|until| *until > now)
     }
 }
@@ -244,7 +244,7 @@ impl Endpoints {
             .skip(start % list.len())
             .take(list.len());
         for endpoint in from_preferred {
-            match endpoint.pause_until(now) {
+            match endpoint.backoff_until(now) {
                 None => return Choice::Now(endpoint.clone()),
                 Some(until) => earliest = Some(earliest.map_or(until, |e: Instant| e.min(until))),
             }

@@ -3,7 +3,7 @@
 use baton_proto::v1;
 use v1::baton_client::BatonClient;
 
-use crate::core::ask;
+use crate::core::call;
 use crate::retry::Rpc;
 use crate::{Client, Error};
 
@@ -24,8 +24,8 @@ impl Client {
             prefix: prefix.into(),
             lock: lock.into(),
         };
-        let sending = self.sending(Rpc::GuardChange);
-        ask!(self, sending, BatonClient.add_guard(request)).map(drop)
+        let policy = self.policy(Rpc::GuardChange);
+        call!(self, policy, BatonClient.add_guard(request)).map(drop)
     }
 
     /// Removes the write guard on `prefix`.
@@ -36,8 +36,8 @@ impl Client {
         let request = v1::RemoveGuardRequest {
             prefix: prefix.into(),
         };
-        let sending = self.sending(Rpc::GuardChange);
-        ask!(self, sending, BatonClient.remove_guard(request)).map(drop)
+        let policy = self.policy(Rpc::GuardChange);
+        call!(self, policy, BatonClient.remove_guard(request)).map(drop)
     }
 
     /// Lists all write guards, ordered by prefix.
@@ -46,8 +46,8 @@ impl Client {
     /// See [`Error`].
     pub async fn guards(&self) -> Result<Vec<v1::Guard>, Error> {
         let request = v1::ListGuardsRequest {};
-        let sending = self.sending(Rpc::Guards);
-        let answer = ask!(self, sending, BatonClient.list_guards(request))?;
+        let policy = self.policy(Rpc::Guards);
+        let answer = call!(self, policy, BatonClient.list_guards(request))?;
         Ok(answer.guards)
     }
 
@@ -58,8 +58,8 @@ impl Client {
     /// See [`Error`].
     pub async fn keep_history(&self, count: u32) -> Result<(), Error> {
         let request = v1::KeepHistoryRequest { count };
-        let sending = self.sending(Rpc::GuardChange);
-        ask!(self, sending, BatonClient.keep_history(request)).map(drop)
+        let policy = self.policy(Rpc::GuardChange);
+        call!(self, policy, BatonClient.keep_history(request)).map(drop)
     }
 
     /// Returns the recorded holds of `lock` in acquisition order. An empty name selects all locks and elections.
@@ -77,10 +77,6 @@ impl Client {
             lock: lock.into(),
             after,
         };
-        ask!(
-            self,
-            self.sending(Rpc::Guards),
-            BatonClient.history(request)
-        )
+        call!(self, self.policy(Rpc::Guards), BatonClient.history(request))
     }
 }

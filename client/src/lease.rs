@@ -6,8 +6,8 @@ use baton_proto::etcdserverpb as pb;
 use pb::lease_client::LeaseClient;
 use tokio::sync::oneshot;
 
-use crate::core::ask;
-use crate::renewals::Ask;
+use crate::core::call;
+use crate::renewals::RenewalRequest;
 use crate::retry::Rpc;
 use crate::{BootInstant, Client, Error};
 
@@ -36,8 +36,8 @@ impl Client {
             ttl: i64::try_from(seconds).unwrap_or(i64::MAX),
             id,
         };
-        let sending = self.sending(Rpc::LeaseGrant(id));
-        ask!(self, sending, LeaseClient.lease_grant(request))
+        let policy = self.policy(Rpc::LeaseGrant(id));
+        call!(self, policy, LeaseClient.lease_grant(request))
     }
 
     /// Revokes a lease and deletes its keys at a single revision.
@@ -45,10 +45,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn revoke(&self, id: i64) -> Result<pb::LeaseRevokeResponse, Error> {
-        let sending = self.sending(Rpc::LeaseRevoke);
-        ask!(
+        let policy = self.policy(Rpc::LeaseRevoke);
+        call!(
             self,
-            sending,
+            policy,
             LeaseClient.lease_revoke(pb::LeaseRevokeRequest { id })
         )
     }
@@ -63,11 +63,11 @@ impl Client {
     /// # Errors
     /// See [`Error`]. A renewal is always safe to retry.
     pub async fn renew(&self, id: i64) -> Result<Option<Renewal>, Error> {
-        let (answer, answered) = oneshot::channel();
-        let _ = self.renewals().send(Ask { id, answer });
+        let (reply, replied) = oneshot::channel();
+        let _ = self.renewals().send(RenewalRequest { id, reply });
         let limit = self.shared.core.options.request_timeout;
-        match tokio::time::timeout(limit, answered).await {
-            Ok(Ok(answer)) => answer,
+        match tokio::time::timeout(limit, replied).await {
+            Ok(Ok(result)) => result,
             // Happens only while the runtime is shutting down.
             Ok(Err(_)) => Err(Error::Unknown {
                 reason: "the task that serves renewals ended".to_owned(),
@@ -86,9 +86,9 @@ impl Client {
         id: i64,
         keys: bool,
     ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
-        let sending = self.sending(Rpc::LeaseTimeToLive);
+        let policy = self.policy(Rpc::LeaseTimeToLive);
         let request = pb::LeaseTimeToLiveRequest { id, keys };
-        let mut response = ask!(self, sending, LeaseClient.lease_time_to_live(request))?;
+        let mut response = call!(self, policy, LeaseClient.lease_time_to_live(request))?;
         self.namespace.strip_keys(&mut response.keys);
         Ok(response)
     }
@@ -98,10 +98,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn leases(&self) -> Result<pb::LeaseLeasesResponse, Error> {
-        let sending = self.sending(Rpc::LeaseLeases);
-        ask!(
+        let policy = self.policy(Rpc::LeaseLeases);
+        call!(
             self,
-            sending,
+            policy,
             LeaseClient.lease_leases(pb::LeaseLeasesRequest {})
         )
     }

@@ -13,8 +13,8 @@ use baton_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResp
 use bytes::Bytes;
 use tonic::Streaming;
 
-use crate::core::{Sending, ask};
-use crate::retry::{self, Fate, Rpc};
+use crate::core::{RequestPolicy, call};
+use crate::retry::{self, Failure, Rpc};
 use crate::{Client, Error, Refusal};
 
 fn needs_lease(lease: i64) -> Result<(), Error> {
@@ -48,15 +48,15 @@ impl Client {
         limit: Option<Duration>,
     ) -> Result<LockResponse, Error> {
         needs_lease(lease)?;
-        let sending = Sending {
+        let policy = RequestPolicy {
             limit,
-            ..self.sending(Rpc::Lock)
+            ..self.policy(Rpc::Lock)
         };
         let request = LockRequest {
             name: self.namespace.with(name.as_ref()),
             lease,
         };
-        let mut response = ask!(self, sending, LockClient.lock(request))?;
+        let mut response = call!(self, policy, LockClient.lock(request))?;
         self.namespace.strip(&mut response.key);
         Ok(response)
     }
@@ -72,7 +72,7 @@ impl Client {
         let request = UnlockRequest {
             key: self.namespace.with(key.as_ref()),
         };
-        ask!(self, self.sending(Rpc::Unlock), LockClient.unlock(request))
+        call!(self, self.policy(Rpc::Unlock), LockClient.unlock(request))
     }
 
     /// Campaigns in the election `name` and waits until `lease` is the leader. Keep renewing the lease while you wait. Retries
@@ -88,16 +88,16 @@ impl Client {
         limit: Option<Duration>,
     ) -> Result<CampaignResponse, Error> {
         needs_lease(lease)?;
-        let sending = Sending {
+        let policy = RequestPolicy {
             limit,
-            ..self.sending(Rpc::Campaign)
+            ..self.policy(Rpc::Campaign)
         };
         let request = CampaignRequest {
             name: self.namespace.with(name.as_ref()),
             lease,
             value: Bytes::copy_from_slice(value.as_ref()),
         };
-        let mut response = ask!(self, sending, ElectionClient.campaign(request))?;
+        let mut response = call!(self, policy, ElectionClient.campaign(request))?;
         if let Some(leader) = &mut response.leader {
             self.namespace.strip(&mut leader.name);
             self.namespace.strip(&mut leader.key);
@@ -124,9 +124,9 @@ impl Client {
             leader: Some(self.leader_outside(leader)),
             value: Bytes::copy_from_slice(value.as_ref()),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::Proclaim),
+            self.policy(Rpc::Proclaim),
             ElectionClient.proclaim(request)
         )
     }
@@ -139,9 +139,9 @@ impl Client {
         let request = LeaderRequest {
             name: self.namespace.with(name.as_ref()),
         };
-        let mut response = ask!(
+        let mut response = call!(
             self,
-            self.sending(Rpc::Leader),
+            self.policy(Rpc::Leader),
             ElectionClient.leader(request)
         )?;
         self.strip_leader(&mut response);
@@ -162,9 +162,9 @@ impl Client {
         let request = ResignRequest {
             leader: Some(self.leader_outside(leader)),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::Resign),
+            self.policy(Rpc::Resign),
             ElectionClient.resign(request)
         )
     }
@@ -177,7 +177,7 @@ impl Client {
                 name: self.namespace.with(name.as_ref()),
             },
             stream: None,
-            told: None,
+            last: None,
         }
     }
 }
@@ -189,7 +189,7 @@ pub struct Observer {
     request: LeaderRequest,
     stream: Option<(Streaming<LeaderResponse>, String)>,
     /// Key and mod revision last returned, used to skip a duplicate after reconnecting.
-    told: Option<(Bytes, i64)>,
+    last: Option<(Bytes, i64)>,
 }
 
 impl Observer {
@@ -204,13 +204,13 @@ impl Observer {
                 Some((stream, _)) => stream,
                 None => {
                     let core = &self.client.shared.core;
-                    let sending = Sending {
+                    let policy = RequestPolicy {
                         // Some servers send no response headers until there is a leader.
                         limit: None,
-                        ..self.client.sending(Rpc::Observe)
+                        ..self.client.policy(Rpc::Observe)
                     };
                     let request = self.request.clone();
-                    let stream = ask!(self.client, sending, ElectionClient.observe(request))?;
+                    let stream = call!(self.client, policy, ElectionClient.observe(request))?;
                     let endpoint = core.endpoints.preferred().address.text.clone();
                     &mut self.stream.insert((stream, endpoint)).0
                 }
@@ -222,20 +222,20 @@ impl Observer {
                         .kv
                         .as_ref()
                         .map(|kv| (kv.key.clone(), kv.mod_revision));
-                    if now.is_some() && now == self.told {
+                    if now.is_some() && now == self.last {
                         continue;
                     }
-                    self.told = now;
+                    self.last = now;
                     self.client.strip_leader(&mut response);
                     return Ok(response);
                 }
                 Ok(None) => "the stream ended".to_owned(),
-                Err(status) => match retry::fate(&status) {
-                    Fate::Refused | Fate::Failed | Fate::Unauthenticated => {
+                Err(status) => match retry::classify(&status) {
+                    Failure::Refused | Failure::Failed | Failure::Unauthenticated => {
                         self.stream = None;
                         return Err(Refusal::of(&status).into());
                     }
-                    Fate::NotDone | Fate::Unknown => status.message().to_owned(),
+                    Failure::NotDone | Failure::Unknown => status.message().to_owned(),
                 },
             };
             if let Some((_, endpoint)) = self.stream.take() {

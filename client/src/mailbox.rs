@@ -22,7 +22,7 @@ pub(crate) struct Mailbox {
 
 #[derive(Debug, Default)]
 struct State {
-    told: VecDeque<(Notification, usize)>,
+    queue: VecDeque<(Notification, usize)>,
     bytes: usize,
     /// Whether the hub has paused the watch until the mailbox drains to half its limit.
     is_paused: bool,
@@ -43,7 +43,7 @@ impl Mailbox {
     pub(crate) fn put(&self, notification: Notification) -> bool {
         let mut state = self.state.lock();
         let is_progress = notification.events.is_empty();
-        let last = state.told.back_mut().map(|(last, _)| last);
+        let last = state.queue.back_mut().map(|(last, _)| last);
         match last {
             Some(last) if is_progress && last.events.is_empty() => {
                 last.revision = notification.revision;
@@ -51,7 +51,7 @@ impl Mailbox {
             _ => {
                 let weight = weight(&notification.events);
                 state.bytes += weight;
-                state.told.push_back((notification, weight));
+                state.queue.push_back((notification, weight));
             }
         }
         state.is_paused = state.bytes > self.limit;
@@ -80,7 +80,7 @@ impl Mailbox {
 
     fn take_now(&self) -> Option<(Result<Notification, WatchError>, bool)> {
         let mut state = self.state.lock();
-        let Some((notification, weight)) = state.told.pop_front() else {
+        let Some((notification, weight)) = state.queue.pop_front() else {
             return state.end.clone().map(|error| (Err(error), false));
         };
         state.bytes -= weight;

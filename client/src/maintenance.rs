@@ -6,25 +6,25 @@ use pb::alarm_request::AlarmAction;
 use pb::downgrade_request::DowngradeAction;
 use pb::maintenance_client::MaintenanceClient;
 
-use crate::core::{Sending, ask};
+use crate::core::{RequestPolicy, call};
 use crate::parts::Parts;
 use crate::retry::Rpc;
 use crate::{Client, Error};
 
 impl Client {
     /// Send policy for a request about one member, which needs no leader.
-    fn sending_to_member(&self, rpc: Rpc<'_>) -> Sending {
-        Sending {
+    fn member_policy(&self, rpc: Rpc<'_>) -> RequestPolicy {
+        RequestPolicy {
             require_leader: false,
-            ..self.sending(rpc)
+            ..self.policy(rpc)
         }
     }
 
-    /// Like `sending_to_member`, without a timeout, for requests whose duration grows with the store.
-    fn sending_long(&self, rpc: Rpc<'_>) -> Sending {
-        Sending {
+    /// Like `member_policy`, without a timeout, for requests whose duration grows with the store.
+    fn long_running_policy(&self, rpc: Rpc<'_>) -> RequestPolicy {
+        RequestPolicy {
             limit: None,
-            ..self.sending_to_member(rpc)
+            ..self.member_policy(rpc)
         }
     }
 
@@ -33,12 +33,8 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn status(&self) -> Result<pb::StatusResponse, Error> {
-        let sending = self.sending_to_member(Rpc::Status);
-        ask!(
-            self,
-            sending,
-            MaintenanceClient.status(pb::StatusRequest {})
-        )
+        let policy = self.member_policy(Rpc::Status);
+        call!(self, policy, MaintenanceClient.status(pb::StatusRequest {}))
     }
 
     /// Lists, raises or clears alarms. With `Get`, `member_id` 0 means all members.
@@ -56,9 +52,9 @@ impl Client {
             member_id,
             alarm: alarm.into(),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::Alarm(action)),
+            self.policy(Rpc::Alarm(action)),
             MaintenanceClient.alarm(request)
         )
     }
@@ -69,10 +65,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn defragment(&self) -> Result<pb::DefragmentResponse, Error> {
-        let sending = self.sending_long(Rpc::Defragment);
-        ask!(
+        let policy = self.long_running_policy(Rpc::Defragment);
+        call!(
             self,
-            sending,
+            policy,
             MaintenanceClient.defragment(pb::DefragmentRequest {})
         )
     }
@@ -82,8 +78,8 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn hash(&self) -> Result<pb::HashResponse, Error> {
-        let sending = self.sending_long(Rpc::Hash);
-        ask!(self, sending, MaintenanceClient.hash(pb::HashRequest {}))
+        let policy = self.long_running_policy(Rpc::Hash);
+        call!(self, policy, MaintenanceClient.hash(pb::HashRequest {}))
     }
 
     /// Returns a hash of the MVCC store up to `revision` (0 for the current revision), which should match on every member. The
@@ -92,10 +88,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn hash_kv(&self, revision: i64) -> Result<pb::HashKvResponse, Error> {
-        let sending = self.sending_long(Rpc::HashKv);
-        ask!(
+        let policy = self.long_running_policy(Rpc::HashKv);
+        call!(
             self,
-            sending,
+            policy,
             MaintenanceClient.hash_kv(pb::HashKvRequest { revision })
         )
     }
@@ -105,10 +101,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn snapshot(&self) -> Result<Parts<pb::SnapshotResponse>, Error> {
-        let sending = self.sending_long(Rpc::Snapshot);
-        let stream = ask!(
+        let policy = self.long_running_policy(Rpc::Snapshot);
+        let stream = call!(
             self,
-            sending,
+            policy,
             MaintenanceClient.snapshot(pb::SnapshotRequest {})
         );
         Ok(Parts::new(stream?))
@@ -120,9 +116,9 @@ impl Client {
     /// See [`Error`].
     pub async fn move_leader(&self, target_id: u64) -> Result<pb::MoveLeaderResponse, Error> {
         let request = pb::MoveLeaderRequest { target_id };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::MoveLeader),
+            self.policy(Rpc::MoveLeader),
             MaintenanceClient.move_leader(request)
         )
     }
@@ -140,9 +136,9 @@ impl Client {
             action: action.into(),
             version: version.into(),
         };
-        ask!(
+        call!(
             self,
-            self.sending(Rpc::Downgrade(action)),
+            self.policy(Rpc::Downgrade(action)),
             MaintenanceClient.downgrade(request)
         )
     }

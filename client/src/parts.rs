@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tonic::Streaming;
 
-use crate::retry::{self, Fate};
+use crate::retry::{self, Failure};
 use crate::{Error, Refusal};
 
 /// A response that the server streams in chunks. Dropping it cancels the stream.
@@ -26,9 +26,11 @@ impl<T> Parts<T> {
         self.stream
             .message()
             .await
-            .map_err(|status| match retry::fate(&status) {
-                Fate::Refused | Fate::Unauthenticated | Fate::Failed => Refusal::of(&status).into(),
-                Fate::NotDone | Fate::Unknown => Error::Unavailable {
+            .map_err(|status| match retry::classify(&status) {
+                Failure::Refused | Failure::Unauthenticated | Failure::Failed => {
+                    Refusal::of(&status).into()
+                }
+                Failure::NotDone | Failure::Unknown => Error::Unavailable {
                     waited: Duration::ZERO,
                     last: format!("the answer broke off: {}", status.message()),
                 },

@@ -13,20 +13,20 @@ use tokio::sync::oneshot;
 use crate::tls;
 
 /// Resolves when the server's first bytes arrive, or with the reason why the connection failed.
-pub(crate) type Greeting = oneshot::Receiver<Result<(), String>>;
+pub(crate) type Preface = oneshot::Receiver<Result<(), String>>;
 
 /// A stream wrapper that reports the result of its first read.
-pub(crate) struct Greeted<S> {
+pub(crate) struct PrefaceStream<S> {
     stream: S,
     /// `None` after the first read.
-    told: Option<oneshot::Sender<Result<(), String>>>,
+    report: Option<oneshot::Sender<Result<(), String>>>,
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> Greeted<S> {
-    pub(crate) fn new(stream: S) -> (Self, Greeting) {
-        let (told, greeting) = oneshot::channel();
-        let told = Some(told);
-        (Self { stream, told }, greeting)
+impl<S: AsyncRead + AsyncWrite + Unpin> PrefaceStream<S> {
+    pub(crate) fn new(stream: S) -> (Self, Preface) {
+        let (report, preface) = oneshot::channel();
+        let report = Some(report);
+        (Self { stream, report }, preface)
     }
 
     /// Reads once after an early write error. A server that rejects a connection closes it, so a write can fail before the
@@ -36,7 +36,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Greeted<S> {
         context: &mut Context<'_>,
         result: io::Result<T>,
     ) -> Poll<io::Result<T>> {
-        if result.is_err() && self.told.is_some() {
+        if result.is_err() && self.report.is_some() {
             let mut byte = [0];
             ready!(Pin::new(self).poll_read(context, &mut ReadBuf::new(&mut byte)))?;
         }
@@ -45,7 +45,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Greeted<S> {
 }
 
 /// Checks that the server's first byte can start an HTTP/2 frame.
-fn judge(first: Option<u8>) -> Result<(), &'static str> {
+fn check_first_byte(first: Option<u8>) -> Result<(), &'static str> {
     match first {
         // The high byte of the SETTINGS frame's length, which is always 0 because the frame is short.
         Some(0) => Ok(()),
@@ -56,7 +56,7 @@ fn judge(first: Option<u8>) -> Result<(), &'static str> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Greeted<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for PrefaceStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -64,10 +64,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Greeted<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
-        if let Some(told) = self.told.take() {
-            let said = buffer.filled().get(before);
-            let _ = told.send(match &read {
-                Ok(()) => judge(said.copied()).map_err(str::to_owned),
+        if let Some(report) = self.report.take() {
+            let first = buffer.filled().get(before);
+            let _ = report.send(match &read {
+                Ok(()) => check_first_byte(first.copied()).map_err(str::to_owned),
                 Err(error) => Err(tls::explain(error)),
             });
         }
@@ -75,7 +75,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncRead for Greeted<S> {
     }
 }
 
-impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Greeted<S> {
+impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for PrefaceStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

@@ -16,27 +16,27 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::core::Core;
-use crate::retry::{self, Fate};
+use crate::retry::{self, Failure};
 use crate::{BootInstant, Error, Refusal, Renewal};
 
-type Answer = Result<Option<Renewal>, Error>;
+type Reply = Result<Option<Renewal>, Error>;
 
 /// A renewal request and its reply channel.
-pub(crate) struct Ask {
+pub(crate) struct RenewalRequest {
     pub(crate) id: i64,
-    pub(crate) answer: oneshot::Sender<Answer>,
+    pub(crate) reply: oneshot::Sender<Reply>,
 }
 
-struct Waiting {
-    ask: Ask,
+struct Pending {
+    request: RenewalRequest,
     sent: BootInstant,
     reauthentications: u32,
 }
 
-impl Waiting {
-    fn new(ask: Ask) -> Self {
+impl Pending {
+    fn new(request: RenewalRequest) -> Self {
         Self {
-            ask,
+            request,
             sent: BootInstant::now(),
             reauthentications: 0,
         }
@@ -44,33 +44,35 @@ impl Waiting {
 }
 
 /// Runs the renewal task until the last sender is dropped.
-pub(crate) async fn serve(core: Arc<Core>, mut asks: mpsc::UnboundedReceiver<Ask>) {
-    let mut waiting: VecDeque<Waiting> = VecDeque::new();
+pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver<RenewalRequest>) {
+    let mut pending: VecDeque<Pending> = VecDeque::new();
     loop {
-        waiting.retain(|waiting| !waiting.ask.answer.is_closed());
-        if waiting.is_empty() {
-            match asks.recv().await {
-                Some(ask) => waiting.push_back(Waiting::new(ask)),
+        pending.retain(|pending| !pending.request.reply.is_closed());
+        if pending.is_empty() {
+            match incoming.recv().await {
+                Some(request) => pending.push_back(Pending::new(request)),
                 None => return,
             }
         }
-        let Some(connected) = connect(&core, &mut asks, &mut waiting).await else {
+        let Some(connected) = connect(&core, &mut incoming, &mut pending).await else {
             return;
         };
         let (endpoint, via) = match connected {
             Ok(connected) => connected,
             Err(error) => {
-                for waiting in waiting.drain(..) {
-                    let _ = waiting.ask.answer.send(Err(error.clone()));
+                for pending in pending.drain(..) {
+                    let _ = pending.request.reply.send(Err(error.clone()));
                 }
                 continue;
             }
         };
         let token = via.token.clone();
         let (requests, receiver) = mpsc::unbounded_channel();
-        for waiting in &mut waiting {
-            waiting.sent = BootInstant::now();
-            let _ = requests.send(pb::LeaseKeepAliveRequest { id: waiting.ask.id });
+        for pending in &mut pending {
+            pending.sent = BootInstant::now();
+            let _ = requests.send(pb::LeaseKeepAliveRequest {
+                id: pending.request.id,
+            });
         }
         let opening = async move {
             let mut client = LeaseClient::new(via);
@@ -78,61 +80,61 @@ pub(crate) async fn serve(core: Arc<Core>, mut asks: mpsc::UnboundedReceiver<Ask
             client
                 .lease_keep_alive(stream)
                 .await
-                .map(|answers| answers.into_inner())
+                .map(|responses| responses.into_inner())
         };
-        let mut answers = Answers::Opening(Box::pin(opening));
-        let mut heard = Instant::now();
+        let mut responses = Responses::Opening(Box::pin(opening));
+        let mut last_response = Instant::now();
         let end = loop {
-            let silence = heard + core.options.attempt_timeout;
+            let silence = last_response + core.options.attempt_timeout;
             tokio::select! {
-                answer = answers.next() => match answer {
-                    Ok(answer) => {
-                        heard = Instant::now();
+                response = responses.next() => match response {
+                    Ok(response) => {
+                        last_response = Instant::now();
                         endpoint.answered();
                         core.endpoints.prefer(&endpoint);
-                        settle(&mut waiting, &answer);
+                        settle(&mut pending, &response);
                     }
-                    Err(status) => break End::Failed(status),
+                    Err(status) => break StreamEnd::Failed(status),
                 },
-                ask = asks.recv() => match ask {
-                    Some(ask) => {
-                        if waiting.is_empty() {
-                            heard = Instant::now();
+                request = incoming.recv() => match request {
+                    Some(request) => {
+                        if pending.is_empty() {
+                            last_response = Instant::now();
                         }
-                        let id = ask.id;
-                        waiting.push_back(Waiting::new(ask));
+                        let id = request.id;
+                        pending.push_back(Pending::new(request));
                         let _ = requests.send(pb::LeaseKeepAliveRequest { id });
                     }
                     None => return,
                 },
-                () = tokio::time::sleep_until(silence), if !waiting.is_empty() => break End::Silent,
+                () = tokio::time::sleep_until(silence), if !pending.is_empty() => break StreamEnd::TimedOut,
             }
         };
         match end {
-            End::Silent => {
+            StreamEnd::TimedOut => {
                 let limit = core.options.attempt_timeout;
-                endpoint.fell_silent(format!("{}: no renewal within {limit:?}", endpoint.address));
+                endpoint.timed_out(format!("{}: no renewal within {limit:?}", endpoint.address));
             }
-            End::Failed(status) => match retry::fate(&status) {
+            StreamEnd::Failed(status) => match retry::classify(&status) {
                 // Responses arrive in request order, so the rejection belongs to the oldest pending renewal.
-                Fate::Refused => {
-                    if let Some(refused) = waiting.pop_front() {
-                        let _ = refused.ask.answer.send(Err(Refusal::of(&status).into()));
+                Failure::Refused => {
+                    if let Some(refused) = pending.pop_front() {
+                        let _ = refused.request.reply.send(Err(Refusal::of(&status).into()));
                     }
                 }
-                Fate::Unauthenticated => {
+                Failure::Unauthenticated => {
                     core.token.rejected(token.as_ref()).await;
-                    if let Some(first) = waiting.front_mut() {
+                    if let Some(first) = pending.front_mut() {
                         first.reauthentications += 1;
                     }
-                    let is_lost = |waiting: &Waiting| waiting.reauthentications > 3;
-                    if (waiting.front().is_some_and(is_lost) || !core.token.is_wanted())
-                        && let Some(refused) = waiting.pop_front()
+                    let is_lost = |pending: &Pending| pending.reauthentications > 3;
+                    if (pending.front().is_some_and(is_lost) || !core.token.is_wanted())
+                        && let Some(refused) = pending.pop_front()
                     {
-                        let _ = refused.ask.answer.send(Err(Refusal::of(&status).into()));
+                        let _ = refused.request.reply.send(Err(Refusal::of(&status).into()));
                     }
                 }
-                Fate::NotDone | Fate::Unknown | Fate::Failed => {
+                Failure::NotDone | Failure::Unknown | Failure::Failed => {
                     endpoint.failed(format!("{}: {}", endpoint.address, status.message()));
                 }
             },
@@ -140,8 +142,8 @@ pub(crate) async fn serve(core: Arc<Core>, mut asks: mpsc::UnboundedReceiver<Ask
     }
 }
 
-enum End {
-    Silent,
+enum StreamEnd {
+    TimedOut,
     Failed(Status),
 }
 
@@ -150,53 +152,53 @@ type Connected = Result<(Arc<crate::endpoints::Endpoint>, crate::connection::Raw
 /// Waits for a connection while queueing new renewals. Returns `None` once all senders are dropped.
 async fn connect(
     core: &Core,
-    asks: &mut mpsc::UnboundedReceiver<Ask>,
-    waiting: &mut VecDeque<Waiting>,
+    incoming: &mut mpsc::UnboundedReceiver<RenewalRequest>,
+    pending: &mut VecDeque<Pending>,
 ) -> Option<Connected> {
     let connected = core.connected(true);
     tokio::pin!(connected);
     loop {
         tokio::select! {
             connected = &mut connected => return Some(connected),
-            ask = asks.recv() => {
-                waiting.push_back(Waiting::new(ask?));
+            request = incoming.recv() => {
+                pending.push_back(Pending::new(request?));
                 // Prune canceled renewals so that they do not accumulate during an outage.
-                if waiting.len().is_power_of_two() {
-                    waiting.retain(|waiting| !waiting.ask.answer.is_closed());
+                if pending.len().is_power_of_two() {
+                    pending.retain(|pending| !pending.request.reply.is_closed());
                 }
             }
         }
     }
 }
 
-/// Completes the oldest pending renewal of the lease in `answer`.
-fn settle(waiting: &mut VecDeque<Waiting>, answer: &pb::LeaseKeepAliveResponse) {
-    let first = waiting
+/// Completes the oldest pending renewal of the lease in `response`.
+fn settle(pending: &mut VecDeque<Pending>, response: &pb::LeaseKeepAliveResponse) {
+    let first = pending
         .iter()
-        .position(|waiting| waiting.ask.id == answer.id);
-    let Some(waiting) = first.and_then(|index| waiting.remove(index)) else {
+        .position(|pending| pending.request.id == response.id);
+    let Some(pending) = first.and_then(|index| pending.remove(index)) else {
         return;
     };
-    let renewal = u64::try_from(answer.ttl)
+    let renewal = u64::try_from(response.ttl)
         .ok()
         .filter(|ttl| *ttl > 0)
         .map(|ttl| Renewal {
-            sent: waiting.sent,
+            sent: pending.sent,
             ttl: Duration::from_secs(ttl),
         });
-    let _ = waiting.ask.answer.send(Ok(renewal));
+    let _ = pending.request.reply.send(Ok(renewal));
 }
 
 type Opening =
     Pin<Box<dyn Future<Output = Result<Streaming<pb::LeaseKeepAliveResponse>, Status>> + Send>>;
 
 /// A response stream that may still be opening. Some servers send their headers only with the first response.
-enum Answers {
+enum Responses {
     Opening(Opening),
     Open(Box<Streaming<pb::LeaseKeepAliveResponse>>),
 }
 
-impl Answers {
+impl Responses {
     /// Returns the next response. Cancel safe.
     async fn next(&mut self) -> Result<pb::LeaseKeepAliveResponse, Status> {
         loop {
@@ -206,8 +208,8 @@ impl Answers {
                     *self = Self::Open(Box::new(stream));
                 }
                 Self::Open(stream) => {
-                    let answer = stream.message().await?;
-                    return answer.ok_or_else(|| Status::unavailable("the stream ended"));
+                    let response = stream.message().await?;
+                    return response.ok_or_else(|| Status::unavailable("the stream ended"));
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The retry policy. [`next`] decides from a request's [`Effect`] and its failure's [`Fate`] whether a retry is safe.
+//! The retry policy. [`next`] decides from a request's [`Effect`] and its [`Failure`] whether a retry is safe.
 
 use std::error::Error as _;
 
@@ -124,7 +124,7 @@ pub(crate) fn only_reads(txn: &pb::TxnRequest) -> bool {
 
 /// The classification of a failure: whether the request took effect, and whether a retry can help.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum Failure {
     /// The server rejected the request. It had no effect.
     Refused,
     /// Authentication failed, so the request had no effect. A new token may help.
@@ -138,14 +138,14 @@ pub(crate) enum Fate {
 }
 
 /// Classifies a failure.
-pub(crate) fn fate(status: &Status) -> Fate {
+pub(crate) fn classify(status: &Status) -> Failure {
     if status.source().is_some() {
-        return transport_fate(status);
+        return classify_transport(status);
     }
     match status.message() {
         "etcdserver: invalid auth token"
         | "etcdserver: revision of auth store is old"
-        | "etcdserver: user name is empty" => return Fate::Unauthenticated,
+        | "etcdserver: user name is empty" => return Failure::Unauthenticated,
         // These occur before anything is proposed: the member is overloaded, has no leader or has the wrong role, or a load
         // balancer has no backends.
         "etcdserver: too many requests"
@@ -154,11 +154,11 @@ pub(crate) fn fate(status: &Status) -> Fate {
         | "raft proposal dropped"
         | "not a primary lessor"
         | "there is no address available"
-        | "there is no connection available" => return Fate::NotDone,
-        "etcdserver: unhealthy cluster" => return Fate::Refused,
+        | "there is no connection available" => return Failure::NotDone,
+        "etcdserver: unhealthy cluster" => return Failure::Refused,
         // The lock and election services send these with the code Unknown.
-        "etcdserver: server stopped" | "etcdserver: leader changed" => return Fate::Unknown,
-        text if text.starts_with("etcdserver: request timed out") => return Fate::Unknown,
+        "etcdserver: server stopped" | "etcdserver: leader changed" => return Failure::Unknown,
+        text if text.starts_with("etcdserver: request timed out") => return Failure::Unknown,
         "etcdserver: requested lease not found"
         | "etcdserver: key is not provided"
         | "etcdserver: permission denied"
@@ -171,7 +171,7 @@ pub(crate) fn fate(status: &Status) -> Fate {
         | "election: no leader"
         | "\"leader\" field must be provided"
         | "auth: authentication failed, password was given for no password user" => {
-            return Fate::Refused;
+            return Failure::Refused;
         }
         _ => {}
     }
@@ -185,38 +185,38 @@ pub(crate) fn fate(status: &Status) -> Fate {
         | Code::OutOfRange
         | Code::Unimplemented
         | Code::DataLoss
-        | Code::Unauthenticated => Fate::Refused,
+        | Code::Unauthenticated => Failure::Refused,
         Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded | Code::Aborted => {
-            Fate::Unknown
+            Failure::Unknown
         }
-        Code::Unknown | Code::Internal | Code::Ok => Fate::Failed,
+        Code::Unknown | Code::Internal | Code::Ok => Failure::Failed,
     }
 }
 
 /// Classifies a transport error by whether the server can have processed the request.
-fn transport_fate(status: &Status) -> Fate {
+fn classify_transport(status: &Status) -> Failure {
     let mut source = status.source();
     while let Some(error) = source {
         if let Some(SendError::NotSent(_)) = error.downcast_ref() {
-            return Fate::NotDone;
+            return Failure::NotDone;
         }
         if let Some(error) = error.downcast_ref::<h2::Error>() {
             let refused = error.is_remote() && error.reason() == Some(h2::Reason::REFUSED_STREAM);
             // GOAWAY fails only the streams above the last one that the server processed.
             if refused || (error.is_go_away() && error.is_remote()) {
-                return Fate::NotDone;
+                return Failure::NotDone;
             }
         }
         source = error.source();
     }
-    Fate::Unknown
+    Failure::Unknown
 }
 
 /// The action to take after a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// Retry at another endpoint or after a backoff.
-    Repeat,
+    Retry,
     /// Retry with a new token.
     Reauthenticate,
     /// Return the server's rejection.
@@ -226,16 +226,15 @@ pub(crate) enum Next {
 }
 
 /// Retries a request that definitely had no effect. A request with an unknown outcome is retried only if it is idempotent.
-pub(crate) fn next(effect: Effect, fate: Fate) -> Next {
-    match (effect, fate) {
-        (_, Fate::Refused) => Next::Refuse,
-        (_, Fate::Unauthenticated) => Next::Reauthenticate,
-        (_, Fate::NotDone) => Next::Repeat,
-        (Effect::Read | Effect::Idempotent, Fate::Unknown) => Next::Repeat,
-        (Effect::Read, Fate::Failed) => Next::Refuse,
-        (Effect::Change, Fate::Unknown) | (Effect::Change | Effect::Idempotent, Fate::Failed) => {
-            Next::GiveUp
-        }
+pub(crate) fn next(effect: Effect, failure: Failure) -> Next {
+    match (effect, failure) {
+        (_, Failure::Refused) => Next::Refuse,
+        (_, Failure::Unauthenticated) => Next::Reauthenticate,
+        (_, Failure::NotDone) => Next::Retry,
+        (Effect::Read | Effect::Idempotent, Failure::Unknown) => Next::Retry,
+        (Effect::Read, Failure::Failed) => Next::Refuse,
+        (Effect::Change, Failure::Unknown)
+        | (Effect::Change | Effect::Idempotent, Failure::Failed) => Next::GiveUp,
     }
 }
 
@@ -246,123 +245,139 @@ mod tests {
 
     /// Checks the classification of every status code and message that servers are known to send.
     #[test]
-    fn every_answer_of_a_server_has_its_meaning() {
+    fn every_known_server_error_is_classified() {
         use Code::*;
         let table = [
             // No effect, and safe to retry.
-            (Unknown, "etcdserver: too many requests", Fate::NotDone),
+            (Unknown, "etcdserver: too many requests", Failure::NotDone),
             (
                 ResourceExhausted,
                 "etcdserver: too many requests",
-                Fate::NotDone,
+                Failure::NotDone,
             ),
-            (Unavailable, "etcdserver: no leader", Fate::NotDone),
+            (Unavailable, "etcdserver: no leader", Failure::NotDone),
             (
                 FailedPrecondition,
                 "etcdserver: rpc not supported for learner",
-                Fate::NotDone,
+                Failure::NotDone,
             ),
             (
                 Unavailable,
                 "etcdserver: rpc not supported for learner",
-                Fate::NotDone,
+                Failure::NotDone,
             ),
-            (Unavailable, "there is no address available", Fate::NotDone),
+            (
+                Unavailable,
+                "there is no address available",
+                Failure::NotDone,
+            ),
             (
                 Unavailable,
                 "there is no connection available",
-                Fate::NotDone,
+                Failure::NotDone,
             ),
-            (Unknown, "raft proposal dropped", Fate::NotDone),
-            (Unknown, "not a primary lessor", Fate::NotDone),
+            (Unknown, "raft proposal dropped", Failure::NotDone),
+            (Unknown, "not a primary lessor", Failure::NotDone),
             // Unknown outcome.
-            (Unavailable, "etcdserver: request timed out", Fate::Unknown),
+            (
+                Unavailable,
+                "etcdserver: request timed out",
+                Failure::Unknown,
+            ),
             (
                 Unavailable,
                 "etcdserver: request timed out, possibly due to previous leader failure",
-                Fate::Unknown,
+                Failure::Unknown,
             ),
             (
                 Unavailable,
                 "etcdserver: request timed out, possibly due to connection lost",
-                Fate::Unknown,
+                Failure::Unknown,
             ),
             (
                 Unknown,
                 "etcdserver: request timed out, leader transfer took too long",
-                Fate::Unknown,
+                Failure::Unknown,
             ),
-            (Unavailable, "etcdserver: server stopped", Fate::Unknown),
-            (Unknown, "etcdserver: server stopped", Fate::Unknown),
-            (Unavailable, "etcdserver: leader changed", Fate::Unknown),
-            (Cancelled, "etcdserver: request canceled", Fate::Unknown),
-            (DeadlineExceeded, "context deadline exceeded", Fate::Unknown),
-            (Unavailable, "something a proxy says", Fate::Unknown),
-            (Internal, "something unheard of", Fate::Failed),
-            (Unknown, "something unheard of", Fate::Failed),
+            (Unavailable, "etcdserver: server stopped", Failure::Unknown),
+            (Unknown, "etcdserver: server stopped", Failure::Unknown),
+            (Unavailable, "etcdserver: leader changed", Failure::Unknown),
+            (Cancelled, "etcdserver: request canceled", Failure::Unknown),
+            (
+                DeadlineExceeded,
+                "context deadline exceeded",
+                Failure::Unknown,
+            ),
+            (Unavailable, "something a proxy says", Failure::Unknown),
+            (Internal, "something unheard of", Failure::Failed),
+            (Unknown, "something unheard of", Failure::Failed),
             // Rejected by the server.
             (
                 InvalidArgument,
                 "etcdserver: key is not provided",
-                Fate::Refused,
+                Failure::Refused,
             ),
-            (Unknown, "etcdserver: key is not provided", Fate::Refused),
+            (Unknown, "etcdserver: key is not provided", Failure::Refused),
             (
                 NotFound,
                 "etcdserver: requested lease not found",
-                Fate::Refused,
+                Failure::Refused,
             ),
             (
                 Unknown,
                 "etcdserver: requested lease not found",
-                Fate::Refused,
+                Failure::Refused,
             ),
-            (Unknown, "mutex: session is expired", Fate::Refused),
-            (Unknown, "election: not leader", Fate::Refused),
-            (Unknown, "election: no leader", Fate::Refused),
+            (Unknown, "mutex: session is expired", Failure::Refused),
+            (Unknown, "election: not leader", Failure::Refused),
+            (Unknown, "election: no leader", Failure::Refused),
             (
                 FailedPrecondition,
                 "etcdserver: lease already exists",
-                Fate::Refused,
+                Failure::Refused,
             ),
             (
                 OutOfRange,
                 "etcdserver: mvcc: required revision has been compacted",
-                Fate::Refused,
+                Failure::Refused,
             ),
             (
                 ResourceExhausted,
                 "etcdserver: mvcc: database space exceeded",
-                Fate::Refused,
+                Failure::Refused,
             ),
             (
                 PermissionDenied,
                 "etcdserver: permission denied",
-                Fate::Refused,
+                Failure::Refused,
             ),
-            (DataLoss, "etcdserver: corrupt cluster", Fate::Refused),
-            (Unavailable, "etcdserver: unhealthy cluster", Fate::Refused),
-            (Unimplemented, "", Fate::Refused),
+            (DataLoss, "etcdserver: corrupt cluster", Failure::Refused),
+            (
+                Unavailable,
+                "etcdserver: unhealthy cluster",
+                Failure::Refused,
+            ),
+            (Unimplemented, "", Failure::Refused),
             // A new token may help.
             (
                 Unauthenticated,
                 "etcdserver: invalid auth token",
-                Fate::Unauthenticated,
+                Failure::Unauthenticated,
             ),
             (
                 InvalidArgument,
                 "etcdserver: revision of auth store is old",
-                Fate::Unauthenticated,
+                Failure::Unauthenticated,
             ),
             (
                 InvalidArgument,
                 "etcdserver: user name is empty",
-                Fate::Unauthenticated,
+                Failure::Unauthenticated,
             ),
         ];
         for (code, text, expected) in table {
             assert_eq!(
-                fate(&Status::new(code, text)),
+                classify(&Status::new(code, text)),
                 expected,
                 "{code:?} {text:?}"
             );
@@ -370,27 +385,27 @@ mod tests {
     }
 
     #[test]
-    fn a_change_is_repeated_only_if_it_was_certainly_not_done() {
-        let fates = [
-            Fate::Refused,
-            Fate::Unauthenticated,
-            Fate::NotDone,
-            Fate::Unknown,
-            Fate::Failed,
+    fn a_write_is_retried_only_if_it_had_no_effect() {
+        let failures = [
+            Failure::Refused,
+            Failure::Unauthenticated,
+            Failure::NotDone,
+            Failure::Unknown,
+            Failure::Failed,
         ];
-        let decided = |effect| fates.map(|fate| next(effect, fate));
-        use Next::{GiveUp, Reauthenticate, Refuse, Repeat};
+        let decided = |effect| failures.map(|failure| next(effect, failure));
+        use Next::{GiveUp, Reauthenticate, Refuse, Retry};
         assert_eq!(
             decided(Effect::Change),
-            [Refuse, Reauthenticate, Repeat, GiveUp, GiveUp]
+            [Refuse, Reauthenticate, Retry, GiveUp, GiveUp]
         );
         assert_eq!(
             decided(Effect::Idempotent),
-            [Refuse, Reauthenticate, Repeat, Repeat, GiveUp]
+            [Refuse, Reauthenticate, Retry, Retry, GiveUp]
         );
         assert_eq!(
             decided(Effect::Read),
-            [Refuse, Reauthenticate, Repeat, Repeat, Refuse]
+            [Refuse, Reauthenticate, Retry, Retry, Refuse]
         );
     }
 

@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn certificates_that_cannot_be_read_any_more_stay_in_use() {
+    fn certificates_stay_in_use_when_reloading_fails() {
         let is_gone = Arc::new(AtomicBool::new(false));
         let gone = Arc::clone(&is_gone);
         let source = move || match gone.load(Ordering::Relaxed) {

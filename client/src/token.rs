@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 use tonic::Code;
 
 use crate::connection::Raw;
-use crate::retry::{self, Fate};
+use crate::retry::{self, Failure};
 use crate::{Credentials, Error, Refusal};
 
 /// A failure to obtain an auth token.
@@ -18,7 +18,7 @@ pub(crate) enum TokenError {
     /// The server rejected the credentials.
     Refused(Refusal),
     /// The endpoint failed or timed out. Another endpoint may succeed.
-    NoAnswer(String),
+    Unavailable(String),
 }
 
 enum State {
@@ -97,12 +97,12 @@ impl Token {
         let status = match answer {
             Ok(Ok(answer)) => {
                 let token = HeaderValue::try_from(answer.into_inner().token)
-                    .map_err(|error| TokenError::NoAnswer(format!("its token: {error}")))?;
+                    .map_err(|error| TokenError::Unavailable(format!("its token: {error}")))?;
                 *state = State::Known(token.clone());
                 return Ok(Some(token));
             }
             Ok(Err(status)) => status,
-            Err(_) => return Err(TokenError::NoAnswer("no token in time".to_owned())),
+            Err(_) => return Err(TokenError::Unavailable("no token in time".to_owned())),
         };
         let is_off = status.message() == "etcdserver: authentication is not enabled"
             || status.code() == Code::Unimplemented;
@@ -110,10 +110,12 @@ impl Token {
             *state = State::NotNeeded;
             return Ok(None);
         }
-        match retry::fate(&status) {
-            Fate::Refused | Fate::Unauthenticated => Err(TokenError::Refused(Refusal::of(&status))),
-            Fate::NotDone | Fate::Unknown | Fate::Failed => {
-                Err(TokenError::NoAnswer(status.message().to_owned()))
+        match retry::classify(&status) {
+            Failure::Refused | Failure::Unauthenticated => {
+                Err(TokenError::Refused(Refusal::of(&status)))
+            }
+            Failure::NotDone | Failure::Unknown | Failure::Failed => {
+                Err(TokenError::Unavailable(status.message().to_owned()))
             }
         }
     }

@@ -20,7 +20,7 @@ use tonic::{Status, Streaming};
 use crate::core::Core;
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
-use crate::retry::{self, Fate};
+use crate::retry::{self, Failure};
 use crate::{Error, Notification, Refusal, WatchError};
 
 /// Maximum number of token refreshes for one watch before the auth error is returned.
@@ -52,9 +52,9 @@ pub(crate) struct Begin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum State {
     /// The create request has not been sent.
-    Unasked,
+    Unsent,
     /// The create request was sent and awaits confirmation.
-    Asked,
+    Pending,
     /// Active under this server-assigned watch ID.
     Live(i64),
     /// Canceled on the server until the reader catches up.
@@ -69,7 +69,7 @@ struct Watch {
     state: State,
     /// The next revision to deliver, or 0 until the start revision is known.
     next: i64,
-    tells_progress: bool,
+    wants_progress: bool,
     /// Events of a fragmented response that is still incomplete.
     partial: Vec<mvccpb::Event>,
     reauthentications: u32,
@@ -78,7 +78,7 @@ struct Watch {
 impl Watch {
     fn new(begin: Begin) -> (u64, Self) {
         let mut request = begin.request;
-        let tells_progress = request.progress_notify;
+        let wants_progress = request.progress_notify;
         // Progress notifications advance the resume revision, which keeps it ahead of compaction.
         request.progress_notify = true;
         request.fragment = true;
@@ -89,8 +89,8 @@ impl Watch {
             namespace: begin.namespace,
             mailbox: begin.mailbox,
             created: Some(begin.created),
-            state: State::Unasked,
-            tells_progress,
+            state: State::Unsent,
+            wants_progress,
             partial: Vec::new(),
             reauthentications: 0,
         };
@@ -123,7 +123,7 @@ impl Watch {
             return false;
         }
         self.next = revision + 1;
-        self.tells_progress
+        self.wants_progress
             && self.mailbox.put(Notification {
                 revision,
                 events: Vec::new(),
@@ -143,7 +143,7 @@ struct Hub {
     watches: BTreeMap<u64, Watch>,
     requests: Option<Requests>,
     /// Watches that await confirmation, in request order. The server responds in the same order.
-    asked: VecDeque<u64>,
+    pending: VecDeque<u64>,
     /// Maps the server's watch IDs to local IDs.
     live: BTreeMap<i64, u64>,
 }
@@ -154,14 +154,14 @@ impl Hub {
             Command::Begin(begin) => {
                 let (id, watch) = Watch::new(*begin);
                 self.watches.insert(id, watch);
-                self.ask(id);
+                self.send_create(id);
             }
             Command::Drained(id) => {
                 if let Some(watch) = self.watches.get_mut(&id)
                     && watch.state == State::Paused
                 {
-                    watch.state = State::Unasked;
-                    self.ask(id);
+                    watch.state = State::Unsent;
+                    self.send_create(id);
                 }
             }
             Command::End(id) => {
@@ -173,11 +173,11 @@ impl Hub {
     }
 
     /// Sends the create request for a watch, if a stream is open.
-    fn ask(&mut self, id: u64) {
+    fn send_create(&mut self, id: u64) {
         let (Some(requests), Some(watch)) = (&self.requests, self.watches.get_mut(&id)) else {
             return;
         };
-        if watch.state != State::Unasked {
+        if watch.state != State::Unsent {
             return;
         }
         let mut request = watch.request.clone();
@@ -186,8 +186,8 @@ impl Hub {
             request_union: Some(RequestUnion::CreateRequest(request)),
         };
         let _ = requests.send(request);
-        watch.state = State::Asked;
-        self.asked.push_back(id);
+        watch.state = State::Pending;
+        self.pending.push_back(id);
     }
 
     /// Cancels a watch on the server.
@@ -208,19 +208,19 @@ impl Hub {
         self.requests = Some(requests);
         let ids: Vec<u64> = self.watches.keys().copied().collect();
         for id in ids {
-            self.ask(id);
+            self.send_create(id);
         }
     }
 
     /// Resets the per-stream state after the stream has ended.
     fn detach(&mut self) {
         self.requests = None;
-        self.asked.clear();
+        self.pending.clear();
         self.live.clear();
         for watch in self.watches.values_mut() {
             watch.partial.clear();
             if watch.state != State::Paused {
-                watch.state = State::Unasked;
+                watch.state = State::Unsent;
             }
         }
     }
@@ -240,14 +240,14 @@ impl Hub {
     }
 
     /// Handles a response. Fails if the server rejected the auth token, in which case the stream must be reopened.
-    fn hear(
+    fn on_response(
         &mut self,
         response: pb::WatchResponse,
         may_reauthenticate: bool,
     ) -> Result<(), Status> {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         if response.created {
-            let Some(id) = self.asked.pop_front() else {
+            let Some(id) = self.pending.pop_front() else {
                 return Ok(());
             };
             return self.created(id, &response, revision, may_reauthenticate);
@@ -351,11 +351,11 @@ fn canceled(response: pb::WatchResponse) -> WatchError {
     }
 }
 
-enum End {
+enum StreamEnd {
     /// A create request on this stream timed out.
-    Silent,
+    TimedOut,
     /// Another request to the same endpoint timed out.
-    Left,
+    EndpointTimedOut,
     Failed(Status),
 }
 
@@ -399,54 +399,54 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
                 .map(|responses| responses.into_inner())
         };
         let mut responses = Responses::Opening(Box::pin(opening));
-        let mut heard = Instant::now();
+        let mut last_response = Instant::now();
         // An idle stream cannot detect a dead member, so rely on the timeouts of other requests.
-        let mut silences = endpoint.silences();
+        let mut timeouts = endpoint.timeouts();
         let end = loop {
-            let silence = heard + core.options.attempt_timeout;
+            let silence = last_response + core.options.attempt_timeout;
             tokio::select! {
                 response = responses.next() => {
-                    heard = Instant::now();
+                    last_response = Instant::now();
                     let response = match response {
                         Ok(response) => response,
-                        Err(status) => break End::Failed(status),
+                        Err(status) => break StreamEnd::Failed(status),
                     };
                     endpoint.answered();
-                    if let Err(status) = hub.hear(response, core.token.is_wanted()) {
-                        break End::Failed(status);
+                    if let Err(status) = hub.on_response(response, core.token.is_wanted()) {
+                        break StreamEnd::Failed(status);
                     }
                 }
                 command = commands.recv() => match command {
                     Some(command) => {
-                        if hub.asked.is_empty() {
-                            heard = Instant::now();
+                        if hub.pending.is_empty() {
+                            last_response = Instant::now();
                         }
                         hub.take(command);
                     }
                     None => return,
                 },
-                () = tokio::time::sleep_until(silence), if !hub.asked.is_empty() => break End::Silent,
-                Ok(()) = silences.changed() => break End::Left,
+                () = tokio::time::sleep_until(silence), if !hub.pending.is_empty() => break StreamEnd::TimedOut,
+                Ok(()) = timeouts.changed() => break StreamEnd::EndpointTimedOut,
             }
         };
         hub.detach();
         match end {
-            End::Silent => {
+            StreamEnd::TimedOut => {
                 let limit = core.options.attempt_timeout;
-                endpoint.fell_silent(format!("{}: no watch within {limit:?}", endpoint.address));
+                endpoint.timed_out(format!("{}: no watch within {limit:?}", endpoint.address));
             }
-            End::Left => {}
-            End::Failed(status) => match retry::fate(&status) {
-                Fate::Refused => hub.fail_all(&WatchError::Failed(Refusal::of(&status).into())),
-                Fate::Unauthenticated if core.token.is_wanted() => {
+            StreamEnd::EndpointTimedOut => {}
+            StreamEnd::Failed(status) => match retry::classify(&status) {
+                Failure::Refused => hub.fail_all(&WatchError::Failed(Refusal::of(&status).into())),
+                Failure::Unauthenticated if core.token.is_wanted() => {
                     core.token.rejected(token.as_ref()).await;
                     // Back off between attempts, in case the server rejects every token.
                     endpoint.failed(format!("{}: {}", endpoint.address, status.message()));
                 }
-                Fate::Unauthenticated => {
+                Failure::Unauthenticated => {
                     hub.fail_all(&WatchError::Failed(Refusal::of(&status).into()));
                 }
-                Fate::NotDone | Fate::Unknown | Fate::Failed => {
+                Failure::NotDone | Failure::Unknown | Failure::Failed => {
                     endpoint.failed(format!("{}: {}", endpoint.address, status.message()));
                 }
             },
