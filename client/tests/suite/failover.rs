@@ -3,15 +3,15 @@
 use baton_client::{Client, Error, Options, Outcome};
 use baton_test_cluster::process::{Program, free_port};
 
-use crate::{in_use, of_both, put_with_retry, single, three};
+use crate::{in_use, on_both, put_with_retry, single, three};
 
-of_both!(
-    reads_go_on_when_the_member_in_use_is_killed,
-    an_endpoint_where_nobody_listens_is_passed_over,
-    a_client_of_a_dead_cluster_says_that_nothing_was_done,
+on_both!(
+    reads_fail_over_when_their_member_is_killed,
+    an_endpoint_that_refuses_connections_is_skipped,
+    a_put_to_a_stopped_cluster_reports_no_effect,
 );
 
-async fn reads_go_on_when_the_member_in_use_is_killed(program: Program) {
+async fn reads_fail_over_when_their_member_is_killed(program: Program) {
     let (mut cluster, client) = three(&program).await;
     put_with_retry(&client, "k", "v").await;
     let used = in_use(&cluster, &client);
@@ -21,17 +21,17 @@ async fn reads_go_on_when_the_member_in_use_is_killed(program: Program) {
     assert_ne!(in_use(&cluster, &client), used);
 }
 
-async fn an_endpoint_where_nobody_listens_is_passed_over(program: Program) {
+async fn an_endpoint_that_refuses_connections_is_skipped(program: Program) {
     let (cluster, _) = single(&program).await;
-    let nobody = format!("127.0.0.1:{}", free_port());
+    let closed_port = format!("127.0.0.1:{}", free_port());
     for _ in 0..4 {
-        let client = Client::new([nobody.clone(), cluster.urls()[0].clone()]).expect("client");
+        let client = Client::new([closed_port.clone(), cluster.urls()[0].clone()]).expect("client");
         client.put(("k", "v")).await.expect("put");
         assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
     }
 }
 
-async fn a_client_of_a_dead_cluster_says_that_nothing_was_done(program: Program) {
+async fn a_put_to_a_stopped_cluster_reports_no_effect(program: Program) {
     let (mut cluster, _) = single(&program).await;
     cluster.members[0].kill();
     let options = Options {

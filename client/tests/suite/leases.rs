@@ -7,14 +7,14 @@ use baton_test_cluster::process::Program;
 use futures_util::future::try_join_all;
 
 use crate::proxy::{Mode, Proxy};
-use crate::{SHORT_ATTEMPT, add_fallback, in_use, of_both, short_attempt_client, single, three};
+use crate::{SHORT_ATTEMPT, add_fallback, in_use, on_both, short_attempt_client, single, three};
 
-of_both!(
+on_both!(
     five_hundred_leases_are_renewed_on_one_stream,
-    a_renewal_of_a_lease_that_is_gone_says_so,
-    a_renewal_at_a_silent_endpoint_is_made_elsewhere_and_tells_when_it_was_sent_there,
-    renewals_and_watches_leave_a_connection_that_died_silently,
-    renewals_go_on_when_the_member_they_went_to_is_killed,
+    renewing_a_revoked_lease_returns_none,
+    a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt,
+    renewals_and_watches_replace_an_unresponsive_connection,
+    renewals_fail_over_when_their_member_is_killed,
 );
 
 async fn five_hundred_leases_are_renewed_on_one_stream(program: Program) {
@@ -29,25 +29,25 @@ async fn five_hundred_leases_are_renewed_on_one_stream(program: Program) {
         let before = BootInstant::now();
         let renewals = try_join_all(ids.iter().map(|id| client.renew(*id)));
         for renewal in renewals.await.expect("renewals") {
-            let renewal = renewal.expect("it is there");
+            let renewal = renewal.expect("the lease exists");
             assert_eq!(renewal.ttl, ttl);
-            assert!(renewal.sent >= before, "sent after it was asked for");
+            assert!(renewal.sent >= before, "`sent` precedes the call");
         }
     }
 }
 
-async fn a_renewal_of_a_lease_that_is_gone_says_so(program: Program) {
+async fn renewing_a_revoked_lease_returns_none(program: Program) {
     let (_cluster, client) = single(&program).await;
     let ttl = Duration::from_secs(60);
     let stays = client.grant(ttl, 0).await.expect("grant").id;
     let goes = client.grant(ttl, 0).await.expect("grant").id;
     client.revoke(goes).await.expect("revoke");
     let (gone, there) = tokio::join!(client.renew(goes), client.renew(stays));
-    assert_eq!(gone.expect("an answer"), None);
-    assert!(there.expect("an answer").is_some());
+    assert_eq!(gone.expect("renewal"), None);
+    assert!(there.expect("renewal").is_some());
 }
 
-async fn renewals_go_on_when_the_member_they_went_to_is_killed(program: Program) {
+async fn renewals_fail_over_when_their_member_is_killed(program: Program) {
     let (mut cluster, client) = three(&program).await;
     let mut ids = Vec::new();
     for _ in 0..20 {
@@ -64,9 +64,7 @@ async fn renewals_go_on_when_the_member_they_went_to_is_killed(program: Program)
     assert_ne!(in_use(&cluster, &client), used);
 }
 
-async fn a_renewal_at_a_silent_endpoint_is_made_elsewhere_and_tells_when_it_was_sent_there(
-    program: Program,
-) {
+async fn a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt(program: Program) {
     let (cluster, direct) = single(&program).await;
     let granted = direct.grant(Duration::from_secs(60), 0).await;
     let id = granted.expect("grant").id;
@@ -82,7 +80,7 @@ async fn a_renewal_at_a_silent_endpoint_is_made_elsewhere_and_tells_when_it_was_
     assert!(sent.since(called) >= SHORT_ATTEMPT);
 }
 
-async fn renewals_and_watches_leave_a_connection_that_died_silently(program: Program) {
+async fn renewals_and_watches_replace_an_unresponsive_connection(program: Program) {
     let (cluster, direct) = single(&program).await;
     let granted = direct.grant(Duration::from_secs(60), 0).await;
     let id = granted.expect("grant").id;
@@ -90,7 +88,7 @@ async fn renewals_and_watches_leave_a_connection_that_died_silently(program: Pro
     let client = short_attempt_client(&proxy.endpoint());
     assert!(client.renew(id).await.expect("renewal").is_some());
     let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
-    proxy.mute_these();
+    proxy.mute_existing();
     assert!(client.renew(id).await.expect("renewal").is_some());
     direct.put(("k", "v")).await.expect("put");
     assert_eq!(watcher.next().await.expect("event").events.len(), 1);

@@ -5,13 +5,13 @@ use std::time::Duration;
 use baton_client::{Client, Error, Get};
 use baton_test_cluster::process::{Program, poll_again};
 
-use crate::{in_use, of_both, single, three};
+use crate::{in_use, on_both, single, three};
 
-of_both!(
-    a_lock_goes_to_the_next_in_line,
-    a_waiter_keeps_its_place_when_the_member_it_waits_at_is_killed,
+on_both!(
+    a_lock_passes_to_the_next_waiter,
+    a_waiter_keeps_its_position_when_its_member_is_killed,
     a_leader_is_observed_and_resigns,
-    a_lock_without_a_lease_is_refused,
+    a_lock_without_a_lease_is_rejected,
 );
 
 async fn lease(client: &Client) -> i64 {
@@ -19,14 +19,14 @@ async fn lease(client: &Client) -> i64 {
     granted.expect("grant").id
 }
 
-/// Until so many stand in the line.
-async fn line_of(client: &Client, name: &str, length: i64) {
+/// Waits until the wait queue has `length` keys.
+async fn wait_for_queue(client: &Client, name: &str, length: i64) {
     while client.get(Get::prefix(name)).await.expect("get").count != length {
         poll_again().await;
     }
 }
 
-async fn a_lock_goes_to_the_next_in_line(program: Program) {
+async fn a_lock_passes_to_the_next_waiter(program: Program) {
     let (_cluster, client) = single(&program).await;
     let client = client.namespaced("ns/");
     let (a, b) = (lease(&client).await, lease(&client).await);
@@ -35,24 +35,24 @@ async fn a_lock_goes_to_the_next_in_line(program: Program) {
     let again = client
         .lock("l", a, None)
         .await
-        .expect("the same lease has it");
+        .expect("the lease already holds the lock");
     assert_eq!(again.key, held.key);
     // The server removes a cancelled waiter in the background, which would race with another call for the same lease.
     let timed_out = lease(&client).await;
     let late = client
         .lock("l", timed_out, Some(Duration::from_millis(200)))
         .await;
-    let error = late.expect_err("it is held");
+    let error = late.expect_err("the lock is held");
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
     client.revoke(timed_out).await.expect("revoke");
     let (next, ()) = tokio::join!(client.lock("l", b, None), async {
-        line_of(&client, "l/", 2).await;
+        wait_for_queue(&client, "l/", 2).await;
         client.unlock(&held.key).await.expect("unlock");
     });
     assert_eq!(next.expect("lock").key, format!("l/{b:x}"));
 }
 
-async fn a_waiter_keeps_its_place_when_the_member_it_waits_at_is_killed(program: Program) {
+async fn a_waiter_keeps_its_position_when_its_member_is_killed(program: Program) {
     let (mut cluster, client) = three(&program).await;
     let (a, b) = (lease(&client).await, lease(&client).await);
     let held = client.lock("l", a, None).await.expect("lock");
@@ -61,9 +61,9 @@ async fn a_waiter_keeps_its_place_when_the_member_it_waits_at_is_killed(program:
         let client = client.clone();
         async move { client.lock("l", b, None).await }
     });
-    line_of(&client, "l/", 2).await;
+    wait_for_queue(&client, "l/", 2).await;
     let key = format!("l/{b:x}");
-    let place = client.get(key.as_str()).await.expect("get").kvs[0].create_revision;
+    let position = client.get(key.as_str()).await.expect("get").kvs[0].create_revision;
     cluster.members[used].kill();
     let unlocked = loop {
         match client.unlock(&held.key).await {
@@ -75,7 +75,7 @@ async fn a_waiter_keeps_its_place_when_the_member_it_waits_at_is_killed(program:
     let got = waiter.await.expect("no panic").expect("lock");
     assert_eq!(got.key, key);
     let now = client.get(key.as_str()).await.expect("get").kvs[0].create_revision;
-    assert!(now >= place);
+    assert!(now >= position);
 }
 
 async fn a_leader_is_observed_and_resigns(program: Program) {
@@ -92,7 +92,7 @@ async fn a_leader_is_observed_and_resigns(program: Program) {
     );
     let used = in_use(&cluster, &client);
     cluster.members[used].kill();
-    // Perhaps without an answer: the observer tells whether it was done.
+    // The outcome may be unknown during the failover. The observer confirms the write.
     while let Err(error) = client.proclaim(won.clone(), "three").await {
         assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
     }
@@ -101,10 +101,10 @@ async fn a_leader_is_observed_and_resigns(program: Program) {
         "three"
     );
     client.resign(won).await.expect("resign");
-    client.leader("e").await.expect_err("nobody leads");
+    client.leader("e").await.expect_err("no leader");
 }
 
-async fn a_lock_without_a_lease_is_refused(program: Program) {
+async fn a_lock_without_a_lease_is_rejected(program: Program) {
     let (_cluster, client) = single(&program).await;
     let error = client.lock("l", 0, None).await.expect_err("no lease");
     assert!(error.to_string().contains("grant one"), "{error}");

@@ -17,7 +17,7 @@ use baton_test_cluster::process::{Cluster, Program};
 use baton_test_cluster::skip;
 
 /// Turns a hang into a failure.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Attempt timeout of [`short_attempt_client`].
 const SHORT_ATTEMPT: Duration = Duration::from_millis(200);
 
@@ -33,37 +33,37 @@ fn etcd() -> Option<Program> {
     etcd
 }
 
-/// Makes a claim of both servers.
-macro_rules! of_both {
-    ($($claim:ident),+ $(,)?) => {$(
-        mod $claim {
+/// Defines a `baton` and an `etcd` test for each of the given functions.
+macro_rules! on_both {
+    ($($test:ident),+ $(,)?) => {$(
+        mod $test {
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn of_baton() {
+            async fn baton() {
                 if let Some(program) = crate::baton() {
-                    crate::within(super::$claim(program)).await;
+                    crate::with_timeout(super::$test(program)).await;
                 }
             }
             #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-            async fn of_etcd() {
+            async fn etcd() {
                 if let Some(program) = crate::etcd() {
-                    crate::within(super::$claim(program)).await;
+                    crate::with_timeout(super::$test(program)).await;
                 }
             }
         }
     )+};
 }
-use of_both;
+use on_both;
 
-async fn within(claim: impl Future<Output = ()>) {
-    tokio::time::timeout(PATIENCE, claim)
+async fn with_timeout(test: impl Future<Output = ()>) {
+    tokio::time::timeout(TEST_TIMEOUT, test)
         .await
-        .expect("it ends");
+        .expect("the test timed out");
 }
 
 /// Default options, with a request timeout that outlasts a stalled machine or several elections.
 fn options() -> Options {
     Options {
-        request_timeout: PATIENCE,
+        request_timeout: TEST_TIMEOUT,
         ..Options::default()
     }
 }
@@ -100,23 +100,23 @@ async fn put_with_retry(client: &Client, key: &str, value: &str) -> i64 {
     }
 }
 
-/// One member and a client of it.
+/// Starts a single-member cluster and returns it with a client.
 async fn single(program: &Program) -> (Cluster, Client) {
     let cluster = Cluster::start(program, 1).await.expect("a server");
     let client = Client::with_options(cluster.urls(), options()).expect("a client");
     (cluster, client)
 }
 
-/// Three members and a client of all.
+/// Starts a three-member cluster and returns it with a client of all members.
 async fn three(program: &Program) -> (Cluster, Client) {
     let cluster = Cluster::start(program, 3).await.expect("a cluster");
     let client = Client::with_options(cluster.urls(), options()).expect("a client");
     (cluster, client)
 }
 
-/// Index of the member the client is talking to.
+/// Returns the index of the member that the client currently uses.
 fn in_use(cluster: &Cluster, client: &Client) -> usize {
     let used = client.endpoint_in_use();
     let position = cluster.urls().iter().position(|url| *url == used);
-    position.expect("it is a member's")
+    position.expect("the endpoint belongs to a member")
 }

@@ -4,15 +4,15 @@ use baton_client::{Client, pb};
 use baton_test_cluster::process::{Program, poll_again};
 use pb::alarm_request::AlarmAction;
 
-use crate::{of_both, put_with_retry, three};
+use crate::{on_both, put_with_retry, three};
 
-of_both!(
-    each_member_is_asked_by_its_endpoint,
-    endpoints_are_taken_from_the_member_list,
-    a_store_is_compacted_hashed_and_read_whole,
+on_both!(
+    a_pinned_client_reaches_its_own_member,
+    endpoints_are_synced_from_the_member_list,
+    a_store_is_hashed_compacted_and_defragmented,
 );
 
-async fn each_member_is_asked_by_its_endpoint(program: Program) {
+async fn a_pinned_client_reaches_its_own_member(program: Program) {
     let (cluster, client) = three(&program).await;
     let pinned = |url| client.at(url).expect("client");
     let members: Vec<_> = cluster.urls().into_iter().map(pinned).collect();
@@ -42,7 +42,7 @@ async fn each_member_is_asked_by_its_endpoint(program: Program) {
     }
 }
 
-async fn endpoints_are_taken_from_the_member_list(program: Program) {
+async fn endpoints_are_synced_from_the_member_list(program: Program) {
     let (cluster, _) = three(&program).await;
     let client = Client::new([cluster.members[1].url()]).expect("client");
     let mut endpoints = client.sync_endpoints().await.expect("sync");
@@ -53,7 +53,7 @@ async fn endpoints_are_taken_from_the_member_list(program: Program) {
     put_with_retry(&client, "k", "v").await;
 }
 
-async fn a_store_is_compacted_hashed_and_read_whole(program: Program) {
+async fn a_store_is_hashed_compacted_and_defragmented(program: Program) {
     let (_cluster, client) = crate::single(&program).await;
     for number in 0..10 {
         client.put(("k", number.to_string())).await.expect("put");

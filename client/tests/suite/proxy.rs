@@ -7,20 +7,20 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
-/// What a proxy does with what passes it.
+/// How a proxy treats traffic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Both ways.
+    /// Forwards in both directions.
     Pass,
-    /// Requests arrive, answers do not.
+    /// Forwards requests and drops responses.
     Mute,
-    /// The same on so many connections that were made first; later ones pass.
+    /// Mutes this many of the oldest connections, and forwards on later ones.
     MuteFirst(usize),
-    /// Connections are closed, and new ones at once.
+    /// Closes existing and new connections.
     Cut,
 }
 
-/// Stands between clients and one server.
+/// A TCP proxy in front of one server.
 pub struct Proxy {
     address: String,
     mode: watch::Sender<Mode>,
@@ -52,8 +52,8 @@ impl Proxy {
         format!("http://{}", self.address)
     }
 
-    /// Lets no answer pass on the connections there are.
-    pub fn mute_these(&self) {
+    /// Drops responses on the existing connections only.
+    pub fn mute_existing(&self) {
         self.set(Mode::MuteFirst(self.connections.load(Ordering::SeqCst)));
     }
 
@@ -62,8 +62,7 @@ impl Proxy {
     }
 }
 
-/// Passes bytes between a client and the server until one of them, or the mode, ends it. `number` is the
-/// connection's, from 0.
+/// Forwards bytes until either side closes or the mode is `Cut`. `number` is the connection's zero-based index.
 pub async fn pass(
     client: impl AsyncRead + AsyncWrite + Unpin,
     server: String,
@@ -77,7 +76,7 @@ pub async fn pass(
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (mut from_server, mut to_server) = server.into_split();
     let requests = tokio::io::copy(&mut from_client, &mut to_server);
-    let answers = async {
+    let responses = async {
         let mut buffer = vec![0; 64 << 10];
         loop {
             let count = from_server.read(&mut buffer).await.unwrap_or(0);
@@ -100,13 +99,13 @@ pub async fn pass(
     };
     tokio::select! {
         _ = requests => {}
-        () = answers => {}
+        () = responses => {}
         _ = modes.wait_for(|mode| *mode == Mode::Cut) => {}
     }
 }
 
-/// A server that takes a connection, reads until a request has come, and says what it is told to.
-pub async fn says(frames: &'static [u8]) -> String {
+/// Starts a fake HTTP/2 server that replies to the first request of a connection with `frames`. Returns its URL.
+pub async fn fake_server(frames: &'static [u8]) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("listen");
     let address = listener.local_addr().expect("address");
     tokio::spawn(async move {

@@ -4,21 +4,21 @@ use baton_client::{Compare, Delete, Get, Put, Txn, Watch, pb};
 use baton_test_cluster::process::Program;
 use pb::response_op::Response;
 
-use crate::{of_both, single};
+use crate::{on_both, single};
 
-of_both!(
-    a_pair_is_written_read_and_deleted,
+on_both!(
+    a_key_is_written_read_and_deleted,
     a_transaction_takes_one_of_its_branches,
-    a_namespace_is_put_on_and_taken_off,
-    a_refusal_carries_code_and_text,
+    a_namespace_prefix_is_added_and_stripped,
+    a_rejection_exposes_its_cause,
 );
 
-async fn a_pair_is_written_read_and_deleted(program: Program) {
+async fn a_key_is_written_read_and_deleted(program: Program) {
     let (_cluster, client) = single(&program).await;
     client.put(("k", "v1")).await.expect("put");
     let put = Put::new("k", "v2").prev_kv();
     let before = client.put(put).await.expect("put").prev_kv;
-    assert_eq!(before.expect("it was there").value, "v1");
+    assert_eq!(before.expect("the previous value").value, "v1");
     let read = client.get("k").await.expect("get");
     assert_eq!(read.kvs[0].value, "v2");
     assert_eq!(client.delete("k").await.expect("delete").deleted, 1);
@@ -42,14 +42,14 @@ async fn a_transaction_takes_one_of_its_branches(program: Program) {
     }
 }
 
-async fn a_namespace_is_put_on_and_taken_off(program: Program) {
+async fn a_namespace_prefix_is_added_and_stripped(program: Program) {
     let (_cluster, outside) = single(&program).await;
     let inside = outside.namespaced("a/").namespaced("b/");
     for key in ["a/b", "a/b.", "a/b0", "z"] {
         outside.put((key, "other")).await.expect("put");
     }
     let mut watcher = inside.watch(Watch::prefix("")).await.expect("watch");
-    let lease = inside.grant(PATIENCE, 0).await.expect("grant").id;
+    let lease = inside.grant(TEST_TIMEOUT, 0).await.expect("grant").id;
     outside
         .put(Put::new("c", "").lease(lease))
         .await
@@ -65,8 +65,8 @@ async fn a_namespace_is_put_on_and_taken_off(program: Program) {
     assert_eq!(all.kvs[0].key, "k");
     let open = inside.get(Get::range("a", "\0")).await.expect("get");
     assert_eq!(open.kvs.len(), 1);
-    let told = watcher.next().await.expect("event");
-    assert_eq!(told.events[0].kv.as_ref().expect("kv").key, "k");
+    let notified = watcher.next().await.expect("event");
+    assert_eq!(notified.events[0].kv.as_ref().expect("kv").key, "k");
     let keys = inside.time_to_live(lease, true).await.expect("ttl").keys;
     assert_eq!(keys, ["k"]);
 
@@ -94,7 +94,7 @@ async fn a_namespace_is_put_on_and_taken_off(program: Program) {
     }
 }
 
-async fn a_refusal_carries_code_and_text(program: Program) {
+async fn a_rejection_exposes_its_cause(program: Program) {
     let (_cluster, client) = single(&program).await;
     let put = client.put(Put::new("k", "v").lease(7)).await;
     let error = put.expect_err("no such lease");
@@ -106,4 +106,4 @@ async fn a_refusal_carries_code_and_text(program: Program) {
     assert!(error.refusal().expect("a refusal").is_future_revision());
 }
 
-const PATIENCE: std::time::Duration = std::time::Duration::from_secs(60);
+const TEST_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(60);

@@ -5,24 +5,24 @@ use std::time::Duration;
 use baton_client::{Client, Error, Get, Options, Outcome, Txn, Watch};
 use baton_test_cluster::process::Program;
 
-use crate::proxy::{Mode, Proxy, says};
-use crate::{PATIENCE, add_fallback, of_both, short_attempt_client, single};
+use crate::proxy::{Mode, Proxy, fake_server};
+use crate::{TEST_TIMEOUT, add_fallback, on_both, short_attempt_client, single};
 
-of_both!(
-    a_put_without_an_answer_is_unknown_and_not_sent_twice,
-    a_read_without_an_answer_is_made_elsewhere,
-    a_put_the_server_did_not_process_is_made_elsewhere,
-    a_put_the_server_refused_to_begin_is_made_elsewhere,
-    a_put_whose_stream_is_reset_for_another_reason_is_unknown,
-    a_read_at_an_endpoint_that_went_silent_is_made_elsewhere,
-    what_may_take_long_ends_when_the_only_member_goes_silent,
+on_both!(
+    a_put_without_a_response_is_not_retried,
+    a_read_fails_over_when_its_connection_breaks,
+    a_put_fails_over_after_goaway,
+    a_put_fails_over_after_refused_stream,
+    a_put_is_not_retried_after_another_stream_reset,
+    a_read_fails_over_when_its_attempt_times_out,
+    long_running_requests_fail_when_the_only_member_is_unresponsive,
 );
 
 /// Returns a client that uses `first` and fails over to `second` on an error, but never on a timeout.
 fn preferring(first: &str, second: &str) -> Client {
     let options = Options {
-        connect_timeout: PATIENCE,
-        attempt_timeout: PATIENCE,
+        connect_timeout: TEST_TIMEOUT,
+        attempt_timeout: TEST_TIMEOUT,
         ..crate::options()
     };
     let client = Client::with_options([first], options).expect("client");
@@ -30,7 +30,7 @@ fn preferring(first: &str, second: &str) -> Client {
     client
 }
 
-async fn a_put_without_an_answer_is_unknown_and_not_sent_twice(program: Program) {
+async fn a_put_without_a_response_is_not_retried(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = preferring(&proxy.endpoint(), &cluster.urls()[0]);
@@ -43,16 +43,16 @@ async fn a_put_without_an_answer_is_unknown_and_not_sent_twice(program: Program)
         proxy.set(Mode::Cut);
     };
     let (put, ()) = tokio::join!(put, arrived);
-    let error = put.expect_err("no answer");
+    let error = put.expect_err("no response");
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
     assert_eq!(error.outcome(), Outcome::Unknown);
-    // The client is well, and would have sent it here.
+    // The client has failed over, so a retry would have reached the server.
     client.put(("other", "")).await.expect("put");
     let read = direct.get("k").await.expect("get");
-    assert_eq!(read.kvs[0].version, 1, "it was written once");
+    assert_eq!(read.kvs[0].version, 1, "the put was retried");
 }
 
-async fn a_read_without_an_answer_is_made_elsewhere(program: Program) {
+async fn a_read_fails_over_when_its_connection_breaks(program: Program) {
     let (cluster, direct) = single(&program).await;
     direct.put(("k", "v")).await.expect("put");
     let proxy = Proxy::of(&cluster.urls()[0]).await;
@@ -64,7 +64,7 @@ async fn a_read_without_an_answer_is_made_elsewhere(program: Program) {
     assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
 }
 
-async fn a_read_at_an_endpoint_that_went_silent_is_made_elsewhere(program: Program) {
+async fn a_read_fails_over_when_its_attempt_times_out(program: Program) {
     let (cluster, _) = single(&program).await;
     // A read-only transaction is retried like a read.
     for is_txn in [false, true] {
@@ -83,7 +83,7 @@ async fn a_read_at_an_endpoint_that_went_silent_is_made_elsewhere(program: Progr
     }
 }
 
-async fn what_may_take_long_ends_when_the_only_member_goes_silent(program: Program) {
+async fn long_running_requests_fail_when_the_only_member_is_unresponsive(program: Program) {
     let (cluster, _) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let short = Duration::from_millis(200);
@@ -106,7 +106,7 @@ async fn what_may_take_long_ends_when_the_only_member_goes_silent(program: Progr
             "{error:?}"
         );
     }
-    defragmented.expect_err("nobody says whether it was done");
+    defragmented.expect_err("no response");
 }
 
 /// GOAWAY: no stream was processed.
@@ -114,17 +114,17 @@ const GOAWAY: &[u8] = &[0, 0, 8, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
 /// RST_STREAM of the first stream: REFUSED_STREAM.
 const REFUSED_STREAM: &[u8] = &[0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 7];
 
-async fn a_put_the_server_did_not_process_is_made_elsewhere(program: Program) {
-    made_elsewhere(program, GOAWAY).await;
+async fn a_put_fails_over_after_goaway(program: Program) {
+    assert_put_fails_over(program, GOAWAY).await;
 }
 
-async fn a_put_the_server_refused_to_begin_is_made_elsewhere(program: Program) {
-    made_elsewhere(program, REFUSED_STREAM).await;
+async fn a_put_fails_over_after_refused_stream(program: Program) {
+    assert_put_fails_over(program, REFUSED_STREAM).await;
 }
 
-async fn made_elsewhere(program: Program, frames: &'static [u8]) {
+async fn assert_put_fails_over(program: Program, frames: &'static [u8]) {
     let (cluster, _) = single(&program).await;
-    let fake = says(frames).await;
+    let fake = fake_server(frames).await;
     let client = preferring(&fake, &cluster.urls()[0]);
     client.put(("k", "v")).await.expect("put");
     assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
@@ -132,14 +132,14 @@ async fn made_elsewhere(program: Program, frames: &'static [u8]) {
     assert_eq!(read.kvs[0].version, 1);
 }
 
-/// RST_STREAM of the first stream: CANCEL, which says nothing about what was done.
+/// RST_STREAM of the first stream: CANCEL, which leaves the outcome unknown.
 const CANCEL: &[u8] = &[0, 0, 4, 3, 0, 0, 0, 0, 1, 0, 0, 0, 8];
 
-async fn a_put_whose_stream_is_reset_for_another_reason_is_unknown(program: Program) {
+async fn a_put_is_not_retried_after_another_stream_reset(program: Program) {
     let (cluster, direct) = single(&program).await;
-    let fake = says(CANCEL).await;
+    let fake = fake_server(CANCEL).await;
     let client = preferring(&fake, &cluster.urls()[0]);
-    let error = client.put(("k", "v")).await.expect_err("no answer");
+    let error = client.put(("k", "v")).await.expect_err("no response");
     assert!(matches!(error, Error::Unknown { .. }), "{error:?}");
     assert_eq!(direct.get("k").await.expect("get").count, 0);
 }

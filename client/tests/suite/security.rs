@@ -13,25 +13,25 @@ use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{RootCertStore, ServerConfig};
 
 use crate::proxy::{Mode, pass};
-use crate::{of_both, single};
+use crate::{on_both, single};
 
-of_both!(
-    an_encrypted_server_is_trusted_by_its_authority,
-    renewed_certificates_count_from_the_next_connection_on,
-    a_certificate_that_is_its_own_authority_is_trusted_until_it_ends,
-    a_client_shows_its_certificate,
+on_both!(
+    a_server_certificate_is_verified_against_the_ca,
+    rotated_certificates_apply_to_the_next_connection,
+    a_self_signed_ca_certificate_is_trusted_until_it_expires,
+    a_client_presents_its_certificate,
     a_server_on_a_unix_socket_is_reached,
-    a_user_of_a_server_without_users_carries_on,
+    credentials_are_ignored_while_authentication_is_disabled,
     a_login_may_take_longer_than_the_attempt_timeout,
-    a_user_shows_who_it_is_and_gets_a_new_token_when_the_server_forgot_the_old_one,
+    a_client_authenticates_and_refreshes_an_invalid_token,
 );
 
-/// An authority, and what it certified.
-struct Authority {
+/// A test CA.
+struct Ca {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl Ca {
     fn new() -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -65,19 +65,14 @@ fn client_of(endpoint: &str, tls: Tls) -> Client {
     Client::with_options([endpoint], options).expect("client")
 }
 
-/// Encrypts what is said to a server. With `clients`, only to those certified by that authority.
-async fn encrypted(
-    server: &str,
-    authority: &Authority,
-    names: &[&str],
-    ask_client: bool,
-) -> String {
+/// Starts a TLS-terminating proxy for `server`. With `ask_client`, it requires a client certificate from the same CA.
+async fn tls_proxy(server: &str, authority: &Ca, names: &[&str], ask_client: bool) -> String {
     let identity = authority.identity(names);
-    encrypted_as(server, identity, ask_client.then(|| authority.pem())).await
+    tls_proxy_with(server, identity, ask_client.then(|| authority.pem())).await
 }
 
-/// The same with this identity, and only to those certified by `clients`.
-async fn encrypted_as(server: &str, identity: Identity, clients: Option<Vec<u8>>) -> String {
+/// Starts a TLS-terminating proxy with `identity`. `clients` is the CA for client certificates, if they are required.
+async fn tls_proxy_with(server: &str, identity: Identity, clients: Option<Vec<u8>>) -> String {
     use tokio_rustls::rustls::pki_types::CertificateDer;
     use tokio_rustls::rustls::pki_types::pem::PemObject;
     let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
@@ -117,8 +112,8 @@ async fn encrypted_as(server: &str, identity: Identity, clients: Option<Vec<u8>>
     format!("https://127.0.0.1:{port}")
 }
 
-/// As `openssl req -x509` makes them.
-async fn a_certificate_that_is_its_own_authority_is_trusted_until_it_ends(program: Program) {
+/// `openssl req -x509` creates such certificates.
+async fn a_self_signed_ca_certificate_is_trusted_until_it_expires(program: Program) {
     let (cluster, _) = single(&program).await;
     for (end, is_valid) in [(4000, true), (2001, false)] {
         let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("a name");
@@ -131,21 +126,21 @@ async fn a_certificate_that_is_its_own_authority_is_trusted_until_it_ends(progra
             key: key.serialize_pem().into(),
         };
         let ca = identity.certificates.clone();
-        let endpoint = encrypted_as(&cluster.urls()[0], identity, None).await;
+        let endpoint = tls_proxy_with(&cluster.urls()[0], identity, None).await;
         let tls = Tls {
             ca,
             ..Tls::default()
         };
-        let answer = client_of(&endpoint, tls).get("k").await;
-        assert_eq!(answer.is_ok(), is_valid, "{answer:?}");
+        let response = client_of(&endpoint, tls).get("k").await;
+        assert_eq!(response.is_ok(), is_valid, "{response:?}");
     }
 }
 
-async fn renewed_certificates_count_from_the_next_connection_on(program: Program) {
+async fn rotated_certificates_apply_to_the_next_connection(program: Program) {
     let (cluster, _) = single(&program).await;
-    let authority = Authority::new();
-    let endpoint = encrypted(&cluster.urls()[0], &authority, &["127.0.0.1"], false).await;
-    let trusted = Arc::new(Mutex::new(Authority::new().pem()));
+    let authority = Ca::new();
+    let endpoint = tls_proxy(&cluster.urls()[0], &authority, &["127.0.0.1"], false).await;
+    let trusted = Arc::new(Mutex::new(Ca::new().pem()));
     let trust = Arc::clone(&trusted);
     let tls = move || {
         Ok(Tls {
@@ -159,12 +154,12 @@ async fn renewed_certificates_count_from_the_next_connection_on(program: Program
     client.get("k").await.expect("trusted by now");
 }
 
-async fn an_encrypted_server_is_trusted_by_its_authority(program: Program) {
+async fn a_server_certificate_is_verified_against_the_ca(program: Program) {
     let (cluster, _) = single(&program).await;
-    let authority = Authority::new();
+    let authority = Ca::new();
     let url = &cluster.urls()[0];
-    let by_address = encrypted(url, &authority, &["127.0.0.1"], false).await;
-    let by_name = encrypted(url, &authority, &["db.example"], false).await;
+    let by_address = tls_proxy(url, &authority, &["127.0.0.1"], false).await;
+    let by_name = tls_proxy(url, &authority, &["db.example"], false).await;
     let ca = Tls {
         ca: authority.pem(),
         ..Tls::default()
@@ -175,7 +170,7 @@ async fn an_encrypted_server_is_trusted_by_its_authority(program: Program) {
         .expect("put");
 
     let untrusting = Tls {
-        ca: Authority::new().pem(),
+        ca: Ca::new().pem(),
         ..Tls::default()
     };
     for (endpoint, tls) in [(&by_address, untrusting), (&by_name, ca.clone())] {
@@ -198,31 +193,31 @@ async fn an_encrypted_server_is_trusted_by_its_authority(program: Program) {
     client_of(&by_name, anyone).get("k").await.expect("get");
 }
 
-async fn a_client_shows_its_certificate(program: Program) {
+async fn a_client_presents_its_certificate(program: Program) {
     let (cluster, _) = single(&program).await;
-    let authority = Authority::new();
+    let authority = Ca::new();
     let url = &cluster.urls()[0];
-    let endpoint = encrypted(url, &authority, &["127.0.0.1"], true).await;
-    let nobody = Tls {
+    let endpoint = tls_proxy(url, &authority, &["127.0.0.1"], true).await;
+    let anonymous = Tls {
         ca: authority.pem(),
         ..Tls::default()
     };
-    let somebody = Tls {
+    let identified = Tls {
         identity: Some(authority.identity(&["client"])),
-        ..nobody.clone()
+        ..anonymous.clone()
     };
-    client_of(&endpoint, somebody)
+    client_of(&endpoint, identified)
         .put(("k", "v"))
         .await
         .expect("put");
-    let put = client_of(&endpoint, nobody).put(("k", "v")).await;
+    let put = client_of(&endpoint, anonymous).put(("k", "v")).await;
     let error = put.expect_err("the server wants a certificate");
     assert_eq!(error.outcome(), Outcome::NotDone, "{error:?}");
     assert!(error.to_string().contains("client certificate"), "{error}");
 }
 
 #[test]
-fn certificates_that_are_none_are_refused_at_once() {
+fn malformed_certificates_are_rejected_at_construction() {
     let garbage = || b"-----BEGIN NONSENSE-----".to_vec();
     let identity = Identity {
         certificates: garbage(),
@@ -270,13 +265,13 @@ fn user(name: &str, password: &str) -> Options {
             user: name.to_owned(),
             password: password.to_owned(),
         }),
-        // A server is started anew meanwhile.
+        // Long enough for a server restart.
         request_timeout: std::time::Duration::from_secs(30),
         ..Options::default()
     }
 }
 
-async fn a_user_of_a_server_without_users_carries_on(program: Program) {
+async fn credentials_are_ignored_while_authentication_is_disabled(program: Program) {
     let (cluster, _) = single(&program).await;
     let client = Client::with_options(cluster.urls(), user("root", "secret")).expect("client");
     client.put(("k", "v")).await.expect("put");
@@ -299,36 +294,43 @@ async fn a_login_may_take_longer_than_the_attempt_timeout(program: Program) {
     client.put(("k", "v")).await.expect("put");
 }
 
-async fn a_user_shows_who_it_is_and_gets_a_new_token_when_the_server_forgot_the_old_one(
-    program: Program,
-) {
-    let (mut cluster, nobody) = single(&program).await;
-    nobody
+async fn a_client_authenticates_and_refreshes_an_invalid_token(program: Program) {
+    let (mut cluster, anonymous) = single(&program).await;
+    anonymous
         .user_add("root", Some("secret".to_owned()))
         .await
         .expect("user");
-    nobody.user_grant_role("root", "root").await.expect("role");
-    nobody.role_add("reader").await.expect("role");
+    anonymous
+        .user_grant_role("root", "root")
+        .await
+        .expect("role");
+    anonymous.role_add("reader").await.expect("role");
     let permission = authpb::Permission {
         perm_type: authpb::permission::Type::Read.into(),
         key: "k".into(),
         range_end: "".into(),
     };
-    nobody
+    anonymous
         .role_grant_permission("reader", permission)
         .await
         .expect("permission");
-    nobody
+    anonymous
         .user_add("ann", Some("pass".to_owned()))
         .await
         .expect("user");
-    nobody.user_grant_role("ann", "reader").await.expect("role");
-    let began_before =
+    anonymous
+        .user_grant_role("ann", "reader")
+        .await
+        .expect("role");
+    let early_client =
         Client::with_options(cluster.urls(), user("root", "secret")).expect("client");
-    began_before.put(("k", "v")).await.expect("put");
-    nobody.auth_enable().await.expect("enable");
+    early_client.put(("k", "v")).await.expect("put");
+    anonymous.auth_enable().await.expect("enable");
 
-    let error = nobody.get("k").await.expect_err("nobody may read");
+    let error = anonymous
+        .get("k")
+        .await
+        .expect_err("anonymous reads are rejected");
     assert!(
         error.refusal().expect("a refusal").is_unauthenticated(),
         "{error:?}"
@@ -339,10 +341,10 @@ async fn a_user_shows_who_it_is_and_gets_a_new_token_when_the_server_forgot_the_
         error.refusal().expect("a refusal").is_unauthenticated(),
         "{error:?}"
     );
-    began_before
+    early_client
         .put(("k", "v"))
         .await
-        .expect("it learns that it needs a token");
+        .expect("the client logs in on demand");
 
     let ann = Client::with_options(cluster.urls(), user("ann", "pass")).expect("client");
     assert_eq!(ann.get("k").await.expect("get").count, 1);
@@ -358,23 +360,26 @@ async fn a_user_shows_who_it_is_and_gets_a_new_token_when_the_server_forgot_the_
     assert!(error.to_string().contains("permission denied"), "{error}");
     let mut watcher = ann.watch(Watch::key("k")).await.expect("watch");
 
-    let token = nobody.authenticate("ann", "pass").await.expect("a token");
-    let also_ann = nobody.with_token(token.token).expect("client");
+    let token = anonymous
+        .authenticate("ann", "pass")
+        .await
+        .expect("a token");
+    let also_ann = anonymous.with_token(token.token).expect("client");
     assert_eq!(also_ann.get("k").await.expect("get").count, 1);
-    let stranger = nobody.with_token("made up").expect("client");
+    let stranger = anonymous.with_token("made up").expect("client");
     let error = stranger.get("k").await.expect_err("a wrong token");
     let refusal = error.refusal().expect("a refusal");
     assert!(refusal.is_unauthenticated(), "{error:?}");
 
-    let lease = began_before
+    let lease = early_client
         .grant(std::time::Duration::from_secs(60), 0)
         .await;
     let lease = lease.expect("grant").id;
     cluster.members[0].kill();
     cluster.members[0].start().expect("start");
-    // Tokens of this kind are kept in memory.
-    assert!(began_before.renew(lease).await.expect("renewal").is_some());
-    let put = began_before.put(("k", "x")).await;
+    // Simple tokens do not survive a restart.
+    assert!(early_client.renew(lease).await.expect("renewal").is_some());
+    let put = early_client.put(("k", "x")).await;
     let revision = put.expect("put").header.expect("header").revision;
     assert_eq!(watcher.next().await.expect("event").revision, revision);
     assert_eq!(ann.get("k").await.expect("get").kvs[0].value, "x");

@@ -4,19 +4,19 @@ use baton_client::{Client, Options, Watch, WatchError, Watcher, pb};
 use baton_test_cluster::process::{Program, poll_again};
 
 use crate::proxy::{Mode, Proxy};
-use crate::{add_fallback, in_use, of_both, put_with_retry, short_attempt_client, single, three};
+use crate::{add_fallback, in_use, on_both, put_with_retry, short_attempt_client, single, three};
 
-of_both!(
-    watches_of_one_client_are_told_apart,
-    a_watch_begins_in_the_past,
-    a_watch_goes_on_when_its_member_is_killed,
-    what_happens_while_the_stream_is_down_is_told_afterwards,
-    a_watch_that_needs_compacted_revisions_says_so,
-    a_slow_reader_gets_everything_and_holds_up_nobody,
-    a_watch_of_an_empty_range_is_refused_with_the_reason,
-    a_watch_leaves_a_member_that_lost_its_leader,
-    a_watch_at_a_silent_endpoint_is_begun_elsewhere,
-    an_idle_watch_leaves_a_member_that_leaves_reads_unanswered,
+on_both!(
+    watches_on_one_stream_get_their_own_events,
+    a_watch_starts_at_a_past_revision,
+    a_watch_resumes_when_its_member_is_killed,
+    events_during_an_outage_are_delivered_after_it,
+    a_watch_from_a_compacted_revision_fails,
+    a_slow_reader_misses_no_event_and_blocks_no_other_watch,
+    a_watch_of_an_empty_range_is_rejected_with_the_reason,
+    a_watch_fails_over_from_a_member_without_a_leader,
+    a_watch_fails_over_when_its_creation_times_out,
+    an_idle_watch_fails_over_when_a_read_times_out,
     a_dropped_watcher_is_cancelled_at_the_server,
 );
 
@@ -25,23 +25,23 @@ async fn put(client: &Client, key: &str, value: &str) -> i64 {
     put.header.expect("header").revision
 }
 
-/// Reads until everything up to `revision` was told, and checks that each revision came once, in order.
+/// Reads events up to `revision`, checks their order and returns their revisions.
 async fn read_to(watcher: &mut Watcher, revision: i64) -> Vec<i64> {
     let mut seen: Vec<i64> = Vec::new();
     loop {
-        let told = watcher.next().await.expect("notification");
-        for event in &told.events {
+        let notified = watcher.next().await.expect("notification");
+        for event in &notified.events {
             let at = event.kv.as_ref().expect("kv").mod_revision;
             assert!(seen.last().is_none_or(|last| *last <= at), "in order");
             seen.push(at);
         }
-        if told.revision >= revision {
+        if notified.revision >= revision {
             return seen;
         }
     }
 }
 
-async fn watches_of_one_client_are_told_apart(program: Program) {
+async fn watches_on_one_stream_get_their_own_events(program: Program) {
     let (_cluster, client) = single(&program).await;
     let (a, b) = tokio::try_join!(client.watch(Watch::key("a")), client.watch(Watch::key("b")))
         .expect("watches");
@@ -52,7 +52,7 @@ async fn watches_of_one_client_are_told_apart(program: Program) {
     assert_eq!(b.next().await.expect("event").revision, second);
 }
 
-async fn a_watch_begins_in_the_past(program: Program) {
+async fn a_watch_starts_at_a_past_revision(program: Program) {
     let (_cluster, client) = single(&program).await;
     let first = put(&client, "k", "1").await;
     let last = put(&client, "k", "2").await;
@@ -63,7 +63,7 @@ async fn a_watch_begins_in_the_past(program: Program) {
     assert_eq!(read_to(&mut watcher, last).await, [first, last]);
 }
 
-async fn a_watch_goes_on_when_its_member_is_killed(program: Program) {
+async fn a_watch_resumes_when_its_member_is_killed(program: Program) {
     let (mut cluster, client) = three(&program).await;
     let mut watcher = client.watch(Watch::prefix("k")).await.expect("watch");
     let mut expected = Vec::new();
@@ -73,7 +73,7 @@ async fn a_watch_goes_on_when_its_member_is_killed(program: Program) {
         }
         let used = in_use(&cluster, &client);
         cluster.members[used].kill();
-        // What is written while the stream is down is told all the same.
+        // A write during the failover must be delivered too.
         expected.push(put_with_retry(&client, "k", "").await);
         cluster.members[used].start().expect("start");
         cluster.ready().await.expect("ready");
@@ -81,14 +81,14 @@ async fn a_watch_goes_on_when_its_member_is_killed(program: Program) {
     let end = put_with_retry(&client, "k", "end").await;
     let seen = read_to(&mut watcher, end).await;
     for revision in expected {
-        assert!(seen.contains(&revision), "revision {revision} was told");
+        assert!(seen.contains(&revision), "revision {revision} is missing");
     }
     let mut once = seen.clone();
     once.dedup();
-    assert_eq!(once, seen, "nothing was told twice");
+    assert_eq!(once, seen, "duplicate events");
 }
 
-async fn what_happens_while_the_stream_is_down_is_told_afterwards(program: Program) {
+async fn events_during_an_outage_are_delivered_after_it(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = Client::new([proxy.endpoint()]).expect("client");
@@ -106,7 +106,7 @@ async fn what_happens_while_the_stream_is_down_is_told_afterwards(program: Progr
     assert_eq!(read_to(&mut past, second).await, [first, second]);
 }
 
-async fn a_watch_that_needs_compacted_revisions_says_so(program: Program) {
+async fn a_watch_from_a_compacted_revision_fails(program: Program) {
     let (_cluster, client) = single(&program).await;
     let first = put(&client, "k", "1").await;
     let last = put(&client, "k", "2").await;
@@ -121,7 +121,7 @@ async fn a_watch_that_needs_compacted_revisions_says_so(program: Program) {
     }
 }
 
-async fn a_slow_reader_gets_everything_and_holds_up_nobody(program: Program) {
+async fn a_slow_reader_misses_no_event_and_blocks_no_other_watch(program: Program) {
     let (cluster, _) = single(&program).await;
     let options = Options {
         watch_buffer: 10_000,
@@ -137,7 +137,7 @@ async fn a_slow_reader_gets_everything_and_holds_up_nobody(program: Program) {
         assert_eq!(read_to(&mut quick, revision).await, [revision]);
         revisions.push(revision);
     }
-    // What it has not taken is kept by the server, not here.
+    // The slow watch is cancelled on the server instead of buffered in the client.
     while metric(&cluster, "etcd_debugging_mvcc_watcher_total").await != 1 {
         poll_again().await;
     }
@@ -145,7 +145,7 @@ async fn a_slow_reader_gets_everything_and_holds_up_nobody(program: Program) {
     assert_eq!(read_to(&mut slow, last).await, revisions);
 }
 
-async fn a_watch_of_an_empty_range_is_refused_with_the_reason(program: Program) {
+async fn a_watch_of_an_empty_range_is_rejected_with_the_reason(program: Program) {
     let (_cluster, client) = single(&program).await;
     match client.watch(Watch::range("b", "a")).await {
         Err(WatchError::Canceled { reason }) => {
@@ -153,7 +153,7 @@ async fn a_watch_of_an_empty_range_is_refused_with_the_reason(program: Program) 
         }
         other => panic!("{other:?}"),
     }
-    // The stream serves others all the same.
+    // The stream still serves other watches.
     let mut watcher = client.watch(Watch::key("k")).await.expect("watch");
     let revision = put(&client, "k", "").await;
     assert_eq!(watcher.next().await.expect("event").revision, revision);
@@ -176,7 +176,7 @@ async fn a_dropped_watcher_is_cancelled_at_the_server(program: Program) {
     drop(stays);
 }
 
-/// A number of the server's metrics page.
+/// Scrapes one metric from the first member.
 async fn metric(cluster: &baton_test_cluster::process::Cluster, name: &str) -> u64 {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let address = cluster.members[0].address();
@@ -194,7 +194,7 @@ async fn metric(cluster: &baton_test_cluster::process::Cluster, name: &str) -> u
         .expect("the metric")
 }
 
-/// A member without a leader: it ends every stream that asks for one.
+/// A fake member without a leader. It rejects every stream that requires one.
 struct Leaderless;
 
 #[tonic::async_trait]
@@ -216,7 +216,7 @@ impl pb::watch_server::Watch for Leaderless {
     }
 }
 
-async fn a_watch_leaves_a_member_that_lost_its_leader(program: Program) {
+async fn a_watch_fails_over_from_a_member_without_a_leader(program: Program) {
     let (cluster, direct) = single(&program).await;
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
         .await
@@ -241,7 +241,7 @@ async fn a_watch_leaves_a_member_that_lost_its_leader(program: Program) {
     assert_eq!(watcher.next().await.expect("event").revision, revision);
 }
 
-async fn a_watch_at_a_silent_endpoint_is_begun_elsewhere(program: Program) {
+async fn a_watch_fails_over_when_its_creation_times_out(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = short_attempt_client(&proxy.endpoint());
@@ -256,25 +256,25 @@ async fn a_watch_at_a_silent_endpoint_is_begun_elsewhere(program: Program) {
 
 /// etcd 3.4 has no flag for the interval.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn progress_keeps_an_idle_watch_out_of_the_way_of_compactions() {
+async fn progress_notifications_keep_an_idle_watch_ahead_of_compaction() {
     let Some(program) = crate::baton() else {
         return;
     };
     let program = program.flag("--watch-progress-notify-interval=100ms");
-    crate::within(async {
+    crate::with_timeout(async {
         let (mut cluster, direct) = single(&program).await;
         let proxy = Proxy::of(&cluster.urls()[0]).await;
         let client = Client::new([proxy.endpoint()]).expect("client");
         let mut watcher = client.watch(Watch::key("idle")).await.expect("watch");
-        let mut told = client
+        let mut notified = client
             .watch(Watch::key("idle").progress())
             .await
             .expect("watch");
         put(&direct, "other", "").await;
         let last = put(&direct, "other", "").await;
-        while told.next().await.expect("progress").revision < last {}
+        while notified.next().await.expect("progress").revision < last {}
         // After another round of notifications, the other watch has received this revision too.
-        told.next().await.expect("progress");
+        notified.next().await.expect("progress");
         proxy.set(Mode::Cut);
         direct.compact(last, false).await.expect("compact");
         cluster.members[0].kill();
@@ -287,7 +287,7 @@ async fn progress_keeps_an_idle_watch_out_of_the_way_of_compactions() {
     .await;
 }
 
-async fn an_idle_watch_leaves_a_member_that_leaves_reads_unanswered(program: Program) {
+async fn an_idle_watch_fails_over_when_a_read_times_out(program: Program) {
     let (cluster, direct) = single(&program).await;
     let proxy = Proxy::of(&cluster.urls()[0]).await;
     let client = short_attempt_client(&proxy.endpoint());
@@ -316,7 +316,7 @@ fn a_client_outlives_the_runtime_it_was_used_in() {
         (lease, client.watch(Watch::key("k")).await.expect("watch"))
     });
     drop(first);
-    runtime().block_on(crate::within(async {
+    runtime().block_on(crate::with_timeout(async {
         watcher.next().await.expect_err("its task is gone");
         assert!(client.renew(lease).await.expect("renewal").is_some());
         let mut watcher = client.watch(Watch::key("k")).await.expect("watch");

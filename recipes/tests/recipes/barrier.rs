@@ -3,10 +3,10 @@
 use baton_client::{Client, Put};
 use baton_recipes::Barrier;
 
-use crate::support::{Server, on_both, watching};
+use crate::support::{Server, count_watch_streams, on_both};
 
 on_both! {
-    async fn all_who_wait_go_when_it_is_opened_and_know_the_revision(server: Server) {
+    async fn opening_releases_all_waiters_with_the_revision(server: Server) {
         let barrier = Barrier::new(&server.client, "gate").unwrap();
         let closed = barrier.close().await.unwrap();
         assert_eq!(barrier.close().await.unwrap(), closed, "closing again changes nothing");
@@ -25,7 +25,7 @@ on_both! {
 
     async fn killing_the_watch_stream_does_not_open_a_barrier(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let mut watched = watching(&proxy);
+        let mut watched = count_watch_streams(&proxy);
         let direct = Barrier::new(&server.client, "gate").unwrap();
         direct.close().await.unwrap();
         let barrier = Barrier::new(&client, "gate").unwrap();
@@ -41,22 +41,22 @@ on_both! {
         assert!(waiter.await.unwrap().unwrap() >= opened);
     }
 
-    async fn a_watch_that_is_compacted_away_does_not_open_a_barrier(server: Server) {
+    async fn a_compacted_watch_does_not_open_a_barrier(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let mut watched = watching(&proxy);
+        let mut watched = count_watch_streams(&proxy);
         let direct = Barrier::new(&server.client, "gate").unwrap();
         direct.close().await.unwrap();
         let barrier = Barrier::new(&client, "gate").unwrap();
         let waiter = tokio::spawn(async move { barrier.wait().await });
         watched.wait_for(|streams| *streams >= 1).await.unwrap();
-        // Whatever the watch could go on from is gone when it comes back.
+        // Compact the watch's resume revision while it is disconnected.
         proxy.cut();
         for value in ["1", "2", "3"] {
             server.client.put(Put::new("other", value)).await.unwrap();
         }
         server.compact(server.revision().await).await;
         proxy.heal();
-        // The stream that learns of it, and the one behind the new read may be the same.
+        // The watch that is created after the new read may reuse this stream.
         watched.wait_for(|streams| *streams >= 2).await.unwrap();
         assert!(direct.is_closed().await.unwrap());
         assert!(!waiter.is_finished());
@@ -78,7 +78,7 @@ on_both! {
 }
 
 #[tokio::test]
-async fn a_barrier_without_a_name_is_refused_with_advice() {
+async fn an_empty_barrier_name_is_rejected() {
     let client = Client::new(["127.0.0.1:1"]).unwrap();
     let error = Barrier::new(&client, "").unwrap_err();
     assert_eq!(

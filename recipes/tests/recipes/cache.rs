@@ -5,8 +5,8 @@ use baton_recipes::{Cache, Change};
 
 use crate::support::{Server, on_both};
 
-/// Keys and values as they are now; a dash for deleted ones.
-fn told(change: &Change) -> Vec<String> {
+/// Formats the changed keys as `key=value`, with `-` for a deletion.
+fn reported(change: &Change) -> Vec<String> {
     let keys = change.keys.iter().map(|key| {
         let value = key.now.as_ref().map_or(&b"-"[..], |pair| &pair.value);
         String::from_utf8_lossy(&[&key.key, &b"="[..], value].concat()).into_owned()
@@ -15,20 +15,20 @@ fn told(change: &Change) -> Vec<String> {
 }
 
 on_both! {
-    async fn changes_made_together_appear_together(server: Server) {
+    async fn a_transaction_appears_as_one_change(server: Server) {
         server.client.put(("c/a", "1")).await.unwrap();
         let cache = Cache::open(&server.client, "c/").await.unwrap();
         let mut changes = cache.changes();
-        assert_eq!(told(&changes.next().await), ["c/a=1"]);
+        assert_eq!(reported(&changes.next().await), ["c/a=1"]);
         let txn = Txn::new().then(Put::new("c/b", "2")).then(Delete::key("c/a")).then(Put::new("d", ""));
         server.client.txn(txn).await.unwrap();
         let change = changes.next().await;
-        assert_eq!(told(&change), ["c/a=-", "c/b=2"]);
+        assert_eq!(reported(&change), ["c/a=-", "c/b=2"]);
         assert_eq!(change.keys[0].before.as_ref().unwrap().value, "1");
         assert_eq!((cache.revision(), cache.snapshot().pairs.len()), (change.revision, 1));
     }
 
-    async fn after_a_compaction_only_the_difference_is_told(server: Server) {
+    async fn after_a_compaction_only_the_difference_is_reported(server: Server) {
         let (proxy, client) = server.proxy().await;
         for key in ["c/a", "c/b", "c/c"] {
             server.client.put((key, "1")).await.unwrap();
@@ -42,12 +42,12 @@ on_both! {
         server.client.put(("c/d", "1")).await.unwrap();
         server.client.put(("d", "")).await.unwrap();
         server.compact(server.revision().await).await;
-        assert_eq!(cache.get("c/b").unwrap().value, "1", "it stays as it was");
+        assert_eq!(cache.get("c/b").unwrap().value, "1", "a disconnected cache keeps its values");
         proxy.heal();
-        assert_eq!(told(&changes.next().await), ["c/a=-", "c/b=2", "c/d=1"]);
+        assert_eq!(reported(&changes.next().await), ["c/a=-", "c/b=2", "c/d=1"]);
     }
 
-    async fn it_can_be_waited_for_until_it_shows_what_was_written_anywhere(server: Server) {
+    async fn wait_for_accepts_a_revision_outside_the_prefix(server: Server) {
         let cache = Cache::open(&server.client, "c/").await.unwrap();
         server.client.put(("c/a", "1")).await.unwrap();
         let elsewhere = server.client.put(("d", "")).await.unwrap().header.unwrap().revision;

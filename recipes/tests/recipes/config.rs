@@ -28,7 +28,7 @@ fn checked(client: &Client, last_good: &Path) -> ConfigBuilder<Limits> {
 }
 
 on_both! {
-    async fn keys_changed_together_take_effect_together_and_bad_ones_never(server: Server) {
+    async fn updates_are_atomic_and_invalid_ones_are_ignored(server: Server) {
         let copy = server.cluster.directory().join("last-good");
         put(&server, &[("low", "1"), ("high", "2")]).await;
         let mut config = checked(&server.client, &copy).open().await.unwrap();
@@ -47,7 +47,7 @@ on_both! {
         put(&server, &[("high", "2")]).await;
         checked(&server.client, &copy).open().await.unwrap();
         assert_eq!(copy.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-        // While nothing can be reached.
+        // The server is unreachable.
         let (proxy, _) = server.proxy().await;
         proxy.cut();
         let options = Options { request_timeout: std::time::Duration::from_millis(200), ..Options::default() };
@@ -58,7 +58,7 @@ on_both! {
         put(&server, &[("high", "3")]).await;
         proxy.heal();
         assert_eq!(config.changed().await["high"], 3);
-        // While what is stored is bad.
+        // The stored configuration is invalid.
         put(&server, &[("low", "4")]).await;
         let config = checked(&server.client, &copy).open().await.unwrap();
         assert_eq!(config.get().len(), 1);

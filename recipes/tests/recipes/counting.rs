@@ -8,21 +8,21 @@ use std::time::Duration;
 use baton_client::Outcome;
 use baton_recipes::{CountdownLatch, Error, Session};
 
-use crate::proxy::Fate;
+use crate::proxy::Action;
 use crate::support::{Server, on_both, puts};
 
 on_both! {
-    async fn an_addition_without_an_answer_when_the_session_ends_may_have_been_made(server: Server) {
+    async fn an_addition_in_flight_when_the_session_ends_has_an_unknown_outcome(server: Server) {
         const ALL: &str = "baton.recipes/counter/";
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(600)).await.unwrap();
         let counter = session.counter("c").unwrap();
         proxy.rule(|path, message| match puts(path, message, ALL) {
-            true => Fate::Delay(Duration::from_secs(600)),
-            false => Fate::Pass,
+            true => Action::Delay(Duration::from_secs(600)),
+            false => Action::Pass,
         });
         let adding = tokio::spawn(async move { counter.add(1).await });
-        server.counted(ALL, 1).await;
+        server.wait_for_count(ALL, 1).await;
         session.close().await.unwrap();
         let error = adding.await.unwrap().unwrap_err();
         assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
@@ -37,17 +37,17 @@ on_both! {
         assert!(error.to_string().contains("counts to 2, not to 3"), "{error}");
     }
 
-    async fn every_addition_counts_once_though_answers_are_lost(server: Server) {
+    async fn additions_are_deduplicated_when_responses_are_lost(server: Server) {
         let (proxy, client) = server.proxy().await;
         let puts_seen = AtomicUsize::new(0);
         proxy.rule(move |path, message| {
             if !puts(path, message, "baton.recipes/counter/") {
-                return Fate::Pass;
+                return Action::Pass;
             }
             match puts_seen.fetch_add(1, Ordering::Relaxed) % 5 {
-                1 => Fate::LoseAnswer,
-                3 => Fate::Keep,
-                _ => Fate::Pass,
+                1 => Action::DropResponse,
+                3 => Action::Withhold,
+                _ => Action::Pass,
             }
         });
         let tasks = [client.clone(), client].map(|client| {
@@ -68,7 +68,7 @@ on_both! {
         assert!(matches!(counter.add(i64::MAX).await, Err(Error::Invalid(_))));
     }
 
-    async fn nobody_gets_an_id_twice(server: Server) {
+    async fn sequence_ids_are_unique(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let (x, y) = (a.sequence("s", 3).unwrap(), b.sequence("s", 3).unwrap());
         let mut ids = BTreeSet::new();
@@ -78,7 +78,7 @@ on_both! {
         }
     }
 
-    async fn work_is_done_once_and_everyone_gets_its_result(server: Server) {
+    async fn run_once_succeeds_once_and_shares_its_result(server: Server) {
         let runs = Arc::new(AtomicUsize::new(0));
         let sessions = [server.session().await, server.session().await, server.session().await];
         let tasks = sessions.map(|session| {
@@ -87,7 +87,7 @@ on_both! {
                 let work = session.run_once("w").unwrap();
                 let result = work.run(async |_| {
                     let run = runs.fetch_add(1, Ordering::SeqCst);
-                    // The first to try fails, and the next one begins anew.
+                    // The first run fails, so the next session runs the work again.
                     match run {
                         0 => Err(Error::Invalid("not this time".to_owned())),
                         run => Ok(run.to_string()),
@@ -105,10 +105,10 @@ on_both! {
         assert_eq!(work.result().await.unwrap().unwrap(), "1");
         work.forget().await.unwrap();
         assert!(work.result().await.unwrap().is_none());
-        server.counted("baton.recipes/once/w/", 0).await;
+        server.wait_for_count("baton.recipes/once/w/", 0).await;
     }
 
-    async fn work_whose_turn_is_lost_leaves_no_result(server: Server) {
+    async fn run_once_stores_no_result_if_its_lock_is_lost(server: Server) {
         let session = server.session().await;
         let work = session.run_once("w").unwrap();
         let result = work.run(async |grant| {

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 use crate::support::{Server, on_both};
 
-/// Says for which times it was chosen.
+/// Sends the scheduled time of each run that this session wins.
 async fn run(session: Session, runs: mpsc::Sender<SystemTime>) -> Result<(), Error> {
     let cron = session.cron("report", Schedule::utc("* * * * * *")?);
     loop {
@@ -22,7 +22,7 @@ async fn run(session: Session, runs: mpsc::Sender<SystemTime>) -> Result<(), Err
 }
 
 on_both! {
-    async fn each_time_is_started_by_one_of_those_that_wait(server: Server) {
+    async fn each_scheduled_time_runs_in_one_session(server: Server) {
         let (runs, mut started) = mpsc::channel(1);
         for _ in 0..3 {
             tokio::spawn(run(server.session().await, runs.clone()));

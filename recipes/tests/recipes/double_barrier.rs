@@ -7,8 +7,10 @@ use baton_recipes::{DoubleBarrier, EnterError, Error, Inside, Session};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::proxy::{Fate, Proxy};
-use crate::support::{Server, deletes, drop_without_runtime, limit, on_both, puts, watching};
+use crate::proxy::{Action, Proxy};
+use crate::support::{
+    Server, count_watch_streams, deletes, drop_without_runtime, on_both, puts, test_timeout,
+};
 
 const ROOT: &str = "baton.recipes/double-barrier/stage/";
 const MEMBERS: &str = "baton.recipes/double-barrier/stage/member/";
@@ -26,7 +28,7 @@ fn member_of(session: &Session, me: &str) -> DoubleBarrier {
     session.double_barrier("stage", NAMES, me).unwrap()
 }
 
-/// Enters in the background; done when the member has come.
+/// Spawns `enter`, and returns once `place` members are registered.
 async fn entering(
     server: &Server,
     barrier: &DoubleBarrier,
@@ -34,11 +36,11 @@ async fn entering(
 ) -> JoinHandle<Result<Inside, EnterError>> {
     let barrier = barrier.clone();
     let entering = tokio::spawn(async move { barrier.enter().await });
-    server.counted(MEMBERS, place).await;
+    server.wait_for_count(MEMBERS, place).await;
     entering
 }
 
-/// All three, inside, each with a session of its own.
+/// Enters the barrier with three members, one per session.
 async fn inside(server: &Server, sessions: &[Session; 3]) -> [Inside; 3] {
     let [a, b, c] = [0, 1, 2].map(|index| member_of(&sessions[index], NAMES[index]));
     let a = entering(server, &a, 1).await;
@@ -60,7 +62,7 @@ fn leaving(inside: Inside) -> JoinHandle<Result<(), Error>> {
 }
 
 on_both! {
-    async fn all_members_enter_together_and_leave_together_again_and_again(server: Server) {
+    async fn members_enter_and_leave_together_in_every_generation(server: Server) {
         for generation in 0..3 {
             let mut members = Vec::new();
             for me in NAMES {
@@ -81,7 +83,7 @@ on_both! {
         assert_eq!(server.count(ROOT).await, 1, "the count of generations");
     }
 
-    async fn members_with_one_session_each_go_through_many_generations_without_meeting_a_stale_one(server: Server) {
+    async fn reused_sessions_never_enter_a_stale_generation(server: Server) {
         let mut members = Vec::new();
         for (me, session) in NAMES.into_iter().zip(three_sessions(&server).await) {
             let barrier = member_of(&session, me);
@@ -98,7 +100,7 @@ on_both! {
         }
     }
 
-    async fn nobody_is_inside_before_all_have_come_nor_outside_before_all_have_left(server: Server) {
+    async fn enter_and_leave_block_until_all_members_call_them(server: Server) {
         let a = member(&server, "a").await;
         let a = entering(&server, &a, 1).await;
         let b = member(&server, "b").await;
@@ -108,21 +110,21 @@ on_both! {
         let (a, b) = (a.await.unwrap().unwrap(), b.await.unwrap().unwrap());
         let left = format!("{ROOT}left/");
         let a = leaving(a);
-        server.counted(&left, 1).await;
+        server.wait_for_count(&left, 1).await;
         let b = leaving(b);
-        server.counted(&left, 2).await;
+        server.wait_for_count(&left, 2).await;
         assert!(!a.is_finished() && !b.is_finished());
         c.leave().await.unwrap();
         a.await.unwrap().unwrap();
         b.await.unwrap().unwrap();
     }
 
-    async fn the_others_enter_though_the_last_to_come_died_before_it_said_ready(server: Server) {
+    async fn members_enter_if_the_last_one_crashes_before_writing_the_ready_key(server: Server) {
         let a = member(&server, "a").await;
         let a = entering(&server, &a, 1).await;
         let b = member(&server, "b").await;
         let b = entering(&server, &b, 2).await;
-        // All that the last one did: it came.
+        // The last member registers and does nothing else.
         let dead = server.session().await;
         let key = format!("{MEMBERS}c");
         server.client.put(Put::new(key, "3").lease(dead.id().lease())).await.unwrap();
@@ -130,14 +132,14 @@ on_both! {
         let b = b.await.unwrap().unwrap();
         assert_eq!(a.members(), NAMES);
         assert_eq!(b.members(), NAMES);
-        // It does not hold up who leaves either.
+        // The crashed member does not block leaving either.
         server.revoke(&dead).await;
         let a = leaving(a);
         b.leave().await.unwrap();
         a.await.unwrap().unwrap();
     }
 
-    async fn who_waits_for_a_member_that_died_times_out_with_its_name(server: Server) {
+    async fn a_timeout_names_the_missing_member(server: Server) {
         let (a, b) = (member(&server, "a").await, member(&server, "b").await);
         let dead = server.session().await;
         let c = member_of(&dead, "c");
@@ -153,12 +155,12 @@ on_both! {
             assert!(absent.contains(&"c".to_owned()), "{error}");
             assert!(error.to_string().contains("missing: "), "{error}");
         }
-        server.counted(MEMBERS, 0).await;
+        server.wait_for_count(MEMBERS, 0).await;
     }
 
     async fn killing_the_watch_stream_does_not_open_a_double_barrier(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let mut watched = watching(&proxy);
+        let mut watched = count_watch_streams(&proxy);
         let (a, b) = (through(&client, "a").await, through(&client, "b").await);
         let a = entering(&server, &a, 1).await;
         let b = entering(&server, &b, 2).await;
@@ -174,9 +176,9 @@ on_both! {
         drop((a.await.unwrap().unwrap(), b.await.unwrap().unwrap(), c));
     }
 
-    async fn a_watch_that_is_compacted_away_does_not_open_a_double_barrier(server: Server) {
+    async fn a_compacted_watch_does_not_open_a_double_barrier(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let mut watched = watching(&proxy);
+        let mut watched = count_watch_streams(&proxy);
         let a = through(&client, "a").await;
         let a = entering(&server, &a, 1).await;
         watched.wait_for(|streams| *streams >= 1).await.unwrap();
@@ -194,11 +196,11 @@ on_both! {
         drop((a.await.unwrap().unwrap(), b.await.unwrap().unwrap(), c));
     }
 
-    async fn a_restarted_member_takes_its_old_place_and_is_not_one_too_many(server: Server) {
+    async fn a_restarted_member_rejoins_its_generation(server: Server) {
         let [a, b, c] = three_sessions(&server).await;
         let before = c.clone();
         let inside = inside(&server, &[a, b, c]).await;
-        // As in a crash: the old key is still there, and nobody removes it.
+        // Simulate a crash, which leaves the old key in place.
         before.detach();
         let again = member(&server, "c").await.enter().await.unwrap();
         assert_eq!(again.generation(), 0);
@@ -211,18 +213,18 @@ on_both! {
         b.await.unwrap().unwrap();
     }
 
-    async fn a_member_that_dies_inside_does_not_hold_up_who_leaves(server: Server) {
+    async fn a_member_that_crashes_inside_does_not_block_leaving(server: Server) {
         let sessions = three_sessions(&server).await;
         let [a, b, dead] = inside(&server, &sessions).await;
         let (a, b) = (leaving(a), leaving(b));
-        server.counted(&format!("{ROOT}left/"), 2).await;
+        server.wait_for_count(&format!("{ROOT}left/"), 2).await;
         server.revoke(&sessions[2]).await;
         a.await.unwrap().unwrap();
         b.await.unwrap().unwrap();
         drop(dead);
     }
 
-    async fn where_all_died_inside_the_next_to_come_meet_no_open_barrier(server: Server) {
+    async fn the_barrier_closes_again_after_all_members_crash_inside(server: Server) {
         let sessions = three_sessions(&server).await;
         let dead = inside(&server, &sessions).await;
         for session in &sessions {
@@ -236,9 +238,9 @@ on_both! {
         drop(dead);
     }
 
-    async fn a_copy_of_ready_that_comes_a_generation_late_opens_nothing(server: Server) {
+    async fn a_delayed_ready_write_does_not_open_the_next_generation(server: Server) {
         let (proxy, client) = server.proxy().await;
-        proxy.once(Fate::Keep, |path, message| puts(path, message, READY));
+        proxy.once(Action::Withhold, |path, message| puts(path, message, READY));
         let mut members = Vec::new();
         for (place, me) in (1..).zip(NAMES) {
             let barrier = through(&client, me).await;
@@ -259,27 +261,27 @@ on_both! {
             left.await.unwrap().unwrap();
         }
         let again = entering(&server, &barriers[0], 1).await;
-        assert_eq!(proxy.kept(), 1);
+        assert_eq!(proxy.withheld(), 1);
         proxy.deliver().await;
         assert_eq!(server.count(READY).await, 0);
         assert!(!again.is_finished());
     }
 
-    async fn a_generation_is_not_over_for_who_comes_back_into_it(server: Server) {
+    async fn a_rejoining_member_keeps_its_generation_open(server: Server) {
         let sessions = three_sessions(&server).await;
         let dead = inside(&server, &sessions).await;
         server.revoke(&sessions[0]).await;
         server.revoke(&sessions[1]).await;
-        // One is on its way back while the last that was inside dies.
+        // `b` is rejoining while the last member inside crashes.
         let (proxy, client) = server.proxy().await;
-        let (come, is_coming) = held_back(&proxy, MEMBERS);
+        let (come, is_coming) = gate_puts(&proxy, MEMBERS);
         let b = through(&client, "b").await;
         let b = tokio::spawn(async move { b.enter().await });
         reached(is_coming).await;
         server.revoke(&sessions[2]).await;
-        // Another sees nobody inside, and is about to say that this was it.
+        // `a` sees no member inside and is about to end the generation.
         let (proxy, client) = server.proxy().await;
-        let (finish, is_finishing) = held_back(&proxy, GENERATION);
+        let (finish, is_finishing) = gate_puts(&proxy, GENERATION);
         let a = through(&client, "a").await;
         let a = tokio::spawn(async move { a.enter().await });
         reached(is_finishing).await;
@@ -291,10 +293,10 @@ on_both! {
         drop(dead);
     }
 
-    async fn who_leaves_as_the_last_waits_for_who_comes_back_meanwhile(server: Server) {
+    async fn the_last_member_to_leave_waits_for_a_rejoining_member(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let (finish, is_finishing) = held_back(&proxy, GENERATION);
-        let through_proxy = Session::open(&client, limit()).await.unwrap();
+        let (finish, is_finishing) = gate_puts(&proxy, GENERATION);
+        let through_proxy = Session::open(&client, test_timeout()).await.unwrap();
         let sessions = [through_proxy, server.session().await, server.session().await];
         let [a, b, c] = inside(&server, &sessions).await;
         server.revoke(&sessions[1]).await;
@@ -303,8 +305,8 @@ on_both! {
         reached(is_finishing).await;
         let back = member(&server, "b").await.enter().await.unwrap();
         finish.send_replace(true);
-        // It has said that it left, and waits.
-        server.counted(&format!("{ROOT}left/a"), 1).await;
+        // `a` has marked itself as left and waits.
+        server.wait_for_count(&format!("{ROOT}left/a"), 1).await;
         assert_eq!(server.count(GENERATION).await, 0);
         assert!(!a.is_finished());
         back.leave().await.unwrap();
@@ -312,7 +314,7 @@ on_both! {
         drop((b, c));
     }
 
-    async fn a_member_that_waits_for_another_number_is_told_so(server: Server) {
+    async fn a_mismatched_member_count_is_rejected(server: Server) {
         let session = server.session().await;
         let three = session.double_barrier("stage", 3, "a").unwrap();
         let waiting = entering(&server, &three, 1).await;
@@ -324,10 +326,10 @@ on_both! {
             "this member waits for 2 members, but the others wait for 3: give all the same number"
         );
         assert!(!waiting.is_finished());
-        server.counted(MEMBERS, 1).await;
+        server.wait_for_count(MEMBERS, 1).await;
     }
 
-    async fn a_member_too_many_is_told_who_has_the_places(server: Server) {
+    async fn an_extra_member_is_rejected_with_the_roster(server: Server) {
         let sessions = three_sessions(&server).await;
         let inside = inside(&server, &sessions).await;
         let session = server.session().await;
@@ -336,12 +338,12 @@ on_both! {
         drop(inside);
     }
 
-    async fn a_member_whose_name_another_process_takes_is_told(server: Server) {
+    async fn a_member_fails_when_another_process_takes_its_name(server: Server) {
         let first = member(&server, "a").await;
         let first = entering(&server, &first, 1).await;
         let second = member(&server, "a").await;
         let second = tokio::spawn(async move { second.enter().await });
-        // The one that waits alone sees every change.
+        // A lone waiter watches every change.
         let error = first.await.unwrap().unwrap_err();
         assert!(matches!(error, EnterError::Replaced { .. }), "{error}");
         assert!(!second.is_finished());
@@ -352,24 +354,24 @@ on_both! {
         for _ in 0..5 {
             let waiting = entering(&server, &barrier, 1).await;
             waiting.abort();
-            server.counted(MEMBERS, 0).await;
+            server.wait_for_count(MEMBERS, 0).await;
         }
         assert_eq!(server.count(ROOT).await, 0);
     }
 
-    async fn a_copy_of_an_arrival_that_comes_late_makes_no_member(server: Server) {
+    async fn a_delayed_registration_creates_no_member(server: Server) {
         let (proxy, client) = server.proxy().await;
         let barrier = through(&client, "a").await;
-        proxy.once(Fate::Keep, |path, message| puts(path, message, MEMBERS));
+        proxy.once(Action::Withhold, |path, message| puts(path, message, MEMBERS));
         let waiting = entering(&server, &barrier, 1).await;
         waiting.abort();
-        server.counted(MEMBERS, 0).await;
-        assert_eq!(proxy.kept(), 1);
+        server.wait_for_count(MEMBERS, 0).await;
+        assert_eq!(proxy.withheld(), 1);
         proxy.deliver().await;
         assert_eq!(server.count(MEMBERS).await, 0);
     }
 
-    async fn who_is_dropped_inside_has_left(server: Server) {
+    async fn dropping_the_guard_leaves_the_barrier(server: Server) {
         let sessions = three_sessions(&server).await;
         let [a, b, c] = inside(&server, &sessions).await;
         drop(a);
@@ -379,7 +381,7 @@ on_both! {
         assert_eq!(generation.kvs[0].value, "1");
     }
 
-    async fn what_makes_no_sense_is_refused_with_advice(server: Server) {
+    async fn invalid_arguments_are_rejected(server: Server) {
         let session = server.session().await;
         let refused = |name: &str, members: &[&str], me: &str| {
             session.double_barrier(name, members, me).unwrap_err().to_string()
@@ -395,18 +397,18 @@ on_both! {
         assert!(none.contains("say how many there are"));
     }
 
-    async fn a_session_that_cannot_take_its_member_away_is_not_renewed(server: Server) {
+    async fn a_session_that_cannot_delete_its_member_key_is_not_renewed(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(3)).await.unwrap();
         let barrier = session.double_barrier("stage", ["a"], "a").unwrap();
         let inside = barrier.enter().await.unwrap();
         proxy.rule(|path, message| match deletes(path, message, MEMBERS) {
-            true => Fate::Deny,
-            false => Fate::Pass,
+            true => Action::Deny,
+            false => Action::Pass,
         });
         drop(inside);
         session.lost().await;
-        server.counted(MEMBERS, 0).await;
+        server.wait_for_count(MEMBERS, 0).await;
     }
 
     async fn a_member_that_is_dropped_on_any_thread_leaves(server: Server) {
@@ -414,26 +416,26 @@ on_both! {
         let barrier = session.double_barrier("stage", ["a"], "a").unwrap();
         let inside = barrier.enter().await.unwrap();
         drop_without_runtime(inside);
-        server.counted(MEMBERS, 0).await;
+        server.wait_for_count(MEMBERS, 0).await;
     }
 }
 
 async fn through(client: &Client, me: &str) -> DoubleBarrier {
-    let session = Session::open(client, limit()).await.unwrap();
+    let session = Session::open(client, test_timeout()).await.unwrap();
     member_of(&session, me)
 }
 
-/// Transactions that put a key with this prefix wait until the first of what this returns is set to true; that one
-/// has come is told by the second.
-fn held_back(proxy: &Proxy, prefix: &'static str) -> (watch::Sender<bool>, watch::Receiver<bool>) {
+/// Blocks transactions that put a key under `prefix`. Returns the gate that releases them, and a flag that is set when one
+/// arrives.
+fn gate_puts(proxy: &Proxy, prefix: &'static str) -> (watch::Sender<bool>, watch::Receiver<bool>) {
     let (gate, closed) = watch::channel(false);
     let (come, has_come) = watch::channel(false);
     proxy.rule(move |path, message| {
         if !puts(path, message, prefix) {
-            return Fate::Pass;
+            return Action::Pass;
         }
         come.send_replace(true);
-        Fate::After(closed.clone())
+        Action::After(closed.clone())
     });
     (gate, has_come)
 }

@@ -11,29 +11,29 @@ use futures_util::StreamExt;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::proxy::Fate;
-use crate::support::{Server, deletes, on_both, puts, standing};
+use crate::proxy::Action;
+use crate::support::{Server, deletes, on_both, puts, spawn_waiter};
 
-/// Campaigns in the background; done when it stands in line.
+/// Spawns a campaign, and returns once the candidate is queued.
 async fn candidate(session: &Session, value: &str) -> JoinHandle<Result<Leadership, Error>> {
-    standing(session.election("e").campaign(value)).await
+    spawn_waiter(session.election("e").campaign(value)).await
 }
 
 on_both! {
-    async fn a_campaign_that_was_given_up_leaves_no_candidate(server: Server) {
+    async fn a_cancelled_campaign_leaves_no_candidate(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
         let leadership = server.session().await.election("e").campaign("a").await.unwrap();
         proxy.rule(|path, message| match puts(path, message, "e/") {
-            true => Fate::LoseAnswer,
-            false => Fate::Pass,
+            true => Action::DropResponse,
+            false => Action::Pass,
         });
         // Drop the campaign only once its key exists, or the key could appear after the next check.
         tokio::select! {
             _ = session.election("e").campaign("b").into_future() => panic!("the campaign ended"),
-            _ = server.counted("e/", 2) => {}
+            _ = server.wait_for_count("e/", 2) => {}
         }
-        server.counted("e/", 1).await;
+        server.wait_for_count("e/", 1).await;
         leadership.resign().await.unwrap();
         assert!(session.election("e").leader().await.unwrap().is_none());
     }
@@ -50,7 +50,7 @@ on_both! {
         assert!(session.election("e").leader().await.unwrap().is_none());
     }
 
-    async fn an_observer_is_told_of_leaders_values_and_their_absence(server: Server) {
+    async fn an_observer_reports_elections_updates_and_vacancies(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let mut events = a.election("e").observe();
         let mut next = async || events.next().await.unwrap().unwrap();
@@ -70,14 +70,14 @@ on_both! {
         assert!(matches!(next().await, LeaderEvent::NoLeader { .. }));
     }
 
-    async fn an_observer_that_missed_compacted_changes_says_so_and_goes_on(server: Server) {
+    async fn an_observer_resyncs_after_a_compaction(server: Server) {
         let (proxy, client) = server.proxy().await;
         let observing = Session::open(&client, Duration::from_secs(30)).await.unwrap();
         let a = server.session().await;
         let first = a.election("e").campaign("1").await.unwrap();
         let mut events = observing.election("e").observe();
         assert!(matches!(events.next().await, Some(Ok(LeaderEvent::Elected(_)))));
-        // Told of a value, it is watching.
+        // Receiving an update proves that the watch is established.
         first.proclaim("2").await.unwrap();
         assert!(matches!(events.next().await, Some(Ok(LeaderEvent::Updated(_)))));
         let next = tokio::spawn(async move { (events.next().await, events) });
@@ -95,7 +95,7 @@ on_both! {
         assert_eq!(leader.candidate.token, second.term());
     }
 
-    async fn work_ends_with_the_leadership_and_begins_again_with_the_next(server: Server) {
+    async fn lead_cancels_its_work_and_restarts_it_in_the_next_term(server: Server) {
         let session = server.session().await;
         let terms = Arc::new(AtomicUsize::new(0));
         let result = session.election("e").lead("a", |leadership| {
@@ -112,7 +112,7 @@ on_both! {
         assert_eq!(server.count("e/").await, 0);
     }
 
-    async fn work_ends_with_an_error_when_the_session_does(server: Server) {
+    async fn lead_fails_when_the_session_ends(server: Server) {
         let session = server.session().await;
         let closing = session.clone();
         let error = session.election("e").lead("a", |_| {
@@ -133,7 +133,7 @@ on_both! {
         assert!(matches!(task.await.unwrap(), Err(Error::Lost(LossReason::Released))));
     }
 
-    async fn a_resumed_candidate_keeps_its_place_and_tells_its_new_value(server: Server) {
+    async fn a_resumed_candidate_keeps_its_term_and_publishes_its_new_value(server: Server) {
         let session = server.session().await;
         let leadership = session.election("e").campaign("old").await.unwrap();
         let term = leadership.term();
@@ -156,15 +156,15 @@ on_both! {
         proxy.rule(move |path, message| {
             // The first would create the key, and finds it; the second has the new value.
             let is_value = puts(path, message, "e/") && put.fetch_add(1, Ordering::SeqCst) == 1;
-            if is_value { Fate::Deny } else { Fate::Pass }
+            if is_value { Action::Deny } else { Action::Pass }
         });
         let error = session.election("e").campaign("new").await.unwrap_err();
         assert!(matches!(error, Error::Client(_)), "{error}");
-        server.counted("e/", 0).await;
+        server.wait_for_count("e/", 0).await;
         assert!(session.is_alive());
     }
 
-    async fn a_latch_is_off_when_its_key_is_gone_and_on_with_a_new_term(server: Server) {
+    async fn a_latch_campaigns_again_when_its_key_is_deleted(server: Server) {
         let session = server.session().await;
         let latch = session.election("e").latch("a");
         let mut changes = latch.changes();
@@ -181,7 +181,7 @@ on_both! {
         assert_eq!(server.count("e/").await, 0);
     }
 
-    async fn a_latch_is_off_for_good_when_the_session_that_owns_the_key_ends(server: Server) {
+    async fn a_latch_stops_when_its_session_ends(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let latch = a.election("e").latch("a");
         latch.changes().wait_for(Option::is_some).await.unwrap();
@@ -195,23 +195,22 @@ on_both! {
         assert!(changes.borrow().is_none());
     }
 
-    /// Whoever asks does so before anything else in its process has gone on.
-    async fn a_latch_is_off_when_its_process_goes_on_after_a_pause(server: Server) {
+    /// `is_leader` is called before any other task has run since the pause.
+    async fn a_latch_does_not_lead_after_a_process_pause(server: Server) {
         paused(server.cluster.urls()).await;
     }
 
-    /// The connection breaks at the first call, at the second, and so on, before or
-    /// after it is done.
-    async fn a_latch_is_on_only_while_its_own_key_leads_wherever_the_connection_breaks(server: Server) {
+    /// Fails each of the first eight calls in turn, both before and after it takes effect.
+    async fn a_latch_tracks_its_key_whichever_request_fails(server: Server) {
         for at in 0..8 {
-            for fate in [true, false] {
+            for action in [true, false] {
                 let (proxy, client) = server.proxy().await;
                 let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
                 let calls = AtomicUsize::new(0);
                 proxy.rule(move |_, _| match calls.fetch_add(1, Ordering::SeqCst) {
-                    call if call != at => Fate::Pass,
-                    _ if fate => Fate::LoseAnswer,
-                    _ => Fate::Refuse,
+                    call if call != at => Action::Pass,
+                    _ if action => Action::DropResponse,
+                    _ => Action::DropRequest,
                 });
                 let latch = session.election("e").latch("a");
                 let mut changes = latch.changes();
@@ -233,22 +232,22 @@ on_both! {
         }
     }
 
-    async fn a_closed_latch_stands_nowhere(server: Server) {
+    async fn a_closed_latch_leaves_no_candidate(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
         let leader = server.session().await.election("e").campaign("first").await.unwrap();
         let latch = session.election("e").latch("second");
-        server.counted("e/", 2).await;
+        server.wait_for_count("e/", 2).await;
         proxy.rule(|path, message| match deletes(path, message, "e/") {
-            true => Fate::Delay(Duration::from_millis(100)),
-            false => Fate::Pass,
+            true => Action::Delay(Duration::from_millis(100)),
+            false => Action::Pass,
         });
         latch.close().await;
         assert_eq!(server.count("e/").await, 1);
         leader.resign().await.unwrap();
     }
 
-    async fn work_that_gave_its_leadership_to_others_gives_it_up_all_the_same(server: Server) {
+    async fn lead_resigns_even_if_its_work_keeps_the_leadership(server: Server) {
         let session = server.session().await;
         let kept = parking_lot::Mutex::new(Vec::new());
         session.election("e").lead("a", |leadership| {
@@ -265,7 +264,7 @@ on_both! {
 
 #[allow(
     clippy::disallowed_methods,
-    reason = "a process that stands still is the case that is tested"
+    reason = "blocking the thread simulates a process pause"
 )]
 async fn paused(urls: Vec<String>) {
     let (done, is_done) = oneshot::channel();

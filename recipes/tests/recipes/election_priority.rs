@@ -7,10 +7,10 @@ use futures_util::StreamExt;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::proxy::Fate;
+use crate::proxy::Action;
 use crate::support::{Server, deletes, on_both, puts};
 
-/// Campaigns in the background; done when it is a candidate.
+/// Spawns a campaign, and returns once the candidate is registered.
 async fn candidate(
     server: &Server,
     session: &Session,
@@ -21,14 +21,14 @@ async fn candidate(
     let campaign =
         tokio::spawn(async move { election.campaign_with_priority(value, priority).await });
     let key = format!("{CANDIDATES}{priority:05}/{}", session.id());
-    server.counted(&key, 1).await;
+    server.wait_for_count(&key, 1).await;
     campaign
 }
 
 const CANDIDATES: &str = "baton.recipes/candidates/p/";
 
 on_both! {
-    async fn a_leadership_that_is_handed_over_is_never_nobodys(server: Server) {
+    async fn a_handover_leaves_no_vacancy(server: Server) {
         let (a, b, c) = (server.session().await, server.session().await, server.session().await);
         let first = a.election("p").campaign("a").await.unwrap();
         let better = candidate(&server, &b, "b", 0).await;
@@ -42,7 +42,7 @@ on_both! {
         assert_eq!(first.lost().await, LossReason::Released);
         let named = named.await.unwrap().unwrap();
         assert_eq!(named.term().revision(), at);
-        // Nothing comes in between.
+        // No `NoLeader` event precedes the new leader.
         match leaders.next().await {
             Some(Ok(LeaderEvent::Elected(leader))) => assert_eq!(leader.candidate.session, Some(c.id())),
             other => panic!("{other:?}"),
@@ -54,32 +54,32 @@ on_both! {
         better.await.unwrap().unwrap().resign().await.unwrap();
     }
 
-    async fn a_handover_whose_answer_is_lost_is_known_to_be_done(server: Server) {
+    async fn a_handover_succeeds_when_its_response_is_lost(server: Server) {
         let (proxy, client) = server.proxy().await;
         let a = Session::open(&client, Duration::from_secs(60)).await.unwrap();
         let b = server.session().await;
         let first = a.election("p").campaign("a").await.unwrap();
         let next = candidate(&server, &b, "b", 0).await;
-        proxy.once(Fate::LoseAnswer, |path, message| deletes(path, message, "p/"));
+        proxy.once(Action::DropResponse, |path, message| deletes(path, message, "p/"));
         let at = first.hand_over(b.id()).await.unwrap();
         assert_eq!(next.await.unwrap().unwrap().term().revision(), at);
     }
 
-    async fn a_candidate_that_gives_up_as_it_is_named_leaves_nobody_leading(server: Server) {
+    async fn a_successor_that_withdraws_during_the_handover_leaves_no_key(server: Server) {
         let (proxy, client) = server.proxy().await;
         let a = server.session().await;
         let b = Session::open(&client, Duration::from_secs(600)).await.unwrap();
         let first = a.election("p").campaign("a").await.unwrap();
         let next = candidate(&server, &b, "b", 0).await;
         let (open, gate) = watch::channel(false);
-        // It cannot take up what it is given.
+        // Keep the successor from acknowledging the handover.
         proxy.rule(move |path, message| match puts(path, message, "p/") {
-            true => Fate::After(gate.clone()),
-            false => Fate::Pass,
+            true => Action::After(gate.clone()),
+            false => Action::Pass,
         });
         first.hand_over(b.id()).await.unwrap();
         next.abort();
-        server.counted("p/", 0).await;
+        server.wait_for_count("p/", 0).await;
         open.send_replace(true);
         a.election("p").campaign("a").await.unwrap().resign().await.unwrap();
     }

@@ -9,15 +9,15 @@ use baton_test_cluster::process::Program;
 use futures_util::StreamExt;
 use tokio::sync::watch;
 
-use crate::support::{Server, baton, etcd, limit, standing};
+use crate::support::{Server, baton, etcd, spawn_waiter, test_timeout};
 
-/// A counter that is read, and written under the lock and its fence: a second holder would lose a count.
+/// Increments a counter with fenced writes under a lock. A second concurrent holder would lose an update.
 async fn count_under_the_lock(client: &Client, turns: usize, done: &watch::Sender<usize>) -> usize {
     let session = Session::open(client, Duration::from_secs(3600))
         .await
         .unwrap();
     let mutex = session.mutex("counter-lock");
-    let mut counted = 0;
+    let mut increments = 0;
     for _ in 0..turns {
         let guard = mutex.lock().await.unwrap();
         let read = loop {
@@ -52,21 +52,21 @@ async fn count_under_the_lock(client: &Client, turns: usize, done: &watch::Sende
                 Err(error) => panic!("{error}"),
             }
         }
-        counted += 1;
+        increments += 1;
         done.send_modify(|done| *done += 1);
         guard.release().await.unwrap();
     }
-    counted
+    increments
 }
 
 async fn a_lock_outlives_the_leader(program: Program) {
     const TURNS: usize = 30;
     let mut server = Server::of(&program, 3).await;
     let leader = server.cluster.leader().await.unwrap();
-    let holder = server.unaware_session().await;
+    let holder = server.long_session().await;
     let guard = holder.mutex("m").lock().await.unwrap();
-    let waiting = server.unaware_session().await;
-    let waiter = standing(waiting.mutex("m").lock()).await;
+    let waiting = server.long_session().await;
+    let waiter = spawn_waiter(waiting.mutex("m").lock()).await;
     let token = holder.mutex("m").inspect().await.unwrap().waiters[0].token;
     let mut observed = holder.election("m").observe();
     assert!(matches!(
@@ -104,14 +104,14 @@ async fn a_lock_outlives_the_leader(program: Program) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_its_line_and_its_observers_outlive_the_leader_of_baton() {
+async fn locks_waiters_and_observers_survive_a_baton_failover() {
     let test = a_lock_outlives_the_leader(baton().unwrap());
-    tokio::time::timeout(limit(), test).await.unwrap();
+    tokio::time::timeout(test_timeout(), test).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lock_its_line_and_its_observers_outlive_the_leader_of_etcd() {
+async fn locks_waiters_and_observers_survive_an_etcd_failover() {
     let Some(program) = etcd() else { return };
     let test = a_lock_outlives_the_leader(program);
-    tokio::time::timeout(limit(), test).await.unwrap();
+    tokio::time::timeout(test_timeout(), test).await.unwrap();
 }

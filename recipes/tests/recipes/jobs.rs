@@ -11,15 +11,15 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::watch;
 
-use crate::proxy::Fate;
+use crate::proxy::Action;
 use crate::support::{Server, on_both, puts};
 
 const ROOT: &str = "baton.recipes/queue/mail/";
-const NO_TIME: Duration = Duration::from_millis(1);
+const ONE_MS: Duration = Duration::from_millis(1);
 
 async fn mail(server: &Server) -> Queue {
     let queue = server.session().await.queue("mail").unwrap();
-    queue.backoff(NO_TIME, NO_TIME)
+    queue.backoff(ONE_MS, ONE_MS)
 }
 
 fn payloads(jobs: &[Job]) -> Vec<&[u8]> {
@@ -37,7 +37,7 @@ on_both! {
         assert!(queue.dead_jobs(Some(&id), 10).await.unwrap().is_empty());
     }
 
-    async fn a_worker_that_says_nothing_loses_its_job_when_the_time_is_over(server: Server) {
+    async fn a_job_is_redelivered_after_its_visibility_timeout(server: Server) {
         let queue = mail(&server).await.attempts(2).time_limit(Duration::from_millis(100));
         queue.push("job").await.unwrap();
         let silent = queue.pop().await.unwrap();
@@ -50,12 +50,12 @@ on_both! {
         next.ack().await.unwrap();
     }
 
-    async fn a_heartbeat_gives_a_worker_its_time_anew(server: Server) {
+    async fn a_heartbeat_restarts_the_visibility_timeout(server: Server) {
         let limit = Duration::from_secs(60);
         let queue = mail(&server).await.time_limit(limit);
         queue.push("job").await.unwrap();
         let job = queue.pop().await.unwrap();
-        tokio::time::sleep(NO_TIME).await;
+        tokio::time::sleep(ONE_MS).await;
         let heartbeat = tokio::time::Instant::now();
         job.heartbeat().unwrap();
         let left = job.time_left().unwrap();
@@ -63,7 +63,7 @@ on_both! {
         job.ack().await.unwrap();
     }
 
-    async fn a_second_job_with_a_key_is_pushed_only_when_the_first_is_done(server: Server) {
+    async fn push_all_reports_whether_a_job_was_deduplicated(server: Server) {
         let queue = mail(&server).await;
         let job = || NewJob::new("job").key("invoice/42");
         let first = queue.push(job()).await.unwrap();
@@ -85,14 +85,14 @@ on_both! {
         assert_eq!(calls.swap(0, Ordering::SeqCst), 1);
         let jobs = queue.pop_many(JOBS).await.unwrap();
         assert_eq!(payloads(&jobs), names.iter().map(String::as_bytes).collect::<Vec<_>>());
-        // One to look, and one to claim.
+        // One scan and one claim.
         assert_eq!(calls.swap(0, Ordering::SeqCst), 2);
         assert!(queue.ack_all(jobs).await.unwrap().is_empty());
         assert_eq!(calls.swap(0, Ordering::SeqCst), 1);
         assert_eq!(server.count(ROOT).await, 0);
     }
 
-    async fn of_many_jobs_those_that_were_lost_are_not_acknowledged_and_result_in_nothing(server: Server) {
+    async fn a_batch_ack_skips_lost_jobs_and_their_results(server: Server) {
         let queue = mail(&server).await;
         queue.push_all(["a", "b", "c"]).await.unwrap();
         let jobs = queue.pop_many(3).await.unwrap();
@@ -108,12 +108,12 @@ on_both! {
         assert_eq!(queue.pop().await.unwrap().payload(), "b");
     }
 
-    async fn a_claim_of_many_whose_answer_was_lost_finds_what_it_took(server: Server) {
+    async fn a_batch_claim_is_recovered_after_a_lost_response(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
         let queue = session.queue("mail").unwrap().attempts(3);
         queue.push_all([NewJob::new("a"), NewJob::new("b").key("b")]).await.unwrap();
-        proxy.once(Fate::LoseAnswer, |path, message| puts(path, message, &format!("{ROOT}claim/")));
+        proxy.once(Action::DropResponse, |path, message| puts(path, message, &format!("{ROOT}claim/")));
         let jobs = queue.pop_many(2).await.unwrap();
         assert_eq!(payloads(&jobs), [b"a", b"b"]);
         assert!(jobs.iter().all(|job| job.attempt() == 1));
@@ -121,29 +121,29 @@ on_both! {
         assert_eq!(server.count(ROOT).await, 0);
     }
 
-    async fn a_worker_that_is_first_in_line_and_cut_off_keeps_no_job_from_the_others(server: Server) {
+    async fn a_partitioned_head_waiter_does_not_block_other_workers(server: Server) {
         let (proxy, client) = server.proxy().await;
-        // Its place stays for an hour.
+        // The waiter's key outlives the partition.
         let session = Session::open(&client, Duration::from_secs(3600)).await.unwrap();
         let first = session.queue("mail").unwrap();
         let first = tokio::spawn(async move { first.pop().await });
-        server.counted(&format!("{ROOT}line/"), 1).await;
+        server.wait_for_count(&format!("{ROOT}line/"), 1).await;
         let second = mail(&server).await;
         let second = tokio::spawn(async move { second.pop().await });
-        server.counted(&format!("{ROOT}line/"), 2).await;
+        server.wait_for_count(&format!("{ROOT}line/"), 2).await;
         proxy.cut();
         mail(&server).await.push("job").await.unwrap();
         assert_eq!(second.await.unwrap().unwrap().payload(), "job");
         first.abort();
     }
 
-    async fn a_worker_does_not_stand_in_line_where_others_took_more_jobs_since_it_last_looked(server: Server) {
+    async fn a_worker_with_a_stale_scan_claims_without_queueing(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
         let queue = session.queue("mail").unwrap();
         let others = mail(&server).await;
         others.push_all((0..20).map(|job| job.to_string())).await.unwrap();
-        // Somebody waits who takes none.
+        // A waiter that never claims.
         server.client.put(Put::new(format!("{ROOT}line/1"), "")).await.unwrap();
         queue.try_pop().await.unwrap().unwrap().ack().await.unwrap();
         let _taken = others.try_pop_many(2).await.unwrap();
@@ -152,7 +152,7 @@ on_both! {
         assert_eq!(enqueues.load(Ordering::SeqCst), 0);
     }
 
-    async fn urgent_jobs_go_first_though_others_of_their_priority_are_taken(server: Server) {
+    async fn priority_order_holds_while_a_job_is_claimed(server: Server) {
         let queue = mail(&server).await;
         queue.push_with_priority("taken", 1).await.unwrap();
         let _taken = queue.pop().await.unwrap();
@@ -166,7 +166,7 @@ on_both! {
         }
     }
 
-    /// Each leaves what only workers of this release know of where earlier ones do not look.
+    /// Jobs that need newer features are stored outside the prefix that earlier releases scan.
     async fn earlier_releases_see_plain_jobs_and_no_others(server: Server) {
         let queue = mail(&server).await;
         queue.push_all([
@@ -181,7 +181,7 @@ on_both! {
         assert_eq!(queue.len().await.unwrap(), 4);
     }
 
-    async fn workers_killed_at_random_lose_no_job_do_none_twice_and_keep_the_order_of_groups(server: Server) {
+    async fn jobs_complete_once_and_in_group_order_when_workers_crash(server: Server) {
         const GROUPS: usize = 5;
         const JOBS: usize = 5;
         let queue = mail(&server).await;
@@ -207,24 +207,24 @@ on_both! {
     }
 }
 
-/// Works until nothing is left, and dies now and then.
+/// Processes jobs until none is left, and simulates crashes at random.
 async fn work(server: Arc<Server>, left: Arc<watch::Sender<usize>>, seed: u64) {
-    let mut chance = SmallRng::seed_from_u64(seed);
+    let mut rng = SmallRng::seed_from_u64(seed);
     let mut all_done = left.subscribe();
     loop {
-        let session = server.unaware_session().await;
-        let queue = session.queue("mail").unwrap().backoff(NO_TIME, NO_TIME);
+        let session = server.long_session().await;
+        let queue = session.queue("mail").unwrap().backoff(ONE_MS, ONE_MS);
         let mut is_alive = true;
         while is_alive {
             let all_done = async { all_done.wait_for(|left| *left == 0).await.map(drop) };
             let jobs = tokio::select! {
-                jobs = queue.pop_many(chance.random_range(1..4)) => jobs.unwrap(),
+                jobs = queue.pop_many(rng.random_range(1..4)) => jobs.unwrap(),
                 _ = all_done => {
                     session.close().await.unwrap();
                     return;
                 }
             };
-            is_alive = chance.random_bool(0.8);
+            is_alive = rng.random_bool(0.8);
             for job in jobs {
                 let done = format!("done/{}", String::from_utf8_lossy(job.payload()));
                 if !is_alive {
@@ -232,9 +232,9 @@ async fn work(server: Arc<Server>, left: Arc<watch::Sender<usize>>, seed: u64) {
                     assert!(job.ack_with([Put::new(done, "late")]).await.is_err());
                     break;
                 }
-                match chance.random_range(0..10) {
+                match rng.random_range(0..10) {
                     0 => {
-                        job.fail("by chance").await.unwrap();
+                        job.fail("random failure").await.unwrap();
                     }
                     1 => drop(job),
                     _ => {

@@ -11,62 +11,62 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::mutex_stress::{disturb_creates, drops};
+use crate::mutex_stress::{attempt_count, disturb_creates};
 use crate::support::{Server, on_both};
 
-/// How much of each thing is held, as far as the holders know.
+/// The percentage of each resource that holders believe they hold.
 #[derive(Clone, Default)]
-struct Taken(Arc<Lock<BTreeMap<String, u32>>>);
+struct Usage(Arc<Lock<BTreeMap<String, u32>>>);
 
-/// For as long as it is held.
-struct Part {
-    taken: Taken,
+/// A share of a resource, returned on drop.
+struct Share {
+    taken: Usage,
     name: String,
-    much: u32,
+    percent: u32,
 }
 
-impl Taken {
-    /// Takes part of a whole of 100.
-    fn take(&self, name: &str, much: u32) -> Part {
+impl Usage {
+    /// Takes a share, and panics if the shares exceed 100%.
+    fn take(&self, name: &str, percent: u32) -> Share {
         let mut taken = self.0.lock();
         let all = taken.entry(name.to_owned()).or_default();
-        *all += much;
+        *all += percent;
         assert!(*all <= 100, "{name} is held by too many");
-        Part {
+        Share {
             taken: self.clone(),
             name: name.to_owned(),
-            much,
+            percent,
         }
     }
 }
 
-impl Drop for Part {
+impl Drop for Share {
     fn drop(&mut self) {
-        *self.taken.0.lock().get_mut(&self.name).unwrap() -= self.much;
+        *self.taken.0.lock().get_mut(&self.name).unwrap() -= self.percent;
     }
 }
 
-/// From before the first request is sent to after it is held, however fast the machine is.
-fn patience(chance: &mut SmallRng) -> Duration {
-    let at_most = [1_000, 10_000, 100_000][chance.random_range(0..3)];
-    Duration::from_micros(chance.random_range(0..at_most))
+/// Returns a timeout between microseconds and 100 ms, so that cancellations hit every phase on any machine.
+fn timeout(rng: &mut SmallRng) -> Duration {
+    let at_most = [1_000, 10_000, 100_000][rng.random_range(0..3)];
+    Duration::from_micros(rng.random_range(0..at_most))
 }
 
-/// Gives up at some moment, or holds for a moment.
+/// Acquires with a random timeout, and holds briefly on success.
 async fn attempt<G: From<Hold> + 'static>(
     acquire: Acquire<G>,
-    mut chance: SmallRng,
-    hold: impl FnOnce(&G) -> Vec<Part>,
+    mut rng: SmallRng,
+    hold: impl FnOnce(&G) -> Vec<Share>,
 ) -> Option<G> {
-    let patience = patience(&mut chance);
-    let held = match chance.random_bool(0.5) {
-        true => tokio::time::timeout(patience, acquire).await.ok()?,
-        false => acquire.timeout(patience).await,
+    let timeout = timeout(&mut rng);
+    let held = match rng.random_bool(0.5) {
+        true => tokio::time::timeout(timeout, acquire).await.ok()?,
+        false => acquire.timeout(timeout).await,
     };
     match held {
         Ok(guard) => {
             let parts = hold(&guard);
-            tokio::time::sleep(Duration::from_micros(chance.random_range(0..1_000))).await;
+            tokio::time::sleep(Duration::from_micros(rng.random_range(0..1_000))).await;
             drop(parts);
             Some(guard)
         }
@@ -75,8 +75,8 @@ async fn attempt<G: From<Hold> + 'static>(
     }
 }
 
-/// Runs attempts. In the end, no key that begins with `prefix` is left of them.
-async fn storm<F: Future<Output = ()> + Send + 'static>(
+/// Runs the attempts, then checks that no key is left under `prefix`.
+async fn stress<F: Future<Output = ()> + Send + 'static>(
     server: &Server,
     prefix: &'static str,
     attempt: impl Fn(Session, SmallRng) -> F,
@@ -84,7 +84,7 @@ async fn storm<F: Future<Output = ()> + Send + 'static>(
     let (proxy, client) = server.proxy().await;
     let mut sessions = Vec::new();
     for _ in 0..8 {
-        // None of them runs out.
+        // Long enough that expiry cannot hide a leak.
         let session = Session::open(&client, Duration::from_secs(3600)).await;
         sessions.push(session.unwrap());
     }
@@ -92,31 +92,31 @@ async fn storm<F: Future<Output = ()> + Send + 'static>(
     let mut tasks = JoinSet::new();
     let mut number = 0;
     // On a slow machine many are dropped before they send anything.
-    while number < drops() / 2 || proxy.kept() == 0 {
+    while number < attempt_count() / 2 || proxy.withheld() == 0 {
         if tasks.len() >= 32 {
             tasks.join_next().await.unwrap().unwrap();
         }
-        let chance = SmallRng::seed_from_u64(number as u64);
-        tasks.spawn(attempt(sessions[number % sessions.len()].clone(), chance));
+        let rng = SmallRng::seed_from_u64(number as u64);
+        tasks.spawn(attempt(sessions[number % sessions.len()].clone(), rng));
         number += 1;
     }
     while let Some(done) = tasks.join_next().await {
         done.unwrap();
     }
-    server.counted(prefix, 0).await;
+    server.wait_for_count(prefix, 0).await;
     proxy.deliver().await;
-    server.counted(prefix, 0).await;
+    server.wait_for_count(prefix, 0).await;
 }
 
 on_both! {
-    async fn after_a_storm_of_drops_no_permit_is_taken(server: Server) {
-        let taken = Taken::default();
-        storm(&server, "baton.recipes/semaphore/s/line/", |session, mut chance| {
-            let (taken, permits) = (taken.clone(), chance.random_range(1..=4));
+    async fn cancelled_acquisitions_leak_no_permit(server: Server) {
+        let taken = Usage::default();
+        stress(&server, "baton.recipes/semaphore/s/line/", |session, mut rng| {
+            let (taken, permits) = (taken.clone(), rng.random_range(1..=4));
             async move {
                 let semaphore = session.semaphore("s", 5).unwrap();
                 let acquire = semaphore.acquire_many(permits);
-                let permit = attempt(acquire, chance, |_| vec![taken.take("s", permits * 20)]).await;
+                let permit = attempt(acquire, rng, |_| vec![taken.take("s", permits * 20)]).await;
                 if let Some(permit) = permit {
                     assert!(permit.slots().await.unwrap().iter().all(|slot| *slot < 5));
                 }
@@ -126,14 +126,14 @@ on_both! {
         assert_eq!(server.count("baton.recipes/semaphore/s/slots/").await, 0);
     }
 
-    async fn after_a_storm_of_drops_nobody_reads_or_writes(server: Server) {
-        let taken = Taken::default();
-        storm(&server, "l/", |session, mut chance| {
-            let (taken, is_reader) = (taken.clone(), chance.random_bool(0.7));
+    async fn cancelled_acquisitions_leak_no_read_write_lock(server: Server) {
+        let taken = Usage::default();
+        stress(&server, "l/", |session, mut rng| {
+            let (taken, is_reader) = (taken.clone(), rng.random_bool(0.7));
             async move {
                 let lock = session.rw_lock("l");
                 if is_reader {
-                    let reader = attempt(lock.read(), chance, |_| vec![taken.take("l", 1)]).await;
+                    let reader = attempt(lock.read(), rng, |_| vec![taken.take("l", 1)]).await;
                     if let Some(reader) = reader
                         && let Ok(writer) = reader.try_upgrade().await.unwrap()
                     {
@@ -141,7 +141,7 @@ on_both! {
                         let _ = writer.is_held();
                     }
                 } else {
-                    let writer = attempt(lock.write(), chance, |_| vec![taken.take("l", 100)]).await;
+                    let writer = attempt(lock.write(), rng, |_| vec![taken.take("l", 100)]).await;
                     if let Some(writer) = writer {
                         let reader = writer.downgrade().await.unwrap();
                         let _part = taken.take("l", 1);
@@ -153,15 +153,15 @@ on_both! {
         .await;
     }
 
-    async fn after_a_storm_of_drops_none_of_several_locks_is_held(server: Server) {
-        let taken = Taken::default();
-        storm(&server, "m/", |session, mut chance| {
+    async fn cancelled_acquisitions_leak_no_multi_lock(server: Server) {
+        let taken = Usage::default();
+        stress(&server, "m/", |session, mut rng| {
             let taken = taken.clone();
-            let names: Vec<_> = (0..3).map(|_| format!("m/{}", chance.random_range(0..5))).collect();
+            let names: Vec<_> = (0..3).map(|_| format!("m/{}", rng.random_range(0..5))).collect();
             async move {
                 let all = session.multi_lock(&names);
                 let names = all.names().to_vec();
-                attempt(all.lock(), chance, |_| {
+                attempt(all.lock(), rng, |_| {
                     names.iter().map(|name| taken.take(name.as_str(), 100)).collect()
                 })
                 .await;
@@ -170,16 +170,16 @@ on_both! {
         .await;
     }
 
-    async fn after_a_storm_of_drops_nobody_leads(server: Server) {
-        let taken = Taken::default();
-        storm(&server, "e/", |session, mut chance| {
+    async fn cancelled_campaigns_leak_no_leadership(server: Server) {
+        let taken = Usage::default();
+        stress(&server, "e/", |session, mut rng| {
             let taken = taken.clone();
-            // Those of one session take turns.
-            let (priority, patience) = (chance.random_range(0..3), patience(&mut chance) * 5);
+            // Campaigns of one session are serialized, so they need a longer timeout.
+            let (priority, timeout) = (rng.random_range(0..3), timeout(&mut rng) * 5);
             async move {
                 let election = session.election("e");
                 let campaign = election.campaign_with_priority("me", priority);
-                let Ok(leadership) = tokio::time::timeout(patience, campaign).await else {
+                let Ok(leadership) = tokio::time::timeout(timeout, campaign).await else {
                     return;
                 };
                 let leadership = leadership.unwrap();
@@ -190,6 +190,6 @@ on_both! {
             }
         })
         .await;
-        server.counted("baton.recipes/candidates/e/", 0).await;
+        server.wait_for_count("baton.recipes/candidates/e/", 0).await;
     }
 }

@@ -10,17 +10,17 @@ use futures_util::StreamExt;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::proxy::{Fate, Proxy};
-use crate::support::{Server, deletes, on_both, puts, standing, warned};
+use crate::proxy::{Action, Proxy};
+use crate::support::{Server, deletes, on_both, puts, spawn_waiter, wait_for_warning};
 
-/// Waits in line in the background; done when it stands there.
+/// Spawns an acquisition, and returns once it is queued behind another key.
 async fn waiting(session: &Session, name: &str) -> JoinHandle<Result<MutexGuard, Error>> {
-    standing(session.mutex(name).lock()).await
+    spawn_waiter(session.mutex(name).lock()).await
 }
 
-/// The first key that is made in the line of `m` is under way for long.
-fn keep_first_create(proxy: &Proxy) {
-    proxy.once(Fate::Keep, |path, message| puts(path, message, "m/"));
+/// Withholds the first create in the wait queue of `m`.
+fn withhold_first_create(proxy: &Proxy) {
+    proxy.once(Action::Withhold, |path, message| puts(path, message, "m/"));
 }
 
 on_both! {
@@ -46,7 +46,7 @@ on_both! {
         assert_eq!(tokens.len(), 8);
     }
 
-    async fn a_waiter_whose_key_is_removed_gets_an_error_at_once_and_its_session_goes_on(server: Server) {
+    async fn a_removed_waiter_fails_and_its_session_survives(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let guard = a.mutex("m").lock().await.unwrap();
         let waiter = waiting(&b, "m").await;
@@ -59,8 +59,7 @@ on_both! {
         b.mutex("m").lock().await.unwrap().release().await.unwrap();
     }
 
-    /// Wake-ups are hints. The waiter is told that its predecessor is gone, and not that
-    /// it is gone itself: what it watches says nothing.
+    /// A wake-up is only a hint: the deletion of the predecessor does not prove that the waiter's own key exists.
     async fn a_waiter_without_a_key_does_not_hold_when_its_predecessor_leaves(server: Server) {
         let (proxy, client) = server.proxy().await;
         let (a, b) = (server.session().await, Session::open(&client, Duration::from_secs(10)).await.unwrap());
@@ -75,7 +74,7 @@ on_both! {
         assert_eq!(server.count("m/").await, 0);
     }
 
-    async fn a_waiter_hit_by_compaction_keeps_its_place(server: Server) {
+    async fn a_waiter_keeps_its_position_across_a_compaction(server: Server) {
         let (proxy, client) = server.proxy().await;
         let a = server.session().await;
         let b = Session::open(&client, Duration::from_secs(30)).await.unwrap();
@@ -96,8 +95,8 @@ on_both! {
         drop(behind.await.unwrap().unwrap());
     }
 
-    /// What it waits for happens where it cannot see it.
-    async fn a_waiter_whose_turn_was_compacted_before_it_was_told_holds(server: Server) {
+    /// The release happens while the waiter is disconnected.
+    async fn a_waiter_acquires_if_the_release_event_was_compacted(server: Server) {
         let (proxy, client) = server.proxy().await;
         let a = server.session().await;
         let b = Session::open(&client, Duration::from_secs(30)).await.unwrap();
@@ -111,21 +110,20 @@ on_both! {
         waiter.await.unwrap().unwrap().release().await.unwrap();
     }
 
-    /// The answer to the create is lost, and the caller gives up.
-    async fn a_lock_that_was_given_up_without_an_answer_leaves_no_key(server: Server) {
+    async fn a_timeout_after_a_lost_response_leaves_no_key(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
         proxy.rule(|path, message| match puts(path, message, "m/") {
-            true => Fate::LoseAnswer,
-            false => Fate::Pass,
+            true => Action::DropResponse,
+            false => Action::Pass,
         });
         let lock = session.mutex("m").lock().timeout(Duration::from_millis(200));
         assert!(matches!(lock.await, Err(Error::TimedOut(_))));
-        server.counted("m/", 0).await;
+        server.wait_for_count("m/", 0).await;
         assert!(session.is_alive());
     }
 
-    async fn locks_that_are_given_up_together_are_undone_by_a_request_each(server: Server) {
+    async fn cleanup_of_cancelled_locks_takes_a_linear_number_of_requests(server: Server) {
         const LOCKS: usize = 30;
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(600)).await.unwrap();
@@ -136,17 +134,17 @@ on_both! {
         proxy.rule(move |path, message| {
             removed.fetch_add(usize::from(deletes(path, message, "m/")), Ordering::SeqCst);
             if !puts(path, message, "m/") || is_over.load(Ordering::SeqCst) {
-                return Fate::Pass;
+                return Action::Pass;
             }
             kept.send_modify(|kept| *kept += 1);
-            Fate::Keep
+            Action::Withhold
         });
         let mutexes: Vec<_> = (0..LOCKS).map(|name| session.mutex(format!("m/{name}"))).collect();
         let locks: Vec<_> = mutexes.iter().map(|it| tokio::spawn(it.lock().into_future())).collect();
         creates.wait_for(|kept| *kept >= 2 * LOCKS).await.unwrap();
         given_up.store(true, Ordering::SeqCst);
         locks.iter().for_each(|lock| lock.abort());
-        // Each begins when the one before it is undone.
+        // Each attempt starts only after the cleanup of the cancelled one.
         for mutex in &mutexes {
             mutex.lock().await.unwrap().release().await.unwrap();
         }
@@ -154,7 +152,7 @@ on_both! {
         assert!(removals <= 4 * LOCKS, "{removals} removals of {LOCKS} locks");
     }
 
-    /// The create may or may not have been done, and then all is refused.
+    /// The create's response is lost, and every retry is denied.
     async fn a_lock_refused_after_an_unknown_outcome_leaves_no_key(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
@@ -162,28 +160,28 @@ on_both! {
         let is_first = AtomicBool::new(true);
         proxy.rule(move |path, message| {
             if !puts(path, message, "m/") {
-                Fate::Pass
+                Action::Pass
             } else if is_first.swap(false, Ordering::SeqCst) {
-                Fate::LoseAnswer
+                Action::DropResponse
             } else {
-                Fate::Deny
+                Action::Deny
             }
         });
         let error = session.mutex("m").lock().await.unwrap_err();
         assert!(matches!(error, Error::Client(_)), "{error}");
-        server.counted("m/", 1).await;
+        server.wait_for_count("m/", 1).await;
         assert!(guard.is_held());
     }
 
-    async fn a_release_between_the_look_and_the_watch_is_not_missed(server: Server) {
+    async fn a_release_between_the_read_and_the_watch_is_not_missed(server: Server) {
         let (proxy, client) = server.proxy().await;
         let a = server.session().await;
         let b = Session::open(&client, Duration::from_secs(30)).await.unwrap();
         let guard = a.mutex("m").lock().await.unwrap();
         let (open, gate) = watch::channel(false);
         proxy.rule(move |path, _| match path.ends_with("/Watch") {
-            true => Fate::After(gate.clone()),
-            false => Fate::Pass,
+            true => Action::After(gate.clone()),
+            false => Action::Pass,
         });
         let waiter = waiting(&b, "m").await;
         guard.release().await.unwrap();
@@ -191,7 +189,7 @@ on_both! {
         waiter.await.unwrap().unwrap().release().await.unwrap();
     }
 
-    async fn a_fenced_write_into_the_line_of_its_own_lock_is_refused(server: Server) {
+    async fn a_fenced_write_into_its_own_wait_queue_is_rejected(server: Server) {
         let session = server.session().await;
         let guard = session.mutex("m").lock().await.unwrap();
         let put = || Put::new("m/state", "");
@@ -206,7 +204,7 @@ on_both! {
         assert_eq!(server.count("m/").await, 0);
     }
 
-    async fn one_who_waits_behind_a_key_that_is_no_sessions_can_see_it_and_the_log_names_it(server: Server) {
+    async fn a_blocking_foreign_key_is_visible_and_logged(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         // All servers of these tests write to one log.
         let name = format!("m-{}", a.id());
@@ -216,14 +214,14 @@ on_both! {
         let info = b.mutex(&*name).inspect().await.unwrap();
         let front: Vec<_> = info.in_front_of(b.id()).map(|waiter| waiter.session).collect();
         assert_eq!(front, [None, Some(a.id())]);
-        warned(&data).await;
+        wait_for_warning(&data).await;
         assert!(!first.is_finished() && !second.is_finished());
         server.client.delete(&*data).await.unwrap();
         first.await.unwrap().unwrap().release().await.unwrap();
         second.await.unwrap().unwrap().release().await.unwrap();
     }
 
-    async fn a_session_that_locks_again_holds_at_once(server: Server) {
+    async fn a_session_can_reacquire_after_a_release_or_a_drop(server: Server) {
         let session = server.session().await;
         for _ in 0..3 {
             session.mutex("m").lock().await.unwrap().release().await.unwrap();
@@ -232,7 +230,7 @@ on_both! {
         drop(session.mutex("m").lock().await.unwrap());
     }
 
-    async fn of_two_tries_on_a_lock_whose_release_was_acknowledged_one_wins(server: Server) {
+    async fn exactly_one_of_two_concurrent_try_locks_succeeds(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         for _ in 0..20 {
             a.mutex("m").lock().await.unwrap().release().await.unwrap();
@@ -250,11 +248,11 @@ on_both! {
         let session = server.session().await;
         for _ in 0..50 {
             let guard = session.mutex("m").try_lock().await.unwrap();
-            guard.expect("it is free").release().await.unwrap();
+            guard.expect("the lock is available").release().await.unwrap();
         }
     }
 
-    async fn a_try_on_a_lock_that_is_held_never_stands_in_line(server: Server) {
+    async fn a_failed_try_lock_writes_nothing(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let guard = a.mutex("m").lock().await.unwrap();
         let before = server.revision().await;
@@ -265,8 +263,8 @@ on_both! {
         drop(b.mutex("m").try_lock().await.unwrap().unwrap());
     }
 
-    /// In series they would take longer than the test may.
-    async fn dead_waiters_in_front_cost_their_time_to_live_once(server: Server) {
+    /// Expiring one after the other would exceed the timeout.
+    async fn dead_waiters_expire_concurrently(server: Server) {
         const DEAD: usize = 20;
         const TTL: Duration = Duration::from_secs(3);
         let (proxy, client) = server.proxy().await;
@@ -282,7 +280,7 @@ on_both! {
         proxy.cut();
         guard.release().await.unwrap();
         let held = tokio::time::timeout(TTL * 10, live).await;
-        let held = held.expect("dead waiters are waited for one after the other");
+        let held = held.expect("dead waiters expired sequentially");
         drop(held.unwrap().unwrap());
         for (session, waiter) in dead {
             session.lost().await;
@@ -293,9 +291,9 @@ on_both! {
     async fn a_create_that_arrives_after_the_release_creates_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
-        keep_first_create(&proxy);
+        withhold_first_create(&proxy);
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
-        assert_eq!(proxy.kept(), 1);
+        assert_eq!(proxy.withheld(), 1);
         proxy.deliver().await;
         assert_eq!(server.count("m/").await, 0);
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
@@ -305,39 +303,39 @@ on_both! {
     async fn a_create_that_arrives_after_a_forced_release_creates_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
-        keep_first_create(&proxy);
+        withhold_first_create(&proxy);
         let guard = session.mutex("m").lock().await.unwrap();
         session.mutex("m").force_release(guard.token()).await.unwrap();
         assert_eq!(guard.lost().await, LossReason::Removed);
-        // The next attempt begins when the one before is undone.
+        // The next attempt starts only after the cleanup of the previous one.
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
-        assert_eq!(proxy.kept(), 1);
+        assert_eq!(proxy.withheld(), 1);
         proxy.deliver().await;
         assert_eq!(server.count("m/").await, 0);
     }
 
-    async fn a_create_that_arrives_after_its_attempt_was_given_up_creates_nothing(server: Server) {
+    async fn a_create_that_arrives_after_a_timeout_creates_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
         let (withdrawn, mut is_withdrawn) = watch::channel(false);
         proxy.rule(move |path, message| {
             if puts(path, message, "m/") {
-                return Fate::Keep;
+                return Action::Withhold;
             }
             if deletes(path, message, "m/") {
                 withdrawn.send_replace(true);
             }
-            Fate::Pass
+            Action::Pass
         });
         let lock = session.mutex("m").lock().timeout(Duration::from_millis(100));
         assert!(matches!(lock.await, Err(Error::TimedOut(_))));
         is_withdrawn.wait_for(|is_withdrawn| *is_withdrawn).await.unwrap();
-        // The next attempt begins when the one before is undone.
-        proxy.rule(|_, _| Fate::Pass);
+        // The next attempt starts only after the cleanup of the previous one.
+        proxy.rule(|_, _| Action::Pass);
         let guard = session.mutex("m").lock().await.unwrap();
         let token = guard.token();
         guard.release().await.unwrap();
-        assert!(proxy.kept() > 0);
+        assert!(proxy.withheld() > 0);
         proxy.deliver().await;
         assert_eq!(server.count("m/").await, 0, "after token {token}");
     }
@@ -345,20 +343,20 @@ on_both! {
     async fn a_late_release_does_not_remove_a_newer_key_of_the_same_session(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
-        proxy.once(Fate::Keep, |path, message| deletes(path, message, "m/"));
+        proxy.once(Action::Withhold, |path, message| deletes(path, message, "m/"));
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
         let guard = session.mutex("m").lock().await.unwrap();
-        assert_eq!(proxy.kept(), 1);
+        assert_eq!(proxy.withheld(), 1);
         proxy.deliver().await;
         guard.fence().verify(&server.client).await.unwrap();
         guard.put("data", "1").await.unwrap();
     }
 
-    async fn a_release_without_an_answer_is_repeated_until_it_is_known(server: Server) {
+    async fn a_release_is_retried_after_a_lost_response(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(30)).await.unwrap();
         let guard = session.mutex("m").lock().await.unwrap();
-        proxy.once(Fate::LoseAnswer, |path, message| deletes(path, message, "m/"));
+        proxy.once(Action::DropResponse, |path, message| deletes(path, message, "m/"));
         guard.release().await.unwrap();
         assert_eq!(server.count("m/").await, 0);
     }
@@ -368,29 +366,29 @@ on_both! {
         let session = Session::open(&client, Duration::from_secs(3)).await.unwrap();
         let guard = session.mutex("m").lock().await.unwrap();
         proxy.rule(|path, message| match deletes(path, message, "m/") {
-            true => Fate::Refuse,
-            false => Fate::Pass,
+            true => Action::DropRequest,
+            false => Action::Pass,
         });
         let error = guard.release().await.unwrap_err();
         assert!(matches!(error, Error::Lost(LossReason::DeadlinePassed)), "{error}");
-        server.counted("m/", 0).await;
+        server.wait_for_count("m/", 0).await;
     }
 
-    /// Its margin is longer than any test: only the refusal can tell.
-    async fn a_session_that_may_not_remove_its_key_any_more_is_not_renewed(server: Server) {
+    /// The margin is longer than the test, so only the denial can pause the renewals.
+    async fn a_session_whose_release_is_denied_is_not_renewed(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(3600)).await.unwrap();
         let guard = session.mutex("m").lock().await.unwrap();
         proxy.rule(|path, message| match deletes(path, message, "m/") {
-            true => Fate::Deny,
-            false => Fate::Pass,
+            true => Action::Deny,
+            false => Action::Pass,
         });
         drop(guard);
         let is_in_jeopardy = |state: &SessionState| matches!(state, SessionState::Jeopardy { .. });
         session.state().wait_for(is_in_jeopardy).await.unwrap();
     }
 
-    async fn a_fenced_write_fails_once_the_lock_was_forced_from_its_holder(server: Server) {
+    async fn a_fenced_write_fails_after_a_forced_release(server: Server) {
         let session = server.session().await;
         let guard = session.mutex("m").lock().await.unwrap();
         guard.put("data", "1").await.unwrap();
@@ -412,9 +410,9 @@ on_both! {
         let guard = session.mutex("m").lock().await.unwrap();
         let once = || Txn::new().when(Compare::absent("k")).then(Put::new("k", "1")).or_else(Get::key("k"));
         assert!(guard.txn(once()).await.unwrap().succeeded);
-        let answer = guard.txn(once()).await.unwrap();
-        assert!(!answer.succeeded);
-        assert_eq!(answer.responses.len(), 1);
+        let response = guard.txn(once()).await.unwrap();
+        assert!(!response.succeeded);
+        assert_eq!(response.responses.len(), 1);
         server.client.delete(Delete::key(&guard.fence().key)).await.unwrap();
         assert!(guard.txn(once()).await.is_err());
     }
@@ -442,7 +440,7 @@ on_both! {
         assert_eq!(asked, Some(guard.token()));
         assert_eq!(guard.on_revocation().await, "deploy");
         guard.release().await.unwrap();
-        // What was asked of the hold before is not asked of this one.
+        // A release request does not carry over to the next hold.
         let guard = a.mutex("m").lock().await.unwrap();
         let (again, ()) = tokio::join!(guard.on_revocation(), async {
             b.mutex("m").request_release("again").await.unwrap();
@@ -455,7 +453,7 @@ on_both! {
         }
     }
 
-    async fn whoever_looks_sees_labels_values_and_tokens_in_order(server: Server) {
+    async fn inspect_lists_labels_values_and_tokens_in_order(server: Server) {
         let a = Session::builder(&server.client).label("worker 1").open().await.unwrap();
         let b = Session::builder(&server.client).label("worker 2").open().await.unwrap();
         let guard = a.mutex("m").lock().value("v1").await.unwrap();
@@ -472,7 +470,7 @@ on_both! {
         assert_eq!((&*holder.value, holder.token), (&b"v2"[..], guard.token()));
     }
 
-    async fn names_that_make_no_sense_are_refused_by_every_request(server: Server) {
+    async fn every_request_rejects_invalid_names(server: Server) {
         let session = server.session().await;
         for name in ["", "a/", "a\0", "baton.recipes/sessions"] {
             let mutex = session.mutex(name);
@@ -483,7 +481,7 @@ on_both! {
         }
     }
 
-    async fn a_plain_key_under_the_name_stands_in_line_as_in_etcd(server: Server) {
+    async fn a_plain_key_under_the_name_blocks_the_lock_as_in_etcd(server: Server) {
         let session = server.session().await;
         server.client.put(Put::new("m/x", "")).await.unwrap();
         let waiter = waiting(&session, "m").await;
@@ -495,13 +493,13 @@ on_both! {
         drop(waiter.await.unwrap().unwrap());
     }
 
-    async fn whoever_asks_the_lock_service_stands_in_the_same_line(server: Server) {
+    async fn the_lock_service_shares_the_wait_queue(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let guard = a.mutex("m").lock().await.unwrap();
         let lease = server.client.grant(Duration::from_secs(60), 0).await.unwrap().id;
         let client = server.client.clone();
         let second = tokio::spawn(async move { client.lock("m", lease, None).await });
-        server.counted("m/", 2).await;
+        server.wait_for_count("m/", 2).await;
         let third = waiting(&b, "m").await;
         guard.release().await.unwrap();
         let second = second.await.unwrap().unwrap();
@@ -510,7 +508,7 @@ on_both! {
         third.await.unwrap().unwrap().release().await.unwrap();
     }
 
-    async fn a_callback_that_panics_costs_nobody_the_lock(server: Server) {
+    async fn a_panicking_callback_does_not_leak_the_lock(server: Server) {
         let session = server.session().await;
         let lock = session.mutex("m").lock();
         let guard = lock.on_enqueued(|_| panic!("the caller's own fault")).await.unwrap();
@@ -518,10 +516,10 @@ on_both! {
         assert_eq!(server.count("m/").await, 0);
     }
 
-    async fn whoever_cannot_reach_the_server_waits_for_it(server: Server) {
+    async fn lock_waits_while_the_server_is_unreachable(server: Server) {
         let proxy = server.proxy().await.0;
-        let patience = Duration::from_millis(100);
-        let options = Options { request_timeout: patience, ..Options::default() };
+        let timeout = Duration::from_millis(100);
+        let options = Options { request_timeout: timeout, ..Options::default() };
         let client = Client::with_options([proxy.address()], options).unwrap();
         // The short timeout also applies to the lease grant.
         let session = loop {
@@ -532,35 +530,35 @@ on_both! {
         };
         proxy.cut();
         let mut lock = session.mutex("m").lock().into_future();
-        let waited = tokio::time::timeout(patience * 5, &mut lock).await;
+        let waited = tokio::time::timeout(timeout * 5, &mut lock).await;
         assert!(waited.is_err(), "{waited:?}");
         proxy.heal();
         lock.await.unwrap().release().await.unwrap();
     }
 
-    async fn a_holder_is_told_that_its_key_is_gone_though_nobody_can_say_why(server: Server) {
+    async fn a_holder_notices_a_deleted_key_while_renewals_fail(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(600)).await.unwrap();
         let guard = session.mutex("m").lock().await.unwrap();
         proxy.rule(|path, _| match path.ends_with("/LeaseKeepAlive") {
-            true => Fate::Refuse,
-            false => Fate::Pass,
+            true => Action::DropRequest,
+            false => Action::Pass,
         });
         server.client.delete(Delete::key(&guard.fence().key)).await.unwrap();
         assert_eq!(guard.lost().await, LossReason::Removed);
         assert!(session.is_alive());
     }
 
-    async fn a_release_that_finds_the_lease_gone_is_over(server: Server) {
+    async fn a_release_fails_if_the_lease_was_revoked(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(3600)).await.unwrap();
         let (_gate, closed) = watch::channel(false);
         let is_first = AtomicBool::new(true);
         proxy.rule(move |path, message| match path {
-            // What it would tell is to be found out otherwise.
-            path if path.ends_with("/Watch") => Fate::After(closed.clone()),
-            path if puts(path, message, "m/") && is_first.swap(false, Ordering::SeqCst) => Fate::LoseAnswer,
-            _ => Fate::Pass,
+            // Block watches, so that only the release can detect the revocation.
+            path if path.ends_with("/Watch") => Action::After(closed.clone()),
+            path if puts(path, message, "m/") && is_first.swap(false, Ordering::SeqCst) => Action::DropResponse,
+            _ => Action::Pass,
         });
         let guard = session.mutex("m").lock().await.unwrap();
         server.revoke(&session).await;

@@ -12,7 +12,7 @@ use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::proxy::{Fate, Proxy};
+use crate::proxy::{Action, Proxy};
 use crate::support::{Server, on_both, puts};
 
 const SESSIONS: usize = 8;
@@ -20,10 +20,12 @@ const NAMES: usize = 4;
 /// Few enough to contend, and many enough that some hold while others wait.
 const TASKS: usize = 32;
 
-/// How many attempts a storm has.
-pub fn drops() -> usize {
-    let drops = std::env::var("BATON_STORM").ok();
-    drops.map_or(200, |drops| drops.parse().expect("BATON_STORM is a number"))
+/// Returns the number of attempts in a stress test.
+pub fn attempt_count() -> usize {
+    let attempt_count = std::env::var("BATON_STORM").ok();
+    attempt_count.map_or(200, |attempt_count| {
+        attempt_count.parse().expect("BATON_STORM is a number")
+    })
 }
 
 /// Of every 16 transactions that put a key under `prefix`, drops the responses of two and withholds one.
@@ -31,17 +33,17 @@ pub fn disturb_creates(proxy: &Proxy, prefix: &'static str) {
     let creates = AtomicU32::new(0);
     proxy.rule(move |path, message| {
         if !puts(path, message, prefix) {
-            return Fate::Pass;
+            return Action::Pass;
         }
         match creates.fetch_add(1, Ordering::Relaxed) % 16 {
-            3 | 11 => Fate::LoseAnswer,
-            7 => Fate::Keep,
-            _ => Fate::Pass,
+            3 | 11 => Action::DropResponse,
+            7 => Action::Withhold,
+            _ => Action::Pass,
         }
     });
 }
 
-/// One attempt, dropped somewhere.
+/// Makes one attempt and cancels it at a random point.
 async fn attempt(session: Session, name: String, how: u32, wait: Duration, hold: Duration) {
     let mutex = session.mutex(&*name);
     let election = session.election(&*name);
@@ -81,8 +83,8 @@ async fn attempt(session: Session, name: String, how: u32, wait: Duration, hold:
     }
 }
 
-/// Does what it says, and then compares what stands under the names with who holds and waits.
-async fn storm(server: &Server, client: &Client) {
+/// Runs the attempts, then checks that only live holders and waiters have keys.
+async fn stress(server: &Server, client: &Client) {
     let mut sessions = Vec::new();
     for _ in 0..SESSIONS {
         let session = Session::open(client, Duration::from_secs(60)).await;
@@ -91,7 +93,7 @@ async fn storm(server: &Server, client: &Client) {
     let random = Lock::new(SmallRng::seed_from_u64(25));
     let pick = |most: usize| random.lock().random_range(0..most);
     let mut tasks = JoinSet::new();
-    for _ in 0..drops() {
+    for _ in 0..attempt_count() {
         if tasks.len() >= TASKS {
             tasks.join_next().await.unwrap().unwrap();
         }
@@ -104,8 +106,8 @@ async fn storm(server: &Server, client: &Client) {
     while let Some(done) = tasks.join_next().await {
         done.unwrap();
     }
-    // One session holds every name, and all others wait: whatever was before them in their process is
-    // undone then.
+    // One session holds every lock and the others queue. An attempt starts only after the cleanup of its session's
+    // previous attempt, so no cleanup is pending afterwards.
     let mut guards = Vec::new();
     let mut waiters = JoinSet::new();
     for name in 0..NAMES {
@@ -125,7 +127,7 @@ async fn storm(server: &Server, client: &Client) {
     while let Some(held) = waiters.join_next().await {
         held.unwrap().unwrap().release().await.unwrap();
     }
-    // The guards dropped above are undone when their session has had its turn.
+    // Reacquiring waits for the cleanup of the guards dropped above.
     for name in 0..NAMES {
         let guard = sessions[0].mutex(format!("storm/{name}")).lock().await;
         guard.unwrap().release().await.unwrap();
@@ -134,16 +136,15 @@ async fn storm(server: &Server, client: &Client) {
 }
 
 on_both! {
-    async fn after_a_storm_of_drops_the_keys_are_those_of_who_holds_and_who_waits(server: Server) {
-        storm(&server, &server.client).await;
+    async fn cancelled_acquisitions_leave_no_orphan_key(server: Server) {
+        stress(&server, &server.client).await;
     }
 
-    /// Answers are lost, and creates come late.
-    async fn after_a_storm_with_lost_answers_late_creates_create_nothing(server: Server) {
+    async fn lost_responses_and_delayed_creates_leave_no_orphan_key(server: Server) {
         let (proxy, client) = server.proxy().await;
         disturb_creates(&proxy, "storm/");
-        storm(&server, &client).await;
-        assert!(proxy.kept() > 0);
+        stress(&server, &client).await;
+        assert!(proxy.withheld() > 0);
         proxy.deliver().await;
         assert_eq!(server.count("storm/").await, 0);
     }

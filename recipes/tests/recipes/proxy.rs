@@ -18,33 +18,32 @@ use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
-/// What becomes of a call.
-pub enum Fate {
-    /// Nothing is done to it.
+/// The proxy's treatment of a call.
+pub enum Action {
+    /// Forwards the call.
     Pass,
-    /// It is done, and its answer is lost: the client is told that the connection broke.
-    LoseAnswer,
-    /// It is not done now, and the client is told that the connection broke. A copy is kept, to be
-    /// [delivered](Proxy::deliver) late.
-    Keep,
-    /// It is done, and its answer comes that much later; every one, on a stream.
+    /// Forwards the request and drops the response. The client sees an unknown outcome.
+    DropResponse,
+    /// Stores the request for [late delivery](Proxy::deliver). The client sees an unknown outcome.
+    Withhold,
+    /// Delays the response, or every response of a stream.
     Delay(Duration),
-    /// It is passed on when this turns true.
+    /// Forwards the call once the gate is true.
     After(watch::Receiver<bool>),
-    /// Nothing is done, and the client is told that the connection broke.
-    Refuse,
-    /// Nothing is done, and the client is told so.
+    /// Drops the request. The client sees an unknown outcome.
+    DropRequest,
+    /// Rejects the request with `PermissionDenied`.
     Deny,
 }
 
-/// Given the path of a call and, unless it is a stream, its message.
-type Rule = Box<dyn Fn(&str, &[u8]) -> Fate + Send + Sync>;
+/// Chooses an action from a call's path and message. The message is empty for streams.
+type Rule = Box<dyn Fn(&str, &[u8]) -> Action + Send + Sync>;
 
 struct Shared {
     server: Channel,
     rule: Mutex<Rule>,
-    kept: Mutex<Vec<http::Request<Bytes>>>,
-    /// Grows with every cut. While it is odd nothing gets through.
+    withheld: Mutex<Vec<http::Request<Bytes>>>,
+    /// Incremented by `cut` and `heal`. While it is odd, all connections are closed.
     cuts: watch::Sender<u64>,
 }
 
@@ -55,7 +54,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// In front of the server at `url`. Passes everything.
+    /// Starts a proxy for the server at `url`. It forwards all calls until a rule is set.
     pub async fn start(url: &str) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
@@ -64,8 +63,8 @@ impl Proxy {
             .connect_lazy();
         let shared = Arc::new(Shared {
             server,
-            rule: Mutex::new(Box::new(|_, _| Fate::Pass)),
-            kept: Mutex::default(),
+            rule: Mutex::new(Box::new(|_, _| Action::Pass)),
+            withheld: Mutex::default(),
             cuts: watch::channel(0).0,
         });
         tokio::spawn(accept(listener, Arc::downgrade(&shared)));
@@ -76,17 +75,21 @@ impl Proxy {
         &self.address
     }
 
-    /// Decides over every call from now on.
-    pub fn rule(&self, rule: impl Fn(&str, &[u8]) -> Fate + Send + Sync + 'static) {
+    /// Sets the rule for all later calls.
+    pub fn rule(&self, rule: impl Fn(&str, &[u8]) -> Action + Send + Sync + 'static) {
         *self.shared.rule.lock() = Box::new(rule);
     }
 
-    /// Applies `fate` to the first call that `matches` accepts, and passes all other calls.
-    pub fn once(&self, fate: Fate, matches: impl Fn(&str, &[u8]) -> bool + Send + Sync + 'static) {
-        let fate = Mutex::new(Some(fate));
+    /// Applies `action` to the first call that `matches` accepts, and passes all other calls.
+    pub fn once(
+        &self,
+        action: Action,
+        matches: impl Fn(&str, &[u8]) -> bool + Send + Sync + 'static,
+    ) {
+        let action = Mutex::new(Some(action));
         self.rule(move |path, message| match matches(path, message) {
-            true => fate.lock().take().unwrap_or(Fate::Pass),
-            false => Fate::Pass,
+            true => action.lock().take().unwrap_or(Action::Pass),
+            false => Action::Pass,
         });
     }
 
@@ -99,7 +102,7 @@ impl Proxy {
         let counter = count.clone();
         self.rule(move |path, message| {
             counter.fetch_add(usize::from(matches(path, message)), Ordering::SeqCst);
-            Fate::Pass
+            Action::Pass
         });
         count
     }
@@ -114,25 +117,25 @@ impl Proxy {
         self.shared.cuts.send_modify(|cuts| *cuts += 1);
     }
 
-    /// How many calls were kept.
-    pub fn kept(&self) -> usize {
-        self.shared.kept.lock().len()
+    /// Returns the number of withheld requests.
+    pub fn withheld(&self) -> usize {
+        self.shared.withheld.lock().len()
     }
 
-    /// Delivers what was kept, each call once.
+    /// Sends each withheld request to the server once.
     pub async fn deliver(&self) {
-        let kept = std::mem::take(&mut *self.shared.kept.lock());
-        for request in kept {
+        let withheld = std::mem::take(&mut *self.shared.withheld.lock());
+        for request in withheld {
             let request = request.map(|message| Body::new(Full::new(message)));
-            let answer = self.shared.server.clone().oneshot(request).await.unwrap();
-            answer.into_body().collect().await.unwrap();
+            let response = self.shared.server.clone().oneshot(request).await.unwrap();
+            response.into_body().collect().await.unwrap();
         }
     }
 }
 
 async fn accept(listener: TcpListener, shared: std::sync::Weak<Shared>) {
     while let Ok((connection, _)) = listener.accept().await {
-        // Else an answer of several frames waits for the client's delayed acknowledgement, 40 ms.
+        // With Nagle's algorithm, a multi-frame response waits 40 ms for the client's delayed ACK.
         connection.set_nodelay(true).unwrap();
         let Some(shared) = shared.upgrade() else {
             return;
@@ -158,30 +161,30 @@ async fn accept(listener: TcpListener, shared: std::sync::Weak<Shared>) {
     }
 }
 
-/// Nobody knows what became of it.
-fn broken() -> http::Response<Body> {
-    let status = tonic::Status::deadline_exceeded("no answer came");
+/// Returns an error that leaves the outcome unknown.
+fn unknown_outcome() -> http::Response<Body> {
+    let status = tonic::Status::deadline_exceeded("no response");
     status.into_http()
 }
 
 async fn pass(shared: &Shared, request: http::Request<Incoming>) -> http::Response<Body> {
     let path = request.uri().path().to_owned();
     if path.ends_with("/Watch") || path.ends_with("/LeaseKeepAlive") {
-        let fate = (shared.rule.lock())(&path, &[]);
-        if let Fate::Refuse = fate {
-            return broken();
+        let action = (shared.rule.lock())(&path, &[]);
+        if let Action::DropRequest = action {
+            return unknown_outcome();
         }
-        if let Fate::After(gate) = &fate {
+        if let Action::After(gate) = &action {
             let _ = gate.clone().wait_for(|open| *open).await;
         }
         let request = request.map(Body::new);
-        let Ok(answer) = shared.server.clone().oneshot(request).await else {
-            return broken();
+        let Ok(response) = shared.server.clone().oneshot(request).await else {
+            return unknown_outcome();
         };
-        let Fate::Delay(delay) = fate else {
-            return answer;
+        let Action::Delay(delay) = action else {
+            return response;
         };
-        return answer.map(|body| {
+        return response.map(|body| {
             let frames = body.into_data_stream().then(move |frame| async move {
                 tokio::time::sleep(delay).await;
                 frame.map(http_body::Frame::data)
@@ -191,39 +194,39 @@ async fn pass(shared: &Shared, request: http::Request<Incoming>) -> http::Respon
     }
     let (parts, body) = request.into_parts();
     let Ok(message) = body.collect().await else {
-        return broken();
+        return unknown_outcome();
     };
     let message = message.to_bytes();
-    let (fate, request) = {
+    let (action, request) = {
         // Locked before the rule runs: a test that the rule wakes must find the request stored.
-        let mut kept = shared.kept.lock();
-        let fate = (shared.rule.lock())(&path, message.get(5..).unwrap_or_default());
+        let mut withheld = shared.withheld.lock();
+        let action = (shared.rule.lock())(&path, message.get(5..).unwrap_or_default());
         let request = http::Request::from_parts(parts, message);
-        if let Fate::Keep = fate {
-            kept.push(request);
-            return broken();
+        if let Action::Withhold = action {
+            withheld.push(request);
+            return unknown_outcome();
         }
-        (fate, request)
+        (action, request)
     };
-    match fate {
-        Fate::Refuse | Fate::Keep => return broken(),
-        Fate::Deny => return tonic::Status::permission_denied("not for you").into_http(),
-        Fate::After(mut gate) => {
+    match action {
+        Action::DropRequest | Action::Withhold => return unknown_outcome(),
+        Action::Deny => return tonic::Status::permission_denied("not for you").into_http(),
+        Action::After(mut gate) => {
             let _ = gate.wait_for(|open| *open).await;
             let request = request.map(|message| Body::new(Full::new(message)));
-            let answer = shared.server.clone().oneshot(request).await;
-            return answer.unwrap_or_else(|_| broken());
+            let response = shared.server.clone().oneshot(request).await;
+            return response.unwrap_or_else(|_| unknown_outcome());
         }
-        Fate::Pass | Fate::LoseAnswer | Fate::Delay(_) => {}
+        Action::Pass | Action::DropResponse | Action::Delay(_) => {}
     }
     let request = request.map(|message| Body::new(Full::new(message)));
-    let answer = shared.server.clone().oneshot(request).await;
-    match (fate, answer) {
-        (Fate::LoseAnswer, _) | (_, Err(_)) => broken(),
-        (Fate::Delay(delay), Ok(answer)) => {
+    let response = shared.server.clone().oneshot(request).await;
+    match (action, response) {
+        (Action::DropResponse, _) | (_, Err(_)) => unknown_outcome(),
+        (Action::Delay(delay), Ok(response)) => {
             tokio::time::sleep(delay).await;
-            answer
+            response
         }
-        (_, Ok(answer)) => answer,
+        (_, Ok(response)) => response,
     }
 }

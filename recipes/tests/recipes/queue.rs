@@ -9,18 +9,18 @@ use baton_recipes::{Error, Job, LossReason, Queue, Session};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::proxy::{Fate, Proxy};
+use crate::proxy::{Action, Proxy};
 use crate::support::{Server, deletes, drop_without_runtime, on_both, puts};
 
 const JOBS: &str = "baton.recipes/queue/mail/job/";
 const CLAIMS: &str = "baton.recipes/queue/mail/claim/";
-const LINE: &str = "baton.recipes/queue/mail/line/";
+const WAIT_QUEUE: &str = "baton.recipes/queue/mail/line/";
 
 async fn mail(server: &Server) -> Queue {
     server.session().await.queue("mail").unwrap()
 }
 
-/// A queue whose every request goes through the proxy.
+/// Opens the queue with a new session of `client`.
 async fn mail_through(client: &Client) -> Queue {
     let session = Session::open(client, Duration::from_secs(10))
         .await
@@ -33,21 +33,21 @@ fn popping(queue: &Queue) -> JoinHandle<Result<Job, Error>> {
     tokio::spawn(async move { queue.pop().await })
 }
 
-/// The first call that `is_it` meets that fate, and all that do after it wait for the gate.
+/// Applies `first` to the first matching call. Later matching calls wait for the returned gate.
 fn first_then_gate(
     proxy: &Proxy,
-    first: impl Fn() -> Fate + Send + Sync + 'static,
-    is_it: impl Fn(&str, &[u8]) -> bool + Send + Sync + 'static,
+    first: impl Fn() -> Action + Send + Sync + 'static,
+    matches: impl Fn(&str, &[u8]) -> bool + Send + Sync + 'static,
 ) -> watch::Sender<bool> {
     let (gate, closed) = watch::channel(false);
     let met = AtomicUsize::new(0);
     proxy.rule(move |path, message| {
-        if !is_it(path, message) {
-            Fate::Pass
+        if !matches(path, message) {
+            Action::Pass
         } else if met.fetch_add(1, Ordering::SeqCst) == 0 {
             first()
         } else {
-            Fate::After(closed.clone())
+            Action::After(closed.clone())
         }
     });
     gate
@@ -56,10 +56,10 @@ fn first_then_gate(
 on_both! {
     async fn a_woken_worker_gets_the_best_job_and_not_the_one_that_woke_it(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let mut watched = crate::support::watching(&proxy);
+        let mut watched = crate::support::count_watch_streams(&proxy);
         let worker = popping(&mail_through(&client).await);
         watched.wait_for(|streams| *streams >= 1).await.unwrap();
-        server.counted(LINE, 1).await;
+        server.wait_for_count(WAIT_QUEUE, 1).await;
         // Both events come in one notification, the worse job's first.
         let both = Txn::new()
             .then(Put::new(format!("{JOBS}00009/worse"), "worse"))
@@ -68,9 +68,9 @@ on_both! {
         assert_eq!(worker.await.unwrap().unwrap().payload(), "better");
     }
 
-    async fn a_push_that_is_sent_again_after_its_answer_was_lost_makes_one_job(server: Server) {
+    async fn a_retried_push_is_deduplicated(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let gate = first_then_gate(&proxy, || Fate::LoseAnswer, |path, message| {
+        let gate = first_then_gate(&proxy, || Action::DropResponse, |path, message| {
             puts(path, message, JOBS)
         });
         let producer = mail_through(&client).await;
@@ -83,35 +83,35 @@ on_both! {
         assert_eq!(server.count(JOBS).await, 0);
     }
 
-    async fn a_copy_of_a_push_that_arrives_after_the_job_was_done_pushes_nothing(server: Server) {
+    async fn a_duplicate_push_after_the_ack_pushes_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
-        proxy.once(Fate::Keep, |path, message| puts(path, message, JOBS));
-        // Kept: what the copy would need, the producer's lease, is there.
+        proxy.once(Action::Withhold, |path, message| puts(path, message, JOBS));
+        // Keep the producer alive: the duplicate needs its lease.
         let producer = mail_through(&client).await;
         producer.push("once").await.unwrap();
         mail(&server).await.pop().await.unwrap().ack().await.unwrap();
-        assert_eq!(proxy.kept(), 1);
+        assert_eq!(proxy.withheld(), 1);
         proxy.deliver().await;
         assert_eq!(server.count(JOBS).await, 0);
     }
 
-    async fn a_copy_of_a_claim_that_arrives_after_the_job_was_given_back_takes_nothing(server: Server) {
+    async fn a_duplicate_claim_after_the_release_claims_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
-        proxy.once(Fate::Keep, |path, message| puts(path, message, CLAIMS));
+        proxy.once(Action::Withhold, |path, message| puts(path, message, CLAIMS));
         let queue = mail_through(&client).await;
         queue.push("job").await.unwrap();
         queue.pop().await.unwrap().release().await.unwrap();
-        assert_eq!(proxy.kept(), 1);
+        assert_eq!(proxy.withheld(), 1);
         proxy.deliver().await;
         assert_eq!(server.count(CLAIMS).await, 0);
     }
 
-    async fn a_copy_of_a_claim_that_came_second_takes_nothing_when_the_job_is_free_again(server: Server) {
+    async fn a_duplicate_of_a_failed_claim_claims_nothing(server: Server) {
         let (proxy, client) = server.proxy().await;
         let (sent, mut is_sent) = watch::channel(false);
         let keep = move || {
             sent.send_replace(true);
-            Fate::Keep
+            Action::Withhold
         };
         let gate = first_then_gate(&proxy, keep, |path, message| puts(path, message, CLAIMS));
         let (slow, quick) = (mail_through(&client).await, mail(&server).await);
@@ -127,14 +127,14 @@ on_both! {
         assert_eq!(server.count(CLAIMS).await, 0);
     }
 
-    async fn a_claim_without_an_answer_whose_copy_is_refused_is_not_left_to_nobody(server: Server) {
+    async fn a_claim_is_recovered_when_its_retry_is_denied(server: Server) {
         let (proxy, client) = server.proxy().await;
         let claims = AtomicUsize::new(0);
         proxy.rule(move |path, message| {
             match puts(path, message, CLAIMS).then(|| claims.fetch_add(1, Ordering::SeqCst)) {
-                Some(0) => Fate::LoseAnswer,
-                Some(1) => Fate::Deny,
-                _ => Fate::Pass,
+                Some(0) => Action::DropResponse,
+                Some(1) => Action::Deny,
+                _ => Action::Pass,
             }
         });
         let queue = mail_through(&client).await;
@@ -143,26 +143,26 @@ on_both! {
         assert_eq!(server.count(CLAIMS).await, 0);
     }
 
-    async fn a_session_that_may_have_a_job_and_cannot_find_out_is_not_renewed(server: Server) {
+    async fn a_session_with_an_unresolved_claim_is_not_renewed(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(3)).await.unwrap();
         let queue = session.queue("mail").unwrap();
         queue.push("job").await.unwrap();
         let is_first = AtomicBool::new(true);
         proxy.rule(move |path, message| match puts(path, message, CLAIMS) {
-            true if is_first.swap(false, Ordering::SeqCst) => Fate::LoseAnswer,
-            true => Fate::Deny,
-            false => Fate::Pass,
+            true if is_first.swap(false, Ordering::SeqCst) => Action::DropResponse,
+            true => Action::Deny,
+            false => Action::Pass,
         });
         let error = queue.try_pop().await.unwrap_err();
         assert_eq!(error.outcome(), Outcome::Unknown, "{error}");
         assert_eq!(session.lost().await, LossReason::DeadlinePassed);
-        server.counted(CLAIMS, 0).await;
+        server.wait_for_count(CLAIMS, 0).await;
     }
 
-    async fn what_a_job_results_in_is_written_once_though_the_answer_was_lost(server: Server) {
+    async fn results_are_written_once_when_the_ack_is_retried(server: Server) {
         let (proxy, client) = server.proxy().await;
-        proxy.once(Fate::LoseAnswer, |path, message| deletes(path, message, JOBS));
+        proxy.once(Action::DropResponse, |path, message| deletes(path, message, JOBS));
         let queue = mail_through(&client).await;
         queue.push("job").await.unwrap();
         let job = queue.pop().await.unwrap();
@@ -172,14 +172,14 @@ on_both! {
         assert_eq!(server.count(JOBS).await + server.count(CLAIMS).await, 0);
     }
 
-    async fn a_job_that_is_dropped_goes_back_to_its_old_place(server: Server) {
+    async fn a_dropped_job_keeps_its_position(server: Server) {
         let queue = mail(&server).await;
         queue.push("first").await.unwrap();
         queue.push("second").await.unwrap();
         let job = queue.pop().await.unwrap();
         let token = job.token();
         drop(job);
-        server.counted(CLAIMS, 0).await;
+        server.wait_for_count(CLAIMS, 0).await;
         let again = queue.pop().await.unwrap();
         assert_eq!(again.payload(), "first");
         assert!(again.token() > token);
@@ -198,7 +198,7 @@ on_both! {
         job.ack().await.unwrap();
     }
 
-    async fn of_workers_that_try_at_the_same_time_no_two_get_the_same_job(server: Server) {
+    async fn concurrent_workers_claim_distinct_jobs(server: Server) {
         const JOBS: usize = 8;
         let queue = mail(&server).await;
         let mut workers = Vec::new();
@@ -212,7 +212,7 @@ on_both! {
         assert_eq!(ids.len(), JOBS);
     }
 
-    async fn a_job_in_hand_is_given_to_nobody_else(server: Server) {
+    async fn a_claimed_job_is_hidden_from_peek_and_listed_by_inspect(server: Server) {
         let (one, other) = (mail(&server).await, mail(&server).await);
         one.push("job").await.unwrap();
         let job = one.pop().await.unwrap();
@@ -231,7 +231,7 @@ on_both! {
         let mut workers = Vec::new();
         for place in 1..=WORKERS {
             workers.push(popping(&mail_through(&client).await));
-            server.counted(LINE, i64::try_from(place).unwrap()).await;
+            server.wait_for_count(WAIT_QUEUE, i64::try_from(place).unwrap()).await;
         }
         let tries = proxy.count(|path, message| puts(path, message, CLAIMS));
         let queue = mail(&server).await;
@@ -242,10 +242,10 @@ on_both! {
         assert_eq!(tries.load(Ordering::SeqCst), 3);
     }
 
-    async fn a_waiting_worker_whose_session_ends_is_told_and_gets_nothing(server: Server) {
+    async fn a_waiting_worker_fails_when_its_session_ends(server: Server) {
         let session = server.session().await;
         let worker = popping(&session.queue("mail").unwrap());
-        server.counted(LINE, 1).await;
+        server.wait_for_count(WAIT_QUEUE, 1).await;
         server.revoke(&session).await;
         let error = worker.await.unwrap().unwrap_err();
         assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
@@ -256,9 +256,9 @@ on_both! {
 
     async fn a_waiting_worker_survives_a_cut_connection_and_a_compaction(server: Server) {
         let (proxy, client) = server.proxy().await;
-        let mut watched = crate::support::watching(&proxy);
+        let mut watched = crate::support::count_watch_streams(&proxy);
         let worker = popping(&mail_through(&client).await);
-        server.counted(LINE, 1).await;
+        server.wait_for_count(WAIT_QUEUE, 1).await;
         watched.wait_for(|streams| *streams >= 1).await.unwrap();
         proxy.cut();
         let queue = mail(&server).await;
@@ -277,7 +277,7 @@ on_both! {
         assert!(error.to_string().contains("/job/hello is no job of the queue mail: remove it"), "{error}");
     }
 
-    async fn names_that_break_the_layout_are_refused_with_advice(server: Server) {
+    async fn invalid_queue_names_are_rejected(server: Server) {
         let session = server.session().await;
         let error = session.queue("").unwrap_err().to_string();
         assert_eq!(error, "a queue's name cannot be empty: give it at least one character");
@@ -285,7 +285,7 @@ on_both! {
         assert!(error.contains("use \"-\" or \".\""), "{error}");
     }
 
-    async fn a_job_that_is_dropped_on_any_thread_goes_back(server: Server) {
+    async fn a_job_dropped_outside_a_runtime_is_released(server: Server) {
         let queue = mail(&server).await;
         queue.push("a").await.unwrap();
         let job = queue.pop().await.unwrap();
@@ -293,18 +293,18 @@ on_both! {
         assert_eq!(queue.pop().await.unwrap().payload(), "a");
     }
 
-    async fn a_session_that_cannot_give_a_job_back_is_not_renewed(server: Server) {
+    async fn a_session_that_cannot_release_a_job_is_not_renewed(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(3)).await.unwrap();
         let queue = session.queue("mail").unwrap();
         queue.push("a").await.unwrap();
         let job = queue.pop().await.unwrap();
         proxy.rule(|path, message| match deletes(path, message, CLAIMS) {
-            true => Fate::Deny,
-            false => Fate::Pass,
+            true => Action::Deny,
+            false => Action::Pass,
         });
         drop(job);
         assert_eq!(session.lost().await, LossReason::DeadlinePassed);
-        server.counted(CLAIMS, 0).await;
+        server.wait_for_count(CLAIMS, 0).await;
     }
 }

@@ -12,58 +12,58 @@ use parking_lot::Mutex;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 
-use crate::mutex_stress::drops;
-use crate::proxy::Fate;
+use crate::mutex_stress::attempt_count;
+use crate::proxy::Action;
 use crate::support::{Server, on_both};
 
 const ROOT: &str = "baton.recipes/queue/storm/";
-/// Longer than the test may take: what is gone in the end did not just run out.
+/// Longer than the test, so that expiry cannot hide a leak.
 const TTL: Duration = Duration::from_secs(600);
 
-/// What the workers did, as far as they know.
+/// The operations that the workers observed.
 #[derive(Default)]
-struct Story {
+struct History {
     pushed: BTreeSet<String>,
     acknowledged: BTreeSet<String>,
-    in_hand: BTreeSet<String>,
-    /// Pops.
+    claimed: BTreeSet<String>,
+    /// Number of cancelled pops.
     dropped: u64,
 }
 
-/// Pushes, pops with little patience, and acknowledges, drops, gives back or keeps what it gets. Returns what it kept.
-async fn worker(queue: Queue, pops: u64, seed: u64, story: Arc<Mutex<Story>>) -> Vec<Job> {
-    let mut chance = SmallRng::seed_from_u64(seed);
+/// Pushes jobs and pops with short timeouts. Acknowledges, drops, releases or keeps each job, and returns the kept ones.
+async fn worker(queue: Queue, pops: u64, seed: u64, history: Arc<Mutex<History>>) -> Vec<Job> {
+    let mut rng = SmallRng::seed_from_u64(seed);
     let mut kept = Vec::new();
     for _ in 0..pops {
-        if chance.random_bool(0.5) {
+        if rng.random_bool(0.5) {
             let id = queue.push("job").await.unwrap().to_string();
-            assert!(story.lock().pushed.insert(id));
+            assert!(history.lock().pushed.insert(id));
         }
-        // From before the first request is sent to after the job is in hand, however fast the machine is.
-        let at_most = [2, 20, 100, 1_000][chance.random_range(0..4)];
-        let patience = Duration::from_millis(at_most).mul_f64(chance.random());
-        let Ok(job) = tokio::time::timeout(patience, queue.pop()).await else {
-            story.lock().dropped += 1;
+        // A wide range of timeouts makes cancellations hit every phase on any machine.
+        let at_most = [2, 20, 100, 1_000][rng.random_range(0..4)];
+        let timeout = Duration::from_millis(at_most).mul_f64(rng.random());
+        let Ok(job) = tokio::time::timeout(timeout, queue.pop()).await else {
+            history.lock().dropped += 1;
             continue;
         };
         let job = job.unwrap();
         let id = job.id().to_string();
         assert!(
-            story.lock().in_hand.insert(id.clone()),
+            history.lock().claimed.insert(id.clone()),
             "{id} was given to two workers"
         );
-        match chance.random_range(0..10) {
+        match rng.random_range(0..10) {
             0..4 => {
-                story.lock().in_hand.remove(&id);
+                history.lock().claimed.remove(&id);
                 job.ack().await.unwrap();
-                story.lock().acknowledged.insert(id);
+                history.lock().acknowledged.insert(id);
             }
             4..7 => {
-                story.lock().in_hand.remove(&id);
+                history.lock().claimed.remove(&id);
                 drop(job);
             }
             7..9 => {
-                story.lock().in_hand.remove(&id);
+                history.lock().claimed.remove(&id);
                 job.release().await.unwrap();
             }
             _ => kept.push(job),
@@ -83,21 +83,21 @@ async fn tails(server: &Server, part: &str) -> BTreeSet<String> {
     keys.kvs.iter().map(|pair| tail(&pair.key)).collect()
 }
 
-#[allow(clippy::print_stderr, reason = "a test says how much it tried")]
-async fn storm(server: Server) {
+#[allow(clippy::print_stderr, reason = "reports the test's coverage")]
+async fn stress(server: Server) {
     const WORKERS: u64 = 8;
     let seed = 25;
     let (proxy, client) = server.proxy().await;
-    let chance = Mutex::new(SmallRng::seed_from_u64(seed));
+    let rng = Mutex::new(SmallRng::seed_from_u64(seed));
     proxy.rule(move |path, _| {
-        let is_lost = path.ends_with("/Txn") && chance.lock().random_bool(0.02);
+        let is_lost = path.ends_with("/Txn") && rng.lock().random_bool(0.02);
         if is_lost {
-            Fate::LoseAnswer
+            Action::DropResponse
         } else {
-            Fate::Pass
+            Action::Pass
         }
     });
-    let story = Arc::new(Mutex::new(Story::default()));
+    let history = Arc::new(Mutex::new(History::default()));
     let mut sessions = Vec::new();
     let mut workers = Vec::new();
     for worker_number in 0..WORKERS {
@@ -108,9 +108,9 @@ async fn storm(server: Server) {
         let queue = sessions.last().unwrap().queue("storm").unwrap();
         let work = worker(
             queue,
-            drops() as u64 / WORKERS,
+            attempt_count() as u64 / WORKERS,
             seed + worker_number,
-            story.clone(),
+            history.clone(),
         );
         workers.push(tokio::spawn(work));
     }
@@ -119,33 +119,38 @@ async fn storm(server: Server) {
         kept.extend(worker.await.unwrap());
     }
     {
-        let story = story.lock();
-        let (dropped, done) = (story.dropped, story.acknowledged.len());
+        let history = history.lock();
+        let (dropped, done) = (history.dropped, history.acknowledged.len());
         eprintln!(
             "{dropped} pops dropped, {done} jobs done, {} in hand",
-            story.in_hand.len()
+            history.claimed.len()
         );
-        assert!(dropped > 0 && done > 0, "too few to tell");
+        assert!(
+            dropped > 0 && done > 0,
+            "the run needs both cancelled and completed pops"
+        );
     }
-    let in_hand: BTreeSet<String> = kept.iter().map(|job| job.id().to_string()).collect();
-    assert_eq!(in_hand, story.lock().in_hand);
-    server.counted(&format!("{ROOT}line/"), 0).await;
+    let claimed: BTreeSet<String> = kept.iter().map(|job| job.id().to_string()).collect();
+    assert_eq!(claimed, history.lock().claimed);
+    server.wait_for_count(&format!("{ROOT}line/"), 0).await;
     // The claim of a cancelled pop can still commit, and is then released in the background.
-    while tails(&server, "claim").await != in_hand {
+    while tails(&server, "claim").await != claimed {
         poll_again().await;
     }
     let remaining: BTreeSet<String> = {
-        let story = story.lock();
-        story
+        let history = history.lock();
+        history
             .pushed
-            .difference(&story.acknowledged)
+            .difference(&history.acknowledged)
             .cloned()
             .collect()
     };
     assert_eq!(tails(&server, "job").await, remaining);
-    // A create that was under way when its pop was dropped may have come behind the first look at the line.
-    let expected = in_hand.len() + remaining.len();
-    server.counted(ROOT, i64::try_from(expected).unwrap()).await;
+    // The create of a cancelled pop may have committed after the wait queue was checked.
+    let expected = claimed.len() + remaining.len();
+    server
+        .wait_for_count(ROOT, i64::try_from(expected).unwrap())
+        .await;
     drop(kept);
     for session in sessions {
         session.close().await.unwrap();
@@ -158,7 +163,7 @@ async fn storm(server: Server) {
     );
 }
 on_both! {
-    async fn after_a_storm_of_dropped_pops_only_jobs_in_hand_are_claimed_and_none_is_lost(server: Server) {
-        storm(server).await;
+    async fn cancelled_pops_leak_no_claim_and_lose_no_job(server: Server) {
+        stress(server).await;
     }
 }

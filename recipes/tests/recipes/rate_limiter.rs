@@ -14,7 +14,7 @@ fn limiter(client: &Client) -> RateLimiter {
 }
 
 on_both! {
-    async fn all_processes_together_keep_to_the_rate(server: Server) {
+    async fn the_rate_applies_to_all_clients_together(server: Server) {
         const PERMITS: u32 = 4;
         let begun = Instant::now();
         let takers = (0..3).map(|_| {
@@ -30,7 +30,7 @@ on_both! {
         assert!(begun.elapsed() >= least, "{:?}", begun.elapsed());
     }
 
-    async fn who_does_not_wait_is_told_that_there_is_no_permit(server: Server) {
+    async fn try_acquire_fails_once_the_burst_is_used(server: Server) {
         let limiter = RateLimiter::new(&server.client, "sms", 2, Duration::from_secs(3600)).unwrap();
         assert!(limiter.try_acquire().await.unwrap());
         assert!(limiter.try_acquire().await.unwrap());

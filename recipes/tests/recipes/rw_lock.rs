@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use baton_recipes::Session;
 
-use crate::support::{Server, on_both, standing};
+use crate::support::{Server, on_both, spawn_waiter};
 
 on_both! {
     async fn one_session_can_hold_several_read_guards(server: Server) {
@@ -15,15 +15,15 @@ on_both! {
         assert_eq!(lock.inspect().await.unwrap().holders().count(), 2);
     }
 
-    async fn whoever_takes_the_lock_of_that_name_excludes_readers(server: Server) {
+    async fn exclusive_locks_of_the_same_name_exclude_readers(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let reader = a.rw_lock("l").read().await.unwrap();
         let lease = server.client.grant(Duration::from_secs(60), 0).await.unwrap().id;
         let client = server.client.clone();
         let service = tokio::spawn(async move { client.lock("l", lease, None).await });
-        server.counted("l/", 2).await;
-        let mutex = standing(b.mutex("l").lock()).await;
-        let behind = standing(a.rw_lock("l").read()).await;
+        server.wait_for_count("l/", 2).await;
+        let mutex = spawn_waiter(b.mutex("l").lock()).await;
+        let behind = spawn_waiter(a.rw_lock("l").read()).await;
         assert!(!service.is_finished());
         reader.release().await.unwrap();
         let service = service.await.unwrap().unwrap();
@@ -35,11 +35,11 @@ on_both! {
         drop(behind.await.unwrap().unwrap());
     }
 
-    async fn a_writer_that_becomes_a_reader_lets_readers_in_and_no_writer(server: Server) {
+    async fn a_downgrade_admits_readers_but_no_writer(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let writer = a.rw_lock("l").write().await.unwrap();
-        let reader = standing(b.rw_lock("l").read()).await;
-        let next = standing(b.rw_lock("l").write()).await;
+        let reader = spawn_waiter(b.rw_lock("l").read()).await;
+        let next = spawn_waiter(b.rw_lock("l").write()).await;
         let (grant, token) = (writer.grant().clone(), writer.token());
         writer.put("data", "1").await.unwrap();
         let downgraded = writer.downgrade().await.unwrap();
@@ -55,26 +55,26 @@ on_both! {
         assert_eq!(server.count("l/").await, 0);
     }
 
-    async fn a_reader_becomes_a_writer_only_if_nobody_else_reads_or_waits(server: Server) {
+    async fn an_upgrade_requires_no_other_holder_or_waiter(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let lock = a.rw_lock("l");
         let (reader, other) = (lock.read().await.unwrap(), b.rw_lock("l").read().await.unwrap());
         let reader = reader.try_upgrade().await.unwrap().unwrap_err();
-        let writer = standing(b.rw_lock("l").write()).await;
+        let writer = spawn_waiter(b.rw_lock("l").write()).await;
         other.release().await.unwrap();
         let reader = reader.try_upgrade().await.unwrap().unwrap_err();
         reader.release().await.unwrap();
         writer.await.unwrap().unwrap().release().await.unwrap();
         let reader = lock.read().await.unwrap();
         let token = reader.token();
-        let writer = reader.try_upgrade().await.unwrap().expect("it is alone");
+        let writer = reader.try_upgrade().await.unwrap().expect("no other holder or waiter");
         assert!(writer.token() > token);
         assert!(b.rw_lock("l").try_read().await.unwrap().is_none());
-        // And back, and once more.
+        // Downgrade and upgrade again.
         let reader = writer.downgrade().await.unwrap();
-        drop(b.rw_lock("l").try_read().await.unwrap().expect("nobody writes"));
-        server.counted("l/", 1).await;
-        let writer = reader.try_upgrade().await.unwrap().expect("it is alone");
+        drop(b.rw_lock("l").try_read().await.unwrap().expect("no writer"));
+        server.wait_for_count("l/", 1).await;
+        let writer = reader.try_upgrade().await.unwrap().expect("no other holder or waiter");
         writer.release().await.unwrap();
         assert_eq!(server.count("l/").await, 0);
     }
@@ -84,13 +84,13 @@ on_both! {
         let (a, b) = (server.session().await, server.session().await);
         let c = Session::open(&client, Duration::from_secs(600)).await.unwrap();
         let first = a.rw_lock("l").write().await.unwrap();
-        let second = standing(b.rw_lock("l").write()).await;
-        let reader = standing(c.rw_lock("l").read()).await;
-        let looks = proxy.count(|path, _| path.ends_with("/Txn"));
+        let second = spawn_waiter(b.rw_lock("l").write()).await;
+        let reader = spawn_waiter(c.rw_lock("l").read()).await;
+        let reads = proxy.count(|path, _| path.ends_with("/Txn"));
         first.release().await.unwrap();
         let second = second.await.unwrap().unwrap();
         client.get("x").await.unwrap();
-        assert_eq!(looks.load(Ordering::SeqCst), 0);
+        assert_eq!(reads.load(Ordering::SeqCst), 0);
         second.release().await.unwrap();
         drop(reader.await.unwrap().unwrap());
     }

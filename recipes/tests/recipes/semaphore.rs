@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use baton_recipes::{Error, Permit, Semaphore, Session};
 
-use crate::support::{Server, on_both, standing};
+use crate::support::{Server, on_both, spawn_waiter};
 
-const LINE: &str = "baton.recipes/semaphore/s/line/";
+const WAIT_QUEUE: &str = "baton.recipes/semaphore/s/line/";
 
 fn semaphore(session: &Session, limit: u32) -> Semaphore {
     session.semaphore("s", limit).unwrap()
@@ -19,7 +19,7 @@ async fn slots(permit: &Permit) -> Vec<u32> {
 }
 
 on_both! {
-    async fn two_that_want_all_permits_never_wait_for_each_other(server: Server) {
+    async fn two_requests_for_all_permits_do_not_deadlock(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let inside = Arc::new(AtomicUsize::new(0));
         let tasks = [a, b].map(|session| {
@@ -38,7 +38,7 @@ on_both! {
         }
     }
 
-    async fn slots_are_below_the_limit_and_of_one_holder_at_a_time(server: Server) {
+    async fn slots_are_below_the_limit_and_exclusive(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let first = semaphore(&a, 4).acquire().await.unwrap();
         let pair = semaphore(&b, 4).acquire_many(2).await.unwrap();
@@ -57,23 +57,23 @@ on_both! {
         assert_eq!(server.count("baton.recipes/semaphore/s/slots/").await, 0);
     }
 
-    async fn a_permit_that_is_given_back_wakes_only_the_first_that_waits(server: Server) {
+    async fn a_release_wakes_only_the_first_waiter(server: Server) {
         let (proxy, client) = server.proxy().await;
         let (a, b) = (server.session().await, server.session().await);
         let c = Session::open(&client, Duration::from_secs(600)).await.unwrap();
         let first = semaphore(&a, 2).acquire().await.unwrap();
         let _other = semaphore(&a, 2).acquire().await.unwrap();
-        let second = standing(semaphore(&b, 2).acquire_many(2)).await;
-        let third = standing(semaphore(&c, 2).acquire()).await;
-        let looks = proxy.count(|path, _| path.ends_with("/Txn"));
+        let second = spawn_waiter(semaphore(&b, 2).acquire_many(2)).await;
+        let third = spawn_waiter(semaphore(&c, 2).acquire()).await;
+        let reads = proxy.count(|path, _| path.ends_with("/Txn"));
         first.release().await.unwrap();
-        // Its answer comes behind whatever the release has told.
+        // This response arrives after any notification of the release.
         client.get("x").await.unwrap();
-        assert_eq!(looks.load(Ordering::SeqCst), 0);
+        assert_eq!(reads.load(Ordering::SeqCst), 0);
         drop((second, third));
     }
 
-    async fn what_makes_no_sense_of_a_semaphore_is_refused_with_what_to_do(server: Server) {
+    async fn invalid_semaphore_arguments_are_rejected(server: Server) {
         let session = server.session().await;
         for (name, limit) in [("", 1), ("a/b", 1), ("a", 0)] {
             let error = session.semaphore(name, limit).unwrap_err();
@@ -82,6 +82,6 @@ on_both! {
         assert!(matches!(semaphore(&session, 1).acquire_many(0).await, Err(Error::Invalid(_))));
         let error = semaphore(&session, 1).try_acquire_many(2).await.unwrap_err();
         assert!(error.to_string().contains("the semaphore has 1"), "{error}");
-        assert_eq!(server.count(LINE).await, 0);
+        assert_eq!(server.count(WAIT_QUEUE).await, 0);
     }
 }

@@ -10,14 +10,14 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Builder;
 
-use crate::support::{Server, limit};
+use crate::support::{Server, test_timeout};
 
-/// Those that no test has, with their programs.
+/// Idle servers and their programs.
 static IDLE: Mutex<Vec<(Program, Running)>> = Mutex::new(Vec::new());
 
 struct Running {
     cluster: Cluster,
-    /// Dropped behind the cluster.
+    /// Declared last, so that it is dropped after the cluster.
     _cleaner: Child,
 }
 
@@ -30,18 +30,18 @@ impl Running {
         }
     }
 
-    /// Removes whatever a test has left.
+    /// Deletes all leases and keys.
     async fn empty(&self) -> Result<(), Error> {
         let client = Client::new(self.cluster.urls())?;
         let leases = client.leases().await?.leases;
-        // One that has ended by now is as good.
+        // Ignore errors: a lease may have expired in the meantime.
         join_all(leases.iter().map(|lease| client.revoke(lease.id))).await;
         client.delete(Delete::range("\0", "\0")).await?;
         Ok(())
     }
 }
 
-/// Nobody drops what is idle when this process ends. Then the input of this shell ends, too, and it cleans up.
+/// Spawns a shell that removes the cluster when its stdin closes. Statics are not dropped, so idle servers need this at exit.
 fn cleaner(cluster: &Cluster) -> Child {
     let script = r#"cat; directory=$1; shift; kill -9 "$@"; rm -rf "$directory""#;
     let members = cluster.members.iter().filter_map(|member| member.pid());
@@ -56,15 +56,15 @@ fn cleaner(cluster: &Cluster) -> Child {
     cleaner.unwrap()
 }
 
-/// A cluster while a test has it.
-pub struct Kept {
-    /// There until it is dropped.
+/// A cluster that a test is using. A pooled one is returned on drop.
+pub struct PooledCluster {
+    /// `None` only during drop.
     running: Option<Running>,
     back: Option<mpsc::Sender<Running>>,
 }
 
-impl Kept {
-    /// One for this test alone.
+impl PooledCluster {
+    /// Starts a cluster outside the pool.
     pub async fn alone(program: &Program, members: usize) -> Self {
         Self {
             running: Some(Running::start(program, members).await),
@@ -73,7 +73,7 @@ impl Kept {
     }
 }
 
-impl Deref for Kept {
+impl Deref for PooledCluster {
     type Target = Cluster;
 
     fn deref(&self) -> &Cluster {
@@ -81,36 +81,36 @@ impl Deref for Kept {
     }
 }
 
-impl DerefMut for Kept {
+impl DerefMut for PooledCluster {
     fn deref_mut(&mut self) -> &mut Cluster {
         &mut self.running.as_mut().unwrap().cluster
     }
 }
 
-impl Drop for Kept {
+impl Drop for PooledCluster {
     fn drop(&mut self) {
         if let (Some(running), Some(back)) = (self.running.take(), &self.back) {
-            // Nobody wants it after a failure.
+            // The receiver is gone if the test failed.
             let _ = back.send(running);
         }
     }
 }
 
-/// Has a claim tried on a server of a program, if there is one.
-pub fn try_on<F: Future<Output = ()>>(program: Option<Program>, claim: impl FnOnce(Server) -> F) {
+/// Runs a test on a pooled server. Does nothing if `program` is `None`.
+pub fn run_test<F: Future<Output = ()>>(program: Option<Program>, test: impl FnOnce(Server) -> F) {
     let Some(program) = program else { return };
     let (back, returned) = mpsc::channel();
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let cluster = Kept {
+        let cluster = PooledCluster {
             running: Some(idle_or_new(&program).await),
             back: Some(back),
         };
-        let claim = claim(Server::on(cluster));
-        tokio::time::timeout(limit(), claim).await.unwrap();
+        let test = test(Server::on(cluster));
+        tokio::time::timeout(test_timeout(), test).await.unwrap();
     });
-    // Whatever the test left running ends here, before another has the server.
+    // Stop the test's remaining tasks before another test gets the server.
     drop(runtime);
     IDLE.lock()
         .extend(returned.try_iter().map(|it| (program.clone(), it)));
@@ -127,7 +127,7 @@ async fn idle_or_new(program: &Program) -> Running {
         match idle {
             None => return Running::start(program, 1).await,
             Some(idle) if idle.empty().await.is_ok() => return idle,
-            // Clients have to say who they are, perhaps: it is no good for others.
+            // Discard a server that cannot be cleared, for example because authentication is enabled.
             Some(_) => {}
         }
     }

@@ -7,8 +7,8 @@ use baton_client::pb::kv_client::KvClient;
 use baton_client::{Client, Get};
 use baton_recipes::{Group, Instance, Instances, MemberEvent, Service, Status};
 
-use crate::proxy::{Fate, Proxy};
-use crate::support::{Server, on_both, warned};
+use crate::proxy::{Action, Proxy};
+use crate::support::{Server, on_both, wait_for_warning};
 
 fn service(client: &Client) -> Service {
     Service::new(client, "services/kv").unwrap()
@@ -22,7 +22,7 @@ async fn until(instances: &mut Instances, ids: &[&str]) {
 }
 
 on_both! {
-    async fn instances_are_found_as_they_come_change_and_go(server: Server) {
+    async fn discovery_follows_registrations_updates_and_deregistrations(server: Server) {
         let service = service(&server.client);
         let mut instances = service.instances().await.unwrap();
         assert_eq!(instances.pick(), None);
@@ -46,7 +46,7 @@ on_both! {
         let registration = service.register("a:1").await.unwrap();
         let first = server.client.get(Get::prefix("services/")).await.unwrap().kvs.remove(0);
         server.client.revoke(first.lease).await.unwrap();
-        server.counted("services/", 1).await;
+        server.wait_for_count("services/", 1).await;
         registration.set_status(Status::Failing).await.unwrap();
         let again = server.client.get(Get::prefix("services/")).await.unwrap().kvs.remove(0);
         assert_ne!(again.lease, first.lease);
@@ -54,7 +54,7 @@ on_both! {
         assert_eq!(server.count("services/").await, 0);
     }
 
-    /// So a program that was started again is not taken out when its predecessor ends.
+    /// A restarted process stays registered when its predecessor deregisters.
     async fn an_instance_replaces_the_one_before_it_and_outlives_it(server: Server) {
         let service = service(&server.client);
         let before = service.register("a:1").await.unwrap();
@@ -64,20 +64,20 @@ on_both! {
         assert_eq!(instances.all(), [after.instance()]);
     }
 
-    async fn an_update_whose_answer_is_lost_is_made_and_undoes_no_later_one(server: Server) {
+    async fn a_delayed_update_does_not_overwrite_a_later_one(server: Server) {
         let (proxy, client) = server.proxy().await;
         let registration = service(&client).register("a:1").await.unwrap();
-        proxy.once(Fate::Keep, |path, _| path.ends_with("/Txn"));
+        proxy.once(Action::Withhold, |path, _| path.ends_with("/Txn"));
         registration.update(|instance| instance.weight = 2).await.unwrap();
         registration.update(|instance| instance.weight = 3).await.unwrap();
-        assert_eq!(proxy.kept(), 1);
+        assert_eq!(proxy.withheld(), 1);
         proxy.deliver().await;
         let instances = service(&server.client).instances().await.unwrap();
         assert_eq!(instances.all()[0].weight, 3);
     }
 
     /// The service is the store itself, through two proxies.
-    async fn a_channel_calls_the_instances_that_there_are(server: Server) {
+    async fn a_channel_follows_the_registered_instances(server: Server) {
         let service = service(&server.client);
         let channel = service.channel().await.unwrap();
         let mut client = KvClient::new(channel);
@@ -85,28 +85,28 @@ on_both! {
         let [a, b] = [server.proxy().await.0, server.proxy().await.0];
         let first = service.register(a.address()).await.unwrap();
         call().await.unwrap();
-        let refusing = |proxy: &Proxy| proxy.rule(|_, _| Fate::Deny);
+        let refusing = |proxy: &Proxy| proxy.rule(|_, _| Action::Deny);
         refusing(&a);
         call().await.unwrap_err();
         let _second = service.register(b.address()).await.unwrap();
         first.deregister().await.unwrap();
-        // Whoever is told of the first's end later is still told.
+        // The channel learns of the deregistration asynchronously.
         let mut in_a_row = 0;
         while in_a_row < 20 {
             in_a_row = if call().await.is_ok() { in_a_row + 1 } else { 0 };
         }
     }
 
-    async fn what_is_no_instance_is_passed_over_with_a_warning(server: Server) {
+    async fn a_malformed_instance_is_skipped_with_a_warning(server: Server) {
         server.client.put(("services/kv/nonsense", "a:1")).await.unwrap();
         server.client.put(("services/kv/e1", r#"{"Op":0,"Addr":"a:1","Metadata":null}"#)).await.unwrap();
         let service = service(&server.client);
         let instances = service.instances().await;
-        warned("services/kv/nonsense").await;
+        wait_for_warning("services/kv/nonsense").await;
         assert_eq!(instances.unwrap().pick().unwrap(), Instance::new("a:1").id("e1"));
     }
 
-    async fn members_of_a_group_hear_of_each_other(server: Server) {
+    async fn a_group_reports_joins_updates_and_departures(server: Server) {
         let group = Group::new(&server.client, "g").unwrap();
         let mut members = group.members().await.unwrap();
         assert_eq!(members.next().await, []);

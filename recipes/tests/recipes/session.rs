@@ -7,7 +7,7 @@ use baton_client::{Client, Put};
 use baton_recipes::{Error, LossReason, Session, SessionId, SessionState};
 use tokio::sync::watch;
 
-use crate::proxy::Fate;
+use crate::proxy::Action;
 use crate::support::{Server, on_both, puts};
 
 /// TTL for tests that wait for a renewal or an expiry.
@@ -34,15 +34,15 @@ on_both! {
         assert!(matches!(guard.release().await, Err(Error::Lost(LossReason::Closed))));
     }
 
-    async fn renewals_stop_when_the_last_handle_is_dropped_and_the_lease_goes(server: Server) {
-        let session = server.unaware_session().await;
+    async fn dropping_the_last_handle_revokes_the_lease(server: Server) {
+        let session = server.long_session().await;
         bound_key(&server.client, "k", &session).await;
         let guard = session.mutex("m").lock().await.unwrap();
         drop(session);
         assert!(guard.is_held());
         drop(guard);
-        server.counted("k", 0).await;
-        server.counted("m/", 0).await;
+        server.wait_for_count("k", 0).await;
+        server.wait_for_count("m/", 0).await;
     }
 
     async fn renewals_never_stop_while_the_session_lives(server: Server) {
@@ -82,16 +82,16 @@ on_both! {
         let session = Session::open(&server.client, TTL).await.unwrap();
         let _guard = session.mutex("m").lock().await.unwrap();
         session.detach();
-        server.counted("m/", 0).await;
+        server.wait_for_count("m/", 0).await;
     }
 
-    async fn the_deadline_precedes_the_servers_when_answers_come_late(server: Server) {
+    async fn the_deadline_counts_from_the_request_and_not_the_response(server: Server) {
         const DELAY: Duration = Duration::from_millis(500);
         const MARGIN: Duration = Duration::from_secs(100);
         let (proxy, client) = server.proxy().await;
         proxy.rule(|path, _| match path.ends_with("/LeaseGrant") {
-            true => Fate::Delay(DELAY),
-            false => Fate::Pass,
+            true => Action::Delay(DELAY),
+            false => Action::Pass,
         });
         let session = Session::builder(&client).ttl(LONG_TTL).margin(MARGIN).open().await.unwrap();
         // The server's TTL was already running while the response was delayed.
@@ -99,17 +99,17 @@ on_both! {
         assert!(session.is_alive() && remaining + DELAY + MARGIN <= LONG_TTL, "{remaining:?}");
     }
 
-    /// As when the member that was asked is being stopped.
-    async fn a_session_opens_though_the_answers_to_its_first_requests_are_lost(server: Server) {
+    /// This happens when the member is shutting down.
+    async fn a_session_opens_when_its_first_responses_are_lost(server: Server) {
         let (proxy, client) = server.proxy().await;
         let lost = [AtomicBool::new(false), AtomicBool::new(false)];
         proxy.rule(move |path, _| {
             let seen = match path.rsplit('/').next() {
                 Some("LeaseGrant") => &lost[0],
                 Some("Put") => &lost[1],
-                _ => return Fate::Pass,
+                _ => return Action::Pass,
             };
-            if seen.swap(true, Ordering::Relaxed) { Fate::Pass } else { Fate::LoseAnswer }
+            if seen.swap(true, Ordering::Relaxed) { Action::Pass } else { Action::DropResponse }
         });
         let session = Session::builder(&client).label("a").open().await.unwrap();
         session.mutex("m").lock().await.unwrap().release().await.unwrap();
@@ -124,12 +124,12 @@ on_both! {
         assert!(matches!(error, Error::Lost(LossReason::Revoked)), "{error}");
     }
 
-    async fn a_session_in_jeopardy_is_safe_again_when_a_renewal_is_answered(server: Server) {
+    async fn a_session_in_jeopardy_recovers_when_a_renewal_succeeds(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
         // A gate, unlike a cut connection, leaves the client no reconnect backoff to wait out before the deadline.
         let (open, gate) = watch::channel(false);
-        proxy.rule(move |_, _| Fate::After(gate.clone()));
+        proxy.rule(move |_, _| Action::After(gate.clone()));
         let mut state = session.state();
         state.wait_for(|state| matches!(state, SessionState::Jeopardy { .. })).await.unwrap();
         assert!(session.is_alive());
@@ -137,14 +137,14 @@ on_both! {
         state.wait_for(|state| matches!(state, SessionState::Safe { .. })).await.unwrap();
     }
 
-    async fn a_session_that_never_was_cannot_be_resumed(server: Server) {
+    async fn an_unknown_session_cannot_be_resumed(server: Server) {
         let id = SessionId::from_lease(0x1234);
         let error = Session::builder(&server.client).resume(id).await.unwrap_err();
         assert!(error.to_string().contains("no session 1234"), "{error}");
         assert!(error.to_string().contains("open a new one"), "{error}");
     }
 
-    async fn absurd_times_are_refused_with_what_to_do(server: Server) {
+    async fn invalid_ttls_and_margins_are_rejected(server: Server) {
         let refused = async |ttl: Duration, margin: Option<Duration>| {
             let mut builder = Session::builder(&server.client).ttl(ttl);
             if let Some(margin) = margin {
@@ -162,23 +162,23 @@ on_both! {
         assert!(refused(10 * second, Some(6 * second)).await.contains("half of that at most"));
     }
 
-    async fn a_create_of_the_earlier_process_that_comes_late_creates_nothing(server: Server) {
+    async fn resuming_cancels_the_previous_owners_delayed_create(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = Session::open(&client, Duration::from_secs(10)).await.unwrap();
         let (sent, mut is_sent) = watch::channel(false);
         proxy.rule(move |path, message| {
             if !puts(path, message, "m/") {
-                return Fate::Pass;
+                return Action::Pass;
             }
             sent.send_replace(true);
-            Fate::Keep
+            Action::Withhold
         });
         let lock = tokio::spawn(session.mutex("m").lock().into_future());
         is_sent.wait_for(|is_sent| *is_sent).await.unwrap();
         let id = session.detach();
         lock.await.unwrap().unwrap_err();
         let session = Session::builder(&server.client).resume(id).await.unwrap();
-        assert!(proxy.kept() > 0);
+        assert!(proxy.withheld() > 0);
         proxy.deliver().await;
         assert_eq!(server.count("m/").await, 0);
         assert!(session.is_alive());

@@ -13,30 +13,30 @@ use prost::Message;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::proxy::{Fate, Proxy};
-use crate::server_pool::Kept;
+use crate::proxy::{Action, Proxy};
+use crate::server_pool::PooledCluster;
 
-/// What turns a hang into a failure.
-pub fn limit() -> Duration {
-    Duration::from_secs(60 + crate::mutex_stress::drops() as u64 / 10)
+/// Returns the test timeout, which turns a hang into a failure.
+pub fn test_timeout() -> Duration {
+    Duration::from_secs(60 + crate::mutex_stress::attempt_count() as u64 / 10)
 }
 
-/// A cluster, most often of one member, and a client of it.
+/// A cluster, usually of one member, and a client.
 pub struct Server {
     pub client: Client,
-    pub cluster: Kept,
+    pub cluster: PooledCluster,
 }
 
 impl Server {
     pub async fn of(program: &Program, members: usize) -> Self {
-        Self::on(Kept::alone(program, members).await)
+        Self::on(PooledCluster::alone(program, members).await)
     }
 
-    pub fn on(cluster: Kept) -> Self {
+    pub fn on(cluster: PooledCluster) -> Self {
         // Warnings that are logged before the subscriber is installed would be lost.
         LazyLock::force(&WARNINGS);
         let options = Options {
-            request_timeout: limit(),
+            request_timeout: test_timeout(),
             ..Options::default()
         };
         let client = Client::with_options(cluster.urls(), options).unwrap();
@@ -49,27 +49,27 @@ impl Server {
             .unwrap()
     }
 
-    /// One that is not renewed while a test can last: it does not find out by itself what happened to it.
-    pub async fn unaware_session(&self) -> Session {
+    /// Opens a session whose first renewal is after the test ends, so that renewals cannot reveal a revocation.
+    pub async fn long_session(&self) -> Session {
         let ttl = Duration::from_secs(3600);
         Session::open(&self.client, ttl).await.unwrap()
     }
 
-    /// A connection that can be broken, and a client that knows no other.
+    /// Starts a proxy, and returns it with a client that has no other endpoint.
     pub async fn proxy(&self) -> (Proxy, Client) {
         let proxy = Proxy::start(&self.cluster.members[0].url()).await;
         let client = Client::new([proxy.address()]).unwrap();
         (proxy, client)
     }
 
-    /// How many keys begin with `prefix`.
+    /// Returns the number of keys under `prefix`.
     pub async fn count(&self, prefix: &str) -> i64 {
         let keys = self.client.get(Get::prefix(prefix).count_only()).await;
         keys.unwrap().count
     }
 
-    /// Waits until so many keys begin with `prefix`.
-    pub async fn counted(&self, prefix: &str, count: i64) {
+    /// Waits until exactly `count` keys are under `prefix`.
+    pub async fn wait_for_count(&self, prefix: &str, count: i64) {
         loop {
             let keys = self.client.get(Get::prefix(prefix).count_only()).await;
             let keys = keys.unwrap();
@@ -99,14 +99,14 @@ impl Server {
         member.compact(revision).await.unwrap();
     }
 
-    /// Revokes a session's lease behind its back.
+    /// Revokes a session's lease without notifying the session.
     pub async fn revoke(&self, session: &Session) {
         self.client.revoke(session.id().lease()).await.unwrap();
     }
 }
 
-/// Waits in line in the background; done when it stands there.
-pub async fn standing<G>(acquire: Acquire<G>) -> JoinHandle<Result<G, Error>>
+/// Spawns an acquisition, and returns once it is queued behind another key.
+pub async fn spawn_waiter<G>(acquire: Acquire<G>) -> JoinHandle<Result<G, Error>>
 where
     G: From<Hold> + Send + 'static,
 {
@@ -117,7 +117,7 @@ where
     acquire
 }
 
-/// Drops it where nothing can be spawned.
+/// Drops a value on a thread without a runtime.
 #[allow(
     clippy::disallowed_methods,
     reason = "a thread without a runtime is the case that is tested"
@@ -126,14 +126,14 @@ pub fn drop_without_runtime<T: Send + 'static>(it: T) {
     std::thread::spawn(move || drop(it)).join().unwrap();
 }
 
-/// How many streams of watches were opened.
-pub fn watching(proxy: &Proxy) -> watch::Receiver<usize> {
+/// Counts the watch streams that are opened through the proxy.
+pub fn count_watch_streams(proxy: &Proxy) -> watch::Receiver<usize> {
     let (streams, receiver) = watch::channel(0);
     proxy.rule(move |path, _| {
         if path.ends_with("/Watch") {
             streams.send_modify(|streams| *streams += 1);
         }
-        Fate::Pass
+        Action::Pass
     });
     receiver
 }
@@ -154,7 +154,7 @@ pub fn deletes(path: &str, message: &[u8], prefix: &str) -> bool {
     })
 }
 
-/// What it does if all conditions hold, those of transactions within it included.
+/// Returns the operations of a transaction's success branch, including those of nested transactions.
 fn ops(path: &str, message: &[u8]) -> impl Iterator<Item = Request> {
     let txn = path
         .ends_with("/Txn")
@@ -171,7 +171,7 @@ fn flat(txn: pb::TxnRequest) -> Vec<Request> {
     flat.collect()
 }
 
-/// All that the tests of this program warned the log of.
+/// The warnings that all tests in this process have logged.
 static WARNINGS: LazyLock<watch::Sender<String>> = LazyLock::new(|| {
     tracing_subscriber::fmt()
         .with_max_level(tracing::Level::WARN)
@@ -194,11 +194,11 @@ impl Write for Warnings {
     }
 }
 
-/// Waits until the log is warned of something with this text.
-pub async fn warned(text: &str) {
+/// Waits until a logged warning contains `text`.
+pub async fn wait_for_warning(text: &str) {
     let mut warnings = WARNINGS.subscribe();
-    let told = warnings.wait_for(|warnings| warnings.contains(text));
-    told.await.unwrap();
+    let reported = warnings.wait_for(|warnings| warnings.contains(text));
+    reported.await.unwrap();
 }
 
 /// The server under test: `$BATON_TEST_SUBJECT`, or the batond that was built with these tests.
@@ -218,26 +218,26 @@ pub fn etcd() -> Option<Program> {
     program
 }
 
-/// The same claims of Baton and of etcd.
+/// Defines each function as a test against Baton and a test against etcd.
 macro_rules! on_both {
-    ($($(#[$about:meta])* async fn $claim:ident($server:ident: Server) $body:block)*) => {
+    ($($(#[$about:meta])* async fn $test:ident($server:ident: Server) $body:block)*) => {
         $(
             $(#[$about])*
-            async fn $claim($server: Server) $body
+            async fn $test($server: Server) $body
         )*
         mod baton {
             $(
                 #[test]
-                fn $claim() {
-                    crate::server_pool::try_on(crate::support::baton(), super::$claim);
+                fn $test() {
+                    crate::server_pool::run_test(crate::support::baton(), super::$test);
                 }
             )*
         }
         mod etcd {
             $(
                 #[test]
-                fn $claim() {
-                    crate::server_pool::try_on(crate::support::etcd(), super::$claim);
+                fn $test() {
+                    crate::server_pool::run_test(crate::support::etcd(), super::$test);
                 }
             )*
         }

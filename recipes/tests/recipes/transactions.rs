@@ -6,7 +6,7 @@ use baton_client::{Get, Put, Txn};
 use baton_recipes::{Error, Transaction, Transactions};
 use futures_util::future::join_all;
 
-use crate::proxy::Fate;
+use crate::proxy::Action;
 use crate::support::{Server, on_both, puts};
 
 async fn number(txn: &Transaction, key: &str) -> Result<i64, Error> {
@@ -14,7 +14,7 @@ async fn number(txn: &Transaction, key: &str) -> Result<i64, Error> {
     Ok(std::str::from_utf8(&value).unwrap().parse().unwrap_or(0))
 }
 
-/// Adds one to `n`, and returns what it is then.
+/// Increments `n` and returns the new value.
 async fn count(transactions: &Transactions) -> Result<i64, Error> {
     let added = transactions.run(|txn| async move {
         let count = number(&txn, "n").await? + 1;
@@ -25,7 +25,7 @@ async fn count(transactions: &Transactions) -> Result<i64, Error> {
 }
 
 on_both! {
-    async fn of_transactions_at_the_same_time_none_is_lost(server: Server) {
+    async fn concurrent_transactions_lose_no_update(server: Server) {
         let transactions = server.session().await.transactions().tries(1000);
         let counts = join_all((0..20).map(|_| count(&transactions))).await;
         let mut counts: Vec<_> = counts.into_iter().map(Result::unwrap).collect();
@@ -33,19 +33,19 @@ on_both! {
         assert_eq!(counts, Vec::from_iter(1..=20));
     }
 
-    async fn a_transaction_whose_answers_are_lost_is_done_once(server: Server) {
+    async fn a_transaction_commits_once_when_responses_are_lost(server: Server) {
         let (proxy, client) = server.proxy().await;
         let session = baton_recipes::Session::builder(&client).open().await.unwrap();
         let transactions = session.transactions();
         let sent = AtomicUsize::new(0);
         proxy.rule(move |path, message| {
             if !puts(path, message, "n") {
-                return Fate::Pass;
+                return Action::Pass;
             }
             match sent.fetch_add(1, Ordering::Relaxed) % 3 {
-                0 => Fate::Keep,
-                1 => Fate::LoseAnswer,
-                _ => Fate::Pass,
+                0 => Action::Withhold,
+                1 => Action::DropResponse,
+                _ => Action::Pass,
             }
         });
         for expected in 1..=3 {
@@ -55,7 +55,7 @@ on_both! {
         assert_eq!(server.client.get(Get::key("n")).await.unwrap().kvs[0].value, "3");
     }
 
-    async fn all_reads_are_of_one_revision_and_a_changed_one_is_read_again(server: Server) {
+    async fn reads_share_a_snapshot_and_a_conflict_causes_a_retry(server: Server) {
         let both = async |value: &str| {
             let txn = Txn::new().then(Put::new("a", value)).then(Put::new("b", value));
             server.client.txn(txn).await.unwrap();
@@ -82,7 +82,7 @@ on_both! {
         assert_eq!(server.count("a").await, 0);
     }
 
-    async fn a_transaction_is_given_up_when_others_are_always_faster(server: Server) {
+    async fn a_transaction_fails_after_too_many_conflicts(server: Server) {
         let transactions = server.session().await.transactions().tries(3);
         let client = &server.client;
         let given_up = transactions.run(|txn| async move {

@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_that_take_nine_microseconds_a_hundred_thousand_times_run_nine_tenths_of_the_time() {
+    fn client_utilization_is_cpu_per_operation_times_throughput() {
         let rounds = Rounds::from([
             (Metric::PerSecond, [vec![], vec![100_000.0]]),
             (Metric::OwnCpuMicros, [vec![], vec![9.0]]),

@@ -439,7 +439,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn messages_of_many_frames_arrive_whole_and_refusals_are_errors() {
+    async fn multi_frame_messages_are_reassembled_and_rejections_are_errors() {
         let server = Cluster::start(&Program::built_baton(), 1).await;
         let server = server.expect("a server");
         let connection = Connection::open(&server.urls()[0])

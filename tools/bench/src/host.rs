@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_innermost_mount_says_what_a_directory_is_on() {
+    fn the_innermost_mount_determines_the_file_system() {
         let mounts = "/dev/a / ext4 rw 0 0\ntmpfs /tmp tmpfs rw 0 0\n/dev/b /tmpfiles xfs rw 0 0\n";
         assert_eq!(file_system(mounts, Path::new("/tmp/x")), "tmpfs");
     }

@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_page_says_how_long_each_measure_ran() {
+    fn the_report_states_the_round_length_of_each_scenario() {
         let rounds =
             |count| Rounds::from([(Metric::PerSecond, [vec![1.0; count], vec![1.0; count]])]);
         let results = Results {

@@ -122,18 +122,18 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_the_measures_does_not_replace_those_of_another_build() {
+    fn a_partial_run_does_not_replace_the_results_of_another_build() {
         assert!(continued_by_another_build(&["put-1".to_owned()]).is_err());
     }
 
     #[test]
-    fn all_measures_replace_those_of_another_build() {
+    fn a_full_run_replaces_the_results_of_another_build() {
         let results = continued_by_another_build(&[]).unwrap();
         assert!(results.measures.is_empty());
     }
 
     #[test]
-    fn a_file_that_does_not_say_how_long_rounds_took_still_loads() {
+    fn a_file_without_round_lengths_still_loads() {
         let old = r#"{"servers": ["a", "b"], "machine": "m", "noise": {}, "measures": {}}"#;
         let results: Results = serde_json::from_str(old).unwrap();
         assert!(results.seconds.is_empty());

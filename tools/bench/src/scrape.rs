@@ -54,13 +54,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_number_of_the_page_is_found_among_its_comments() {
+    fn a_metric_is_found_among_comment_lines() {
         let page = "# TYPE memory_bytes gauge\nmemory_bytes_max 1\nmemory_bytes 1.048576e+08\n";
         assert_eq!(mib(page, "memory_bytes"), " 100");
     }
 
     #[test]
-    fn a_page_that_was_not_read_gives_a_dash() {
+    fn a_failed_scrape_prints_a_dash() {
         assert_eq!(mib("", "memory_bytes"), " -");
     }
 }

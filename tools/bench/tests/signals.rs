@@ -41,11 +41,11 @@ fn left_after(signal: Signal) -> Vec<PathBuf> {
 }
 
 #[test]
-fn nothing_is_left_after_an_interrupt() {
+fn nothing_is_left_after_sigint() {
     assert_eq!(left_after(Signal::INT), Vec::<PathBuf>::new());
 }
 
 #[test]
-fn nothing_is_left_after_a_request_to_terminate() {
+fn nothing_is_left_after_sigterm() {
     assert_eq!(left_after(Signal::TERM), Vec::<PathBuf>::new());
 }

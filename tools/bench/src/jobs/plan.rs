@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_jobs_in_the_order_of_their_texts_are_those_that_are_pushed() {
+    fn sorted_payloads_match_the_pushed_jobs() {
         for (jobs, groups) in [(0, 1), (1, 3), (25, 4), (100, 7)] {
             let plan = Plan::new(jobs, groups);
             let mut pushed: Vec<String> = plan.jobs().map(|job| job.to_string()).collect();
