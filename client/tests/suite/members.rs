@@ -44,7 +44,10 @@ async fn a_pinned_client_reaches_its_own_member(program: Program) {
 
 async fn endpoints_are_synced_from_the_member_list(program: Program) {
     let (cluster, _) = three(&program).await;
-    let client = Client::new([cluster.members[1].url()]).expect("client");
+    let client =
+        Client::with_options([cluster.members[1].url()], crate::options()).expect("client");
+    // After a linearizable read, this member has applied the client URLs that the others published.
+    client.get("k").await.expect("get");
     let mut endpoints = client.sync_endpoints().await.expect("sync");
     endpoints.sort();
     let mut urls = cluster.urls();
