@@ -9,39 +9,39 @@ use crate::plan::{DiskKind, Fault, Load, Plan, Server, Workload, sequential};
 use crate::seed;
 use crate::verdict::{Outcome, Verdict};
 
-/// What is run on the server, and what has to come of it.
+/// A scenario for etcd 3.4 and its expected findings.
 #[derive(Debug, Clone, Copy)]
 pub struct Case {
-    /// Its name.
+    /// The case's name.
     pub name: &'static str,
-    /// What is wrong with the server, or that nothing is.
+    /// The known bug, or that there is none.
     pub about: &'static str,
     workloads: &'static [Workload],
-    /// Of each workload.
+    /// Clients per workload.
     clients: u32,
     faults: &'static [Fault],
-    /// How long each fault is held.
+    /// Duration of each fault.
     hold_ms: u64,
-    /// The checkers that have to find something; where there are none, the run has to be valid.
+    /// Checkers that must report a violation. If there are none, the run must be valid.
     broken: &'static [&'static str],
-    /// Those that find something now and then. No others may.
+    /// Checkers that may report a violation. No others may.
     rarely: &'static [&'static str],
 }
 
-/// What a run says of a case.
+/// The result of one run of a case.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CaseResult {
-    /// What is wrong with the server was found, and nothing else; or there was nothing, and nothing was found.
+    /// Exactly the known bugs were found.
     AsExpected,
-    /// Nothing was found, though there is something: another run may.
+    /// A known bug was not found, but another run may find it.
     NotYet,
-    /// Too little was seen to say anything, of a host that cannot make a fault, or is too busy.
+    /// Coverage was insufficient, because the host lacks a capability or is too busy.
     Nothing,
-    /// A checker found something that is not known to be wrong, or the harness failed.
+    /// A checker reported an unknown violation, or the harness failed.
     Wrong,
 }
 
-/// Who may find something of an etcd 3.4 whose leader has changed.
+/// Checkers that may report a violation in etcd 3.4 after a leader change.
 const LEADERS: &[&str] = &["election", "exclusion", "lease"];
 
 /// The cases.
@@ -69,7 +69,7 @@ pub const CASES: &[Case] = &[
                 not told of those in between (by intention: pull request 7756). Rarely, a wait is given up while its key is \
                 made, and the key stays",
         workloads: &[Workload::Lock, Workload::Election],
-        // In many lines, for few are outlived while they wait.
+        // Many wait queues, because few waiters lose their session while waiting.
         clients: 30,
         faults: &[],
         hold_ms: 0,
@@ -112,7 +112,7 @@ pub const CASES: &[Case] = &[
             Fault::DiskHang { target: Leader },
             Fault::Kill { target: Leader },
         ],
-        // The leases of the workload live shorter than that.
+        // Longer than the workload's leases.
         hold_ms: 6000,
         broken: &["lease"],
         rarely: &[],
@@ -120,7 +120,7 @@ pub const CASES: &[Case] = &[
 ];
 
 impl Case {
-    /// The plan of run number `run` of it.
+    /// Returns the plan of run number `run`.
     pub fn plan(&self, seed: u64, run: u64) -> Plan {
         const GAP_MS: u64 = 1500;
         let held = self
@@ -149,7 +149,7 @@ impl Case {
         })
     }
 
-    /// What a run of it says that came to this verdict.
+    /// Interprets the verdict of a run.
     pub fn said(&self, verdict: &Verdict) -> CaseResult {
         let found: BTreeSet<&str> = verdict
             .judgements
@@ -159,7 +159,7 @@ impl Case {
             .filter(|checker| !self.rarely.contains(checker))
             .collect();
         let known: BTreeSet<&str> = self.broken.iter().copied().collect();
-        // A leader that changes by itself explains some of what is not known of a case without faults.
+        // A spontaneous leader change explains some findings in a case without faults.
         let stays = !self.faults.is_empty() || verdict.counted("leaders/changes") == 0;
         let explained =
             |checker: &&str| known.contains(*checker) || !stays && LEADERS.contains(checker);
@@ -183,7 +183,7 @@ mod tests {
         CASES.iter().find(|case| case.name == name).unwrap()
     }
 
-    /// What a case says of a run in which these checkers found these things.
+    /// Returns a case's result for a run with these findings.
     fn said(case_name: &str, found: &[(&str, &str)]) -> CaseResult {
         let judged = found.iter().map(|(checker, what)| {
             let mut judgement = Judgement::new(checker, "");

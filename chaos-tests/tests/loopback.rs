@@ -21,7 +21,7 @@ use chaos_tests::workload::{self, Context, final_reads};
 /// Durations of successive runs, in seconds. A slow machine may need a longer run to reach the cases that a test is about.
 const DURATIONS: [u64; 3] = [8, 16, 32];
 
-/// The etcd whose faults are known.
+/// Returns the etcd release whose bugs are known.
 fn etcd() -> Option<Program> {
     let etcd = Program::installed_etcd().filter(|etcd| {
         let version = Command::new(etcd.path()).arg("--version").output();
@@ -150,8 +150,8 @@ async fn what_is_wrong_with_an_old_etcd_is_found_and_nothing_else() {
     let plain = history(&etcd, 5, &[(Workload::Watch, 6)]).await;
     let plain = watch::judge(&plain, false);
     eprintln!("{:#?}", plain.facts);
-    // Progress is answered from the store, not from the stream. That a watch wants the values before is noted only after it
-    // has begun, so that its first events may come without them.
+    // etcd answers progress requests from the store's revision, not the stream's. It also registers `prev_kv` only after the
+    // watch has started, so the first events may lack it.
     let known = |what: &&str| {
         what.contains("was told that it has everything up to")
             || what.contains("was told that the value before was nothing")

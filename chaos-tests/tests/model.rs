@@ -15,7 +15,7 @@ use pb::request_op::Request as Op;
 use rand::Rng;
 use rand::rngs::SmallRng;
 
-/// Requests of a run in continuous integration; `BATON_MODEL_REQUESTS` asks for more.
+/// Default number of requests. `BATON_MODEL_REQUESTS` overrides it.
 const REQUESTS: u64 = 1_500;
 
 /// Leases that keys are attached to. They outlive the test.
@@ -46,7 +46,7 @@ fn attach(request: &mut Request, rng: &mut SmallRng) {
     }
 }
 
-/// What a server says of a request that the model refuses.
+/// Returns the server's error text for a request that the model rejects.
 fn refusal(refusal: Refusal) -> &'static str {
     match refusal {
         Refusal::KeyNotFound => "etcdserver: key not found",

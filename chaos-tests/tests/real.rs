@@ -44,7 +44,7 @@ fn unsupported(ability: &str, reason: &str) {
     eprintln!("SKIPPED {ability}, which this kernel does not support: {reason}");
 }
 
-/// Runs `body` in a box: this test's program starts once more, inside, with this test alone.
+/// Runs `body` in a sandbox, by executing this test binary there with only `test` selected.
 fn in_sandbox<F: Future<Output = ()>>(
     test: &str,
     needed: &[&str],
@@ -180,7 +180,7 @@ fn everything_in_a_box_ends_with_it_even_if_it_is_killed() {
     output.read_exact(&mut started).unwrap();
     outside.kill().unwrap();
     outside.wait().unwrap();
-    // Everybody in the box can write here, so this ends when nobody is left.
+    // Every process in the sandbox holds this pipe, so EOF means that all have exited.
     assert_eq!(output.read_to_end(&mut Vec::new()).unwrap(), 0);
 }
 
@@ -206,7 +206,7 @@ fn nothing_in_a_box_reaches_the_network_outside() {
     assert!(reached.is_err());
 }
 
-/// `batond` of the same build, or an etcd.
+/// Returns `batond` of the same build, or else an installed server.
 fn find_server() -> Result<std::path::PathBuf, String> {
     let this = std::env::current_exe().unwrap_or_default();
     let built = this.parent().and_then(Path::parent);
@@ -233,7 +233,7 @@ fn empty_plan(name: &str, members: u64, disk: DiskKind) -> Plan {
     }
 }
 
-/// A cluster that serves, with faults that are played by hand.
+/// A running cluster whose faults the test injects directly.
 struct Fixture {
     nemesis: Arc<Nemesis>,
     over: watch::Sender<bool>,
@@ -259,7 +259,7 @@ impl Fixture {
         }
     }
 
-    /// Plays a fault that is held for so long, or until all are over.
+    /// Injects a fault and holds it for `hold_ms`, or until `over` turns true.
     fn play(&self, number: usize, hold_ms: u64, fault: Fault) -> impl Future<Output = ()> + use<> {
         let planned = PlannedFault {
             at_ms: 0,
@@ -269,7 +269,7 @@ impl Fixture {
         self.nemesis.clone().play(number, planned)
     }
 
-    /// Ends the cluster and gives what was seen.
+    /// Tears the cluster down and returns the history.
     async fn end(self) -> History {
         let nemesis = Arc::into_inner(self.nemesis).unwrap();
         let cluster = Arc::into_inner(nemesis.cluster).unwrap();

@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 
-/// `batond` of the same build, or an etcd.
+/// Returns `batond` of the same build, or else an installed server.
 fn server() -> Result<PathBuf, String> {
     let built = Path::new(CHAOS).with_file_name("batond");
     match built.is_file() {
@@ -21,7 +21,8 @@ fn server() -> Result<PathBuf, String> {
     }
 }
 
-/// A run of a minute whose load has begun, and what it goes on to say. Nothing where none can be made.
+/// Starts a run of one minute and waits for its leader. Returns the process and its standard error, or `None` if the test is
+/// skipped.
 fn begin(out: &Path) -> Option<(Child, BufReader<ChildStderr>)> {
     let server = match sandbox::missing().map_or_else(server, Err) {
         Ok(server) => server,
@@ -78,7 +79,7 @@ fn nothing_is_left_of_a_run_that_is_killed() {
     };
     send(&chaos, Signal::KILL);
     chaos.wait().unwrap();
-    // What it had started can write here, so this ends when nobody is left.
+    // Every descendant holds this pipe, so EOF means that all have exited.
     said.read_to_end(&mut Vec::new()).unwrap();
     assert!(!home.path().join("verdict.json").exists());
 }

@@ -19,7 +19,7 @@ fn ended_as(status: ExitStatus, outcome: Outcome) -> bool {
     status.code() == Some(i32::from(outcome.exit_code()))
 }
 
-/// Power fails where disks only say that they synced: some acknowledged write is lost.
+/// Returns a plan with power cuts on disks that ignore fsync, which loses acknowledged writes.
 fn plan(seed: u64) -> Plan {
     let cuts = (1..4).map(|second| PlannedFault {
         at_ms: second * 1000,
@@ -48,7 +48,7 @@ fn plan(seed: u64) -> Plan {
     }
 }
 
-/// Leaves a simulated run in a directory that is `INVALID`.
+/// Writes an `INVALID` simulated run to `run`.
 fn make_invalid(run: &Path) {
     fs::create_dir(run).unwrap();
     let planned = run.join("plan.json");

@@ -5,9 +5,9 @@ use std::path::PathBuf;
 
 use crate::history::Member;
 
-/// Where clients dial from.
+/// Source address of clients.
 const CLIENTS: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 254);
-/// Where members are observed from.
+/// Source address of the observer.
 const OBSERVER: Ipv4Addr = Ipv4Addr::new(10, 77, 0, 253);
 
 /// A host on the test network.
@@ -22,7 +22,7 @@ pub enum Party {
 }
 
 impl Party {
-    /// Its address.
+    /// Returns the party's IP address.
     pub fn address(self) -> Ipv4Addr {
         match self {
             Self::Member(member) => Ipv4Addr::new(10, 77, 0, u8::try_from(member).unwrap_or(0)),
@@ -31,7 +31,7 @@ impl Party {
         }
     }
 
-    /// Its network namespace; clients and observer are in that of the harness.
+    /// Returns the party's network namespace. Clients and the observer use the harness's.
     pub fn namespace(self) -> Option<PathBuf> {
         match self {
             Self::Member(member) => Some(PathBuf::from(format!("/run/netns/cn{member}"))),

@@ -6,10 +6,10 @@ use std::{fs, io};
 
 use anyhow::{Context, Result};
 
-/// The time in which a limit of a processor is accounted for, in microseconds.
+/// Accounting period of a CPU limit, in microseconds.
 const PERIOD_US: u64 = 100_000;
 
-/// What a shell has to do first to live in a group. It takes its directories from the arguments, up to `--`.
+/// Shell prologue that joins the cgroup directories given as arguments, up to `--`.
 pub const ENTER: &str =
     "while [ \"$1\" != -- ]; do echo $$ > \"$1/cgroup.procs\"; shift; done; shift; ";
 
@@ -17,12 +17,12 @@ pub const ENTER: &str =
 #[derive(Debug)]
 pub struct Cgroup {
     cpu: PathBuf,
-    /// The same directory in version 2.
+    /// With cgroup v2, the same directory.
     memory: PathBuf,
 }
 
 impl Cgroup {
-    /// Makes a group.
+    /// Creates a cgroup.
     pub fn make(name: &str) -> Result<Self> {
         let root = Path::new("/sys/fs/cgroup");
         let control = root.join("cgroup.subtree_control");
@@ -39,7 +39,7 @@ impl Cgroup {
                 memory: root.join("memory").join(name),
             }
         };
-        // One of this name was left by a run that was killed, and may have limits.
+        // A killed run may have left a cgroup of this name, with limits.
         group.remove();
         for directory in group.directories() {
             let made = fs::create_dir(directory);
@@ -52,22 +52,22 @@ impl Cgroup {
         self.cpu == self.memory
     }
 
-    /// Where a process has to enter itself to live in it.
+    /// Returns the directories that a process must join.
     pub fn directories(&self) -> impl Iterator<Item = &Path> {
         let memory = (!self.is_unified()).then_some(&self.memory);
         [&self.cpu].into_iter().chain(memory).map(PathBuf::as_path)
     }
 
-    /// Removes it, unless something lives in it: that is left to the next reboot.
+    /// Removes the cgroup. One that still has processes remains until reboot.
     pub fn remove(&self) {
         for directory in self.directories() {
             let _ = fs::remove_dir(directory);
         }
     }
 
-    /// Leaves it so many percent of one core; all there is if that is none.
+    /// Limits CPU time to a percentage of one core, or removes the limit.
     pub fn limit_cpu(&self, percent: Option<u32>) -> io::Result<()> {
-        // The kernel takes no less than a millisecond.
+        // The kernel's minimum quota is one millisecond.
         let quota = percent.map(|percent| (PERIOD_US * u64::from(percent) / 100).max(1000));
         let quota = |none: &str| quota.map_or(none.to_owned(), |quota| quota.to_string());
         if self.is_unified() {
@@ -78,12 +78,12 @@ impl Cgroup {
         fs::write(self.cpu.join("cpu.cfs_quota_us"), quota("-1"))
     }
 
-    /// How often it was kept from a processor.
+    /// Returns how often the cgroup was throttled.
     pub fn throttled(&self) -> u64 {
         value(&self.cpu.join("cpu.stat"), "nr_throttled").unwrap_or_default()
     }
 
-    /// How many bytes of memory it has.
+    /// Returns the memory usage in bytes.
     pub fn memory(&self) -> Result<u64> {
         let file = if self.is_unified() {
             "memory.current"
@@ -93,7 +93,7 @@ impl Cgroup {
         value(&self.memory.join(file), "").with_context(|| format!("no number in {file}"))
     }
 
-    /// Leaves it so many bytes of memory; all there is if that is none.
+    /// Limits memory to a number of bytes, or removes the limit.
     pub fn limit_memory(&self, bytes: Option<u64>) -> io::Result<()> {
         let (file, none) = if self.is_unified() {
             ("memory.max", "max")
@@ -104,7 +104,7 @@ impl Cgroup {
         fs::write(self.memory.join(file), limit)
     }
 
-    /// How often it came to the end of its memory.
+    /// Returns how often the memory limit was hit.
     pub fn short_of_memory(&self) -> u64 {
         let times = if self.is_unified() {
             value(&self.memory.join("memory.events"), "max")
@@ -115,7 +115,7 @@ impl Cgroup {
     }
 }
 
-/// The number behind a name in a file.
+/// Reads a named counter from a file.
 fn value(file: &Path, name: &str) -> Option<u64> {
     let text = fs::read_to_string(file).ok()?;
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;

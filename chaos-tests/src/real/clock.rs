@@ -10,17 +10,17 @@ use memchr::memmem;
 use crate::fault::Family;
 use crate::plan::Plan;
 
-/// The setting of a clock that is right. The rate is part of it: without, the one set before stays in force.
+/// The setting for the true time. It includes the rate, since an earlier rate would otherwise stay in force.
 pub const RIGHT: &str = "+0 x1";
 
-/// A clock that can be moved.
+/// An adjustable wall clock.
 #[derive(Debug)]
 pub struct Clock {
     file: PathBuf,
 }
 
 impl Clock {
-    /// A clock that is right, set by a file in `home`.
+    /// Creates a clock that shows the true time, controlled by a file in `home`.
     pub fn make(home: &Path) -> Result<Self> {
         let clock = Self {
             file: home.join("clock"),
@@ -29,7 +29,7 @@ impl Clock {
         Ok(clock)
     }
 
-    /// What a process needs in its environment to go by it.
+    /// Returns the environment variables that make a process use this clock.
     pub fn environment(&self) -> Vec<(OsString, OsString)> {
         let library = library().unwrap_or_default();
         [
@@ -45,9 +45,9 @@ impl Clock {
         .into()
     }
 
-    /// Sets it, in the words of libfaketime: an offset in seconds, and a rate behind an `x`.
+    /// Sets the clock in libfaketime's syntax: an offset in seconds, then `x` and a rate.
     pub fn set(&self, setting: &str) -> Result<()> {
-        // It may be read at any moment, and must never be found half written.
+        // Replace the file atomically, since it may be read at any time.
         let new = self.file.with_extension("new");
         fs::write(&new, format!("{setting}\n"))?;
         fs::rename(&new, &self.file)?;
@@ -55,25 +55,25 @@ impl Clock {
     }
 }
 
-/// Whether a plan moves clocks.
+/// Returns whether a plan has clock faults.
 pub fn is_moved_by(plan: &Plan) -> bool {
     let mut faults = plan.faults.iter();
     faults.any(|planned| planned.fault.family() == Family::Clock)
 }
 
-/// Why the clock of a server cannot be moved; nothing if it can.
+/// Returns the reason why a server's clock cannot be adjusted, if it cannot.
 pub fn missing(server: &Path) -> Option<String> {
     if library().is_none() {
         return Some("libfaketime is not installed".into());
     }
     let program = fs::read(server).unwrap_or_default();
-    // Both ask the kernel themselves, and nothing can come between.
+    // Both kinds of executable bypass the C library, so libfaketime cannot intercept them.
     if memmem::find(&program, b"Go buildinf:").is_some() {
         return Some(
             "a server written in Go asks the kernel for the time, past libfaketime".into(),
         );
     }
-    // The loader of a program that has one is named among its first bytes.
+    // A dynamically linked executable names its loader near its start.
     let head = program.get(..4096).unwrap_or(&program);
     if memmem::find(head, b"/ld-").is_none() {
         return Some("a statically linked server does not load libfaketime".into());

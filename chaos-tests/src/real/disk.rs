@@ -16,13 +16,13 @@ use super::sandbox::{IN_MEMORY, Sandbox};
 use super::tool::run;
 use crate::plan::DiskKind;
 
-/// Its size. XFS takes no less than 300 MiB; the image is sparse.
+/// Size of the sparse image. XFS needs at least 300 MiB.
 const BYTES: u64 = 512 << 20;
 
-/// What is synced to a disk that was just made.
+/// Content of a file that is synced to every new disk.
 const KEPT: &[u8] = b"kept";
 
-/// Why members cannot have disks of this kind here; nothing if they can, or need none.
+/// Returns the reason why disks of this kind are unavailable, if they are.
 pub fn missing(sandbox: Sandbox, kind: DiskKind) -> Option<String> {
     let make = mkfs(kind)?;
     if !sandbox.privileged() {
@@ -31,7 +31,7 @@ pub fn missing(sandbox: Sandbox, kind: DiskKind) -> Option<String> {
     program(make).err()
 }
 
-/// What makes a filesystem.
+/// Returns the program that creates the filesystem.
 fn mkfs(kind: DiskKind) -> Option<&'static str> {
     match kind {
         DiskKind::Directory => None,
@@ -40,7 +40,7 @@ fn mkfs(kind: DiskKind) -> Option<&'static str> {
     }
 }
 
-/// A disk.
+/// A filesystem on a loop device.
 #[derive(Debug)]
 pub struct Disk {
     image: TempPath,
@@ -49,7 +49,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes a disk and mounts it at `mount`; `None` if `kind` asks for none.
+    /// Creates a disk and mounts it at `mount`. Returns `None` for [`DiskKind::Directory`].
     pub async fn make(mount: &Path, kind: DiskKind) -> Result<Option<Self>> {
         let Some(make) = mkfs(kind) else {
             return Ok(None);
@@ -60,7 +60,7 @@ impl Disk {
         let image = image.into_temp_path();
         let path = text(&image)?;
         let options: &[&str] = match kind {
-            // Nothing is kept back for root, who fills disks here.
+            // Reserve no blocks for root, as which the nemesis fills the disk.
             DiskKind::Ext4 => &["-q", "-F", "-m", "0", path],
             _ => &["-q", "-f", path],
         };
@@ -79,7 +79,7 @@ impl Disk {
         Ok(Some(disk))
     }
 
-    /// Where it is mounted.
+    /// Returns the mount point.
     pub fn path(&self) -> &Path {
         &self.mount
     }
@@ -88,25 +88,25 @@ impl Disk {
         self.mount.join("kept")
     }
 
-    /// Whether what was synced when it was made is there. A sync at any later time would make changes durable that are not
-    /// the harness's, for filesystems write their journals as a whole.
+    /// Returns whether the file that was synced at creation is intact. A later sync would commit the whole journal, including
+    /// the server's unsynced changes.
     pub fn keeps(&self) -> bool {
         fs::read(self.kept()).is_ok_and(|found| found == KEPT)
     }
 
-    /// How much of it is taken, in KiB; 0 where it cannot say. Asks the filesystem, which answers even while it hangs.
+    /// Returns the used space in KiB, or 0 if unknown. This works even while the filesystem is frozen.
     pub fn used_kib(&self) -> u64 {
         rustix::fs::statvfs(&self.mount).map_or(0, |it| {
             (it.f_blocks - it.f_bfree).saturating_mul(it.f_frsize) / 1024
         })
     }
 
-    /// Its filesystem.
+    /// Returns the filesystem type.
     pub fn kind(&self) -> DiskKind {
         self.kind
     }
 
-    /// Mounts it; its filesystem repairs itself by its journal.
+    /// Mounts the disk, which replays its journal.
     pub async fn mount(&self) -> Result<()> {
         let options = match self.kind {
             DiskKind::Ext4 => "loop,errors=remount-ro",
@@ -120,34 +120,34 @@ impl Disk {
         Ok(())
     }
 
-    /// Takes the mount away. Nothing may use it any more.
+    /// Unmounts the disk, which must not be in use.
     pub async fn unmount(&self) -> Result<()> {
         run("umount", &[text(&self.mount)?]).await?;
         Ok(())
     }
 
-    /// Cuts the power: from here on the filesystem fails every access, and what was not synced is lost.
+    /// Simulates a power failure: every later access fails, and unsynced data is lost.
     pub async fn cut_power(&self) -> Result<()> {
         // Without -f the log is not flushed first.
         run("xfs_io", &["-x", "-c", "shutdown", text(&self.mount)?]).await?;
         Ok(())
     }
 
-    /// Makes every change of the filesystem wait.
+    /// Blocks all writes.
     pub async fn freeze(&self) -> Result<()> {
         FROZEN.lock().insert(self.mount.clone());
         run("fsfreeze", &["--freeze", text(&self.mount)?]).await?;
         Ok(())
     }
 
-    /// Lets them go on.
+    /// Unblocks writes.
     pub async fn thaw(&self) -> Result<()> {
         run("fsfreeze", &["--unfreeze", text(&self.mount)?]).await?;
         FROZEN.lock().remove(&self.mount);
         Ok(())
     }
 
-    /// The same where nobody can wait for it.
+    /// Like [`Disk::thaw`], for synchronous callers.
     pub fn thaw_at_once(&self) {
         thaw_blocking(&self.mount);
         FROZEN.lock().remove(&self.mount);
@@ -162,7 +162,7 @@ impl Disk {
     /// Unmounts an ext4 with errors, repairs it and mounts it again.
     pub async fn repair(&self) -> Result<()> {
         self.unmount().await?;
-        // The program's exit code 1 says that it corrected something, which is what it is asked for: mounting decides.
+        // Exit code 1 means that errors were corrected, so the mount decides.
         let repaired = run("e2fsck", &["-f", "-y", text(&self.image)?]).await;
         self.mount().await.map_err(|error| match repaired {
             Ok(_) => error,
@@ -186,7 +186,7 @@ impl Disk {
         bail!("{mount} is not mounted")
     }
 
-    /// Copies its image to `path`. It must not be mounted.
+    /// Copies the image of an unmounted disk to `path`.
     pub async fn save(&self, path: &Path) -> Result<()> {
         run("cp", &["--sparse=always", text(&self.image)?, text(path)?]).await?;
         Ok(())

@@ -5,7 +5,7 @@ use serde::Deserialize;
 use super::http;
 use crate::history::{Member, MemberEvent, MemberStep, Record, Recorder};
 
-/// Every so many entries a hash is taken down. Members that once differ differ for good, so that nothing is missed.
+/// One hash in this many entries is recorded. A divergence is permanent, so sampling misses none.
 const EVERY: u64 = 16;
 
 #[derive(Deserialize)]
@@ -20,7 +20,7 @@ struct Hash {
     hash: String,
 }
 
-/// Follows the hashes of a member.
+/// Polls a member's state hashes.
 #[derive(Debug)]
 pub struct Hashes {
     member: Member,
@@ -29,7 +29,7 @@ pub struct Hashes {
 }
 
 impl Hashes {
-    /// From the first one on.
+    /// Starts at the first hash.
     pub fn of(member: Member) -> Self {
         Self {
             member,
@@ -38,18 +38,18 @@ impl Hashes {
         }
     }
 
-    /// Takes down what is new.
+    /// Records the new hashes.
     pub async fn follow(&mut self, recorder: &Recorder, token: Option<String>) {
         if !self.shown {
             return;
         }
         let path = format!("/debug/state-hashes?from={}", self.next);
-        // It may be down at the moment.
+        // The member may be down.
         let Ok((status, body)) = http::get(self.member, &path, token).await else {
             return;
         };
         if status == 404 {
-            // No server of this kind shows any.
+            // This server does not expose state hashes.
             self.shown = false;
             return;
         }

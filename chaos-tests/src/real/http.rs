@@ -10,16 +10,16 @@ use super::address::Party;
 use super::net::CLIENT_PORT;
 use crate::history::Member;
 
-/// The longest that an answer may take.
+/// Timeout for a request.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Asks a member for a page, as the observer: the status and the body of its answer.
+/// Sends an HTTP request to a member as the observer, and returns the status and body.
 pub async fn ask(member: Member, method: &str, path: &str) -> Result<(u16, String)> {
     let host = Party::Member(member).address().to_string();
     ask_as(member, method, path, &host).await
 }
 
-/// The same, with the name of another host in the request.
+/// Like [`ask`], with a different `Host` header.
 pub async fn ask_as(member: Member, method: &str, path: &str, host: &str) -> Result<(u16, String)> {
     send(member, method, path, &format!("Host: {host}")).await
 }
@@ -37,7 +37,7 @@ async fn send(member: Member, method: &str, path: &str, headers: &str) -> Result
         socket.bind((Party::Observer.address(), 0).into())?;
         let to = (Party::Member(member).address(), CLIENT_PORT).into();
         let mut stream = socket.connect(to).await?;
-        // The end of the answer is that of the connection, in this version.
+        // In this HTTP version, the response ends when the connection closes.
         let request = format!("{method} {path} HTTP/1.0\r\n{headers}\r\n\r\n");
         stream.write_all(request.as_bytes()).await?;
         let mut answer = String::new();

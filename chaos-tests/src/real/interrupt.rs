@@ -20,16 +20,16 @@ use tokio::sync::watch;
 use super::{fsfreeze, host};
 use crate::verdict::Outcome;
 
-/// Says to a process that it does a part of what its parent does.
+/// Environment variable that marks a child process of the harness.
 const PART: &str = "CHAOS_PART";
 
-/// How often an end was asked for.
+/// Number of interrupts received.
 static REQUESTS: LazyLock<watch::Sender<u32>> = LazyLock::new(|| watch::Sender::new(0));
 
-/// The parts that are under way.
+/// The running children.
 static UNDER_WAY: Mutex<Vec<Pid>> = Mutex::new(Vec::new());
 
-/// Hears of signals from here on, in a thread of its own: one that gets through whatever the others do.
+/// Starts handling signals on a dedicated thread, which works even if all others are blocked.
 pub fn listen() -> io::Result<()> {
     static LISTENS: OnceLock<()> = OnceLock::new();
     if LISTENS.set(()).is_err() {
@@ -52,7 +52,7 @@ pub fn listen() -> io::Result<()> {
     }
     thread::spawn(move || runtime.block_on(pending::<()>()));
     if host::in_sandbox() {
-        // In place of SIGKILL, which is how `unshare` has it: a disk that hangs outlives whom it keeps waiting.
+        // Replaces the SIGKILL that `unshare` sets, because a frozen filesystem must be thawed before exit.
         set_parent_process_death_signal(Some(Signal::HUP))?;
     }
     Ok(())
@@ -66,13 +66,13 @@ fn hear(signal: Signal) {
             0 => "It ends early, and judges what was seen. Once more, and it ends at once.",
             _ => "It ends at once.",
         };
-        // Nobody may be there any more to read it.
+        // Standard error may be closed.
         let _ = writeln!(io::stderr(), "\n{what}");
     }
     let under_way = UNDER_WAY.lock();
     for part in under_way.iter() {
         let signal = if before > 1 { Signal::KILL } else { signal };
-        // It may have ended.
+        // The child may have exited.
         let _ = kill_process_group(*part, signal);
     }
     if under_way.is_empty() && (before > 0 || signal == Signal::HUP) {
@@ -81,12 +81,12 @@ fn hear(signal: Signal) {
     }
 }
 
-/// Whether an end was asked for.
+/// Returns whether an interrupt was received.
 pub fn is_requested() -> bool {
     *REQUESTS.borrow() > 0
 }
 
-/// Waits until an end is asked for.
+/// Waits for an interrupt.
 pub async fn requested() {
     // The sender is never dropped.
     let _ = REQUESTS
@@ -95,12 +95,12 @@ pub async fn requested() {
         .await;
 }
 
-/// Whether this process does a part of another's work.
+/// Returns whether this is a child process of the harness.
 pub fn is_child() -> bool {
     std::env::var_os(PART).is_some()
 }
 
-/// Has this process, which is a part, end at once when its parent ends.
+/// Makes this child process exit as soon as its parent does.
 pub fn end_with_parent() -> io::Result<()> {
     set_parent_process_death_signal(Some(Signal::KILL))?;
     let parent = std::env::var(PART).unwrap_or_default();
@@ -111,12 +111,12 @@ pub fn end_with_parent() -> io::Result<()> {
     }
 }
 
-/// Tells a command that it does a part of what this process does.
+/// Marks a command as a child process of the harness.
 pub fn mark_as_child(command: &mut Command) -> &mut Command {
     command.env(PART, process::id().to_string())
 }
 
-/// Has a command do a part of what this process does, to its end.
+/// Runs a command as a child process of the harness, and waits for it.
 pub fn run_child(command: &mut Command) -> io::Result<ExitStatus> {
     listen()?;
     mark_as_child(command).process_group(0).stdin(Stdio::null());

@@ -25,7 +25,7 @@ pub const CLIENT_PORT: u16 = 2379;
 /// The ports of every member's peer listeners.
 pub const PEER_PORTS: [u16; 2] = PORTS;
 
-/// Everybody cut off from everybody on the other side, both ways.
+/// Returns all pairs between the two sides, in both directions.
 pub fn between(left: &[Party], right: &[Party]) -> Vec<(Party, Party)> {
     let mut pairs = Vec::new();
     for &a in left {
@@ -38,7 +38,7 @@ pub fn between(left: &[Party], right: &[Party]) -> Vec<(Party, Party)> {
     pairs
 }
 
-/// Lays the network out for members 1 to `members`.
+/// Creates the network for members 1 to `members`.
 pub async fn build(members: u64) -> Result<()> {
     clear(members).await;
     let mut script = String::from("link add ct0 type bridge\n");
@@ -70,7 +70,7 @@ pub async fn build(members: u64) -> Result<()> {
     Ok(())
 }
 
-/// Waits until a new link carries packets, which the kernel sees to in its own time.
+/// Waits until a new link carries packets. The kernel brings it up asynchronously.
 async fn carries(member: Member) -> Result<()> {
     const TIMEOUT: Duration = Duration::from_secs(10);
     let began = Instant::now();
@@ -87,29 +87,29 @@ async fn carries(member: Member) -> Result<()> {
     }
 }
 
-/// Takes it all away, for the next run in this box.
+/// Removes the network, so that the sandbox can be reused.
 pub async fn tear_down(members: u64) -> Result<()> {
     remove_all_rules().await?;
     run_with("ip", &["-batch", "-"], &removal(members)).await?;
     Ok(())
 }
 
-/// Removes what a run that failed has left, if anything.
+/// Removes any leftovers of a failed run.
 async fn clear(members: u64) {
-    // Most of it is not there.
+    // Usually nothing is left.
     let _ = run_with("ip", &["-force", "-batch", "-"], &removal(members)).await;
 }
 
 fn removal(members: u64) -> String {
     let mut script = String::from("link del ct0\n");
     for member in 1..=members {
-        // The other end of a link goes with the namespace it is in, but only when nothing holds that any more.
+        // The peer of a veth is deleted with its namespace, but only once that is unreferenced.
         script.push_str(&format!("link del cv{member}\nnetns del cn{member}\n"));
     }
     script
 }
 
-/// Dials members as `party`, with a certificate if they ask for one.
+/// Returns a dialer for `party`, with a client certificate if TLS is enabled.
 pub fn dial(party: Party, certificates: Option<Arc<Certificates>>) -> Dial {
     Dial::new(move |member, _| connect(party, member, certificates.clone()))
 }
@@ -130,7 +130,7 @@ async fn connect(
     }
 }
 
-/// A rule for packets between parties, with a counter.
+/// An nftables rule with a counter.
 #[derive(Debug)]
 pub struct Rule {
     family: &'static str,
@@ -141,8 +141,7 @@ pub struct Rule {
 const TABLE: &str = "chaos";
 
 impl Rule {
-    /// Does `verdict` to all packets that go from the first to the second of a pair and meet `condition`, both in the
-    /// words of nft.
+    /// Applies `verdict` to packets that match one of the directed `pairs` and `condition`. Both are in nft syntax.
     pub async fn install(pairs: &[(Party, Party)], condition: &str, verdict: &str) -> Result<Self> {
         let pairs: Vec<String> = pairs
             .iter()
@@ -154,7 +153,7 @@ impl Rule {
             pairs.join(", ")
         );
         let mut script = format!("table bridge {table} {{\ncounter hits {{ }}\n");
-        // Between members packets are forwarded; clients are at the bridge itself.
+        // Peer packets are forwarded, while clients are on the bridge itself.
         for hook in ["forward", "input", "output"] {
             script.push_str(&format!(
                 "chain at_{hook} {{\ntype filter hook {hook} priority 0; policy accept;\n{rule}\n}}\n"
@@ -168,7 +167,7 @@ impl Rule {
         })
     }
 
-    /// How many packets it met.
+    /// Returns the number of matched packets.
     pub async fn hits(&self) -> Result<u64> {
         let text = run(
             "nft",
@@ -186,18 +185,17 @@ impl Rule {
             .context("nft lists no counter")
     }
 
-    /// Takes it away.
+    /// Removes the rule.
     pub async fn remove(self) -> Result<()> {
         run("nft", &["delete", "table", self.family, &self.table]).await?;
         Ok(())
     }
 }
 
-/// What a packet that was repeated is marked with, so that it is not repeated again.
+/// Mark of a duplicated packet, which prevents another duplication.
 const REPEATED: u32 = 0xba70;
 
-/// Repeats some of the packets between members: so many of a hundred. It does so where they leave the bridge, so that what
-/// is cut off there is not repeated.
+/// Duplicates a percentage of peer packets. This happens where they leave the bridge, so partitions still apply.
 pub async fn duplicate(members: &[Member], percent: u32) -> Result<Rule> {
     let table = table_name();
     let some = some(percent);
@@ -223,22 +221,22 @@ pub async fn duplicate(members: &[Member], percent: u32) -> Result<Rule> {
     })
 }
 
-/// The condition, in the words of nft, that so many of a hundred packets meet.
+/// Returns an nft condition that matches `percent` of all packets.
 pub fn some(percent: u32) -> String {
     match percent {
-        // What is always true is refused.
+        // nft rejects a condition that is always true.
         100.. => String::new(),
         _ => format!("numgen random mod 100 < {percent}"),
     }
 }
 
-/// A name for a table that no other fault has.
+/// Returns a unique table name.
 fn table_name() -> String {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     format!("{TABLE}{}", NEXT.fetch_add(1, Ordering::Relaxed))
 }
 
-/// Takes every rule of every fault away.
+/// Removes the rules of all faults.
 pub async fn remove_all_rules() -> Result<()> {
     let listed = run("nft", &["list", "tables"]).await?;
     for line in listed.lines() {

@@ -17,16 +17,16 @@ use tokio::sync::oneshot;
 
 use super::tool::run;
 
-/// Packets that may wait at the same time; more are let through.
+/// Maximum number of delayed packets. Further packets pass undelayed.
 const LONGEST: u32 = 65_536;
 
-/// What is handed over of a packet: enough to be one. The kernel keeps the rest.
+/// Bytes of each packet that are copied to user space. The kernel keeps the rest.
 const HEAD_BYTES: u16 = 64;
 
-/// How often it looks for packets that came and packets that are due.
+/// Interval at which new and due packets are processed.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
-/// A shaper at work.
+/// A running packet shaper.
 #[derive(Debug)]
 pub struct Shaper {
     number: u16,
@@ -59,7 +59,7 @@ impl Shaper {
             .name("shaper".into())
             .spawn(move || match open(number) {
                 Ok(queue) => {
-                    // Nobody waits any more only if the whole run is gone.
+                    // The receiver is gone only if the run was dropped.
                     let _ = ready.send(Ok(()));
                     shape.run(queue);
                 }
@@ -79,16 +79,16 @@ impl Shaper {
         })
     }
 
-    /// How many packets it has delayed.
+    /// Returns the number of delayed packets.
     pub fn delayed(&self) -> u64 {
         self.delayed.load(Ordering::Relaxed)
     }
 
-    /// Lets everything pass at once from now on.
+    /// Stops delaying packets.
     pub async fn remove(self) -> Result<()> {
         let removed = rule("-D", self.number).await;
         self.stop.store(true, Ordering::Relaxed);
-        // It looks every millisecond.
+        // The thread notices within a millisecond.
         tokio::task::spawn_blocking(move || self.thread.join())
             .await?
             .map_err(|_| anyhow::anyhow!("the shaper crashed"))?;
@@ -140,7 +140,7 @@ impl Shape {
                 }
                 let mut packet = first.remove();
                 packet.set_verdict(Verdict::Accept);
-                // A packet that cannot be let pass is lost, as packets are.
+                // A failed verdict only loses the packet.
                 let _ = queue.verdict(packet);
             }
             match queue.recv() {
@@ -157,7 +157,7 @@ impl Shape {
                     }
                     thread::sleep(POLL_INTERVAL);
                 }
-                // The kernel had more to say than fits; what it said is lost.
+                // The socket buffer overflowed, and those packets are lost.
                 Err(_) => {}
             }
         }

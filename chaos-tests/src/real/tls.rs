@@ -16,7 +16,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::address::Party;
 
-/// An authority, what it certified, and how clients connect.
+/// A CA, its certificates, and the clients' TLS configuration.
 pub struct Certificates {
     authority: Authority,
     members: Identity,
@@ -30,7 +30,7 @@ impl std::fmt::Debug for Certificates {
 }
 
 impl Certificates {
-    /// Certificates for clients and so many members.
+    /// Issues certificates for the clients and for `members` members.
     pub fn make(members: u64) -> Result<Self> {
         let authority = Authority::new()?;
         let hosts = (1..=members).map(|member| Party::Member(member).address().to_string());
@@ -55,7 +55,7 @@ impl Certificates {
         })
     }
 
-    /// What members are told of it.
+    /// Returns the members' TLS flags.
     pub fn flags(&self) -> Vec<String> {
         let authority = self.authority.certificate();
         let Identity {
@@ -77,7 +77,7 @@ impl Certificates {
         flags
     }
 
-    /// Shakes hands with a member, as a client.
+    /// Performs a client's TLS handshake with a member.
     pub async fn connect(
         &self,
         to: Ipv4Addr,

@@ -9,15 +9,15 @@ use tokio::process::Command;
 
 use super::host::program;
 
-/// The longest that any of them may take.
+/// Timeout for an external tool.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs a program and returns what it wrote.
+/// Runs a program and returns its output.
 pub async fn run(name: &str, arguments: &[&str]) -> Result<String> {
     run_with(name, arguments, "").await
 }
 
-/// The same with something to read.
+/// Like [`run`], with data on standard input.
 pub async fn run_with(name: &str, arguments: &[&str], input: &str) -> Result<String> {
     let path = program(name).map_err(anyhow::Error::msg)?;
     let mut child = Command::new(path)
@@ -25,13 +25,13 @@ pub async fn run_with(name: &str, arguments: &[&str], input: &str) -> Result<Str
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
-        // An interrupt of the terminal is not meant for it.
+        // Ctrl-C in a terminal must not reach the tool.
         .process_group(0)
         .kill_on_drop(true)
         .spawn()
         .with_context(|| format!("cannot run {name}"))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // One that reads nothing may be gone already; its exit says whether that is well.
+        // A tool that ignores its input may have exited already. Its status decides.
         let _ = stdin.write_all(input.as_bytes()).await;
     }
     let Ok(output) = tokio::time::timeout(TIMEOUT, child.wait_with_output()).await else {

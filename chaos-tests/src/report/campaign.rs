@@ -14,31 +14,31 @@ use crate::verdict::Outcome;
 /// A run of a campaign.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Episode {
-    /// What it was for.
+    /// The plan's name.
     pub name: String,
-    /// Where it lies.
+    /// The run's directory.
     pub directory: PathBuf,
-    /// What it proved.
+    /// The outcome.
     pub outcome: Outcome,
-    /// Checkers that found something, and how much.
+    /// Number of violations by checker.
     pub broken: BTreeMap<String, usize>,
-    /// Why it is no valid run, in a line.
+    /// The main reason why the run is not valid.
     pub why: Option<String>,
-    /// What each member took of the host.
+    /// Resource usage of each member.
     #[serde(default)]
     pub growth: Vec<Growth>,
 }
 
-/// Many runs.
+/// The aggregate results of many runs.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Campaign {
-    /// The runs that were made.
+    /// The runs.
     pub episodes: Vec<Episode>,
-    /// Their numbers together.
+    /// Totals of all runs.
     pub totals: Totals,
     /// How many facts of each kind the checkers examined, by checker and fact.
     pub facts: BTreeMap<String, u64>,
-    /// What all runs together should have met, and did not.
+    /// Coverage that the campaign as a whole lacks.
     #[serde(default)]
     pub missed: Vec<String>,
 }
@@ -74,12 +74,12 @@ impl Campaign {
         });
     }
 
-    /// How many facts of this kind, named as in a gate, the checkers examined.
+    /// Returns the count of `fact`, which is named as in a gate.
     pub fn counted(&self, fact: &str) -> u64 {
         self.facts.get(fact).copied().unwrap_or_default()
     }
 
-    /// The gravest verdict; inconclusive if nothing was run, or something missed.
+    /// Returns the worst outcome of any run. A campaign without runs or with missing coverage is at best inconclusive.
     pub fn outcome(&self) -> Outcome {
         let outcomes = self.episodes.iter().map(|episode| episode.outcome);
         let is_enough = !self.episodes.is_empty() && self.missed.is_empty();
@@ -89,7 +89,7 @@ impl Campaign {
             .unwrap_or(Outcome::Inconclusive)
     }
 
-    /// A line for the terminal when a run has ended.
+    /// Formats the result of the last run as one line.
     pub fn line(&self) -> String {
         let Some(last) = self.episodes.last() else {
             return String::new();
@@ -108,10 +108,10 @@ impl Campaign {
     }
 }
 
-/// From here on it is told of a run how what a member takes has grown in it.
+/// Minimum observation time for which a member's resource growth is reported.
 const LONG_MS: u64 = 240_000;
 
-/// All of it as text: verdicts, operations, faults by kind, facts, and every run that is not valid.
+/// Formats the campaign: verdicts, operations, faults by kind, facts, and every run that is not valid.
 pub fn text(campaign: &Campaign) -> String {
     let mut out = String::new();
     let totals = &campaign.totals;

@@ -31,21 +31,21 @@ use crate::run::{Run, write_json};
 use crate::verdict::{Judgement, Verdict};
 use totals::Totals;
 
-/// What `verdict.json` holds.
+/// The content of `verdict.json`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Summary {
-    /// What was judged.
+    /// The verdict.
     #[serde(flatten)]
     pub verdict: Verdict,
-    /// What the run amounts to.
+    /// The run's totals.
     pub totals: Totals,
-    /// What each member took of the host.
+    /// Resource usage of each member.
     #[serde(default)]
     pub growth: Vec<Growth>,
 }
 
 impl Summary {
-    /// What a run comes to that was judged.
+    /// Summarizes a checked run.
     pub fn of(verdict: Verdict, history: &History) -> Self {
         Self {
             verdict,
@@ -54,7 +54,7 @@ impl Summary {
         }
     }
 
-    /// What a run comes to that nothing is left of, for this reason.
+    /// Returns the summary of a run that produced no verdict.
     pub fn without_verdict(why: String) -> Self {
         let mut harness = Judgement::new("harness", "Every run comes to a verdict.");
         harness.harness_errors.push(why);
@@ -62,7 +62,7 @@ impl Summary {
     }
 }
 
-/// Writes `verdict.json`, `repro.sh` and `report.html` into the directory of a run, over older ones.
+/// Writes `verdict.json`, `repro.sh` and `report.html` into a run's directory, replacing older ones.
 pub fn write(run: &Run, verdict: &Verdict) -> io::Result<()> {
     let summary = Summary::of(verdict.clone(), &run.history);
     let file = |name: &str| run.directory.join(name);

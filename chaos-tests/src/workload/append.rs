@@ -23,16 +23,16 @@ use crate::history::{Answer, Outcome, Request};
 /// Workload name in histories, and key prefix.
 pub const APPEND: &str = "append";
 
-/// Lists that there are at a time.
+/// Number of lists in use at a time.
 const LISTS: usize = 4;
 
-/// Transactions on a set of lists before everybody goes on to the next, so that lists stay short.
+/// Transactions on one set of lists before all clients move to the next set, which keeps the lists short.
 const PER_LISTS: u64 = 200;
 
-/// How often a transaction is tried again with what it was told by a comparison that failed.
+/// Retries of a transaction with the values that its failed comparison returned.
 const TRIES: u32 = 3;
 
-/// Runs `clients` clients until the load is to end.
+/// Runs `clients` clients until the workload must stop.
 pub async fn run(context: Context, clients: u32) {
     let made: Arc<AtomicU64> = Arc::default();
     let mut tasks = JoinSet::new();
@@ -42,7 +42,7 @@ pub async fn run(context: Context, clients: u32) {
     while tasks.join_next().await.is_some() {}
 }
 
-/// Where the keys are, after so many transactions were made.
+/// Returns the key prefix after `made` transactions.
 pub fn prefix(made: u64) -> String {
     format!("{APPEND}/{:06}/", made / PER_LISTS)
 }
@@ -74,13 +74,13 @@ async fn work(mut context: Context, number: u32, made: Arc<AtomicU64>) {
 pub struct Appender {
     number: u32,
     serial: u64,
-    /// The lists of the transaction under way, and which of them it appends to.
+    /// The lists of the current transaction, each with whether it is appended to.
     lists: Vec<(Bytes, bool)>,
     tries: u32,
 }
 
 impl Appender {
-    /// The client `number`.
+    /// Creates client `number`.
     pub fn new(number: u32) -> Self {
         Self {
             number,
@@ -90,7 +90,7 @@ impl Appender {
         }
     }
 
-    /// Begins a transaction on some of the lists at `prefix`: a read of all of them.
+    /// Starts a transaction on some lists under `prefix`, and returns the request that reads them.
     pub fn begin(&mut self, rng: &mut SmallRng, prefix: &str) -> Request {
         let mut lists: Vec<Bytes> = (b'a'..)
             .take(LISTS)
@@ -114,7 +114,7 @@ impl Appender {
         self.lists.iter().map(|(list, _)| read(list)).collect()
     }
 
-    /// The next request of the transaction, or nothing where it is over.
+    /// Returns the transaction's next request, or `None` when it is finished.
     pub fn go_on(&mut self, outcome: &Outcome) -> Option<Request> {
         let Outcome::Ok(Answer::Txn(answer)) = outcome else {
             return None;

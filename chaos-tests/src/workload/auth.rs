@@ -8,15 +8,15 @@ use bytes::Bytes;
 use super::kv_ops::prefix_end;
 use crate::history::Request;
 
-/// The user, and the role, that may do everything.
+/// The root user and role.
 pub const ROOT: &str = "root";
 
-/// The password of a user, where it has one.
+/// Returns a user's password.
 pub fn password_of(user: &str) -> String {
     format!("{user}'s secret")
 }
 
-/// A new user.
+/// A request that adds a user.
 pub fn user(name: &str, has_password: bool) -> Request {
     let password = match has_password {
         true => password_of(name),
@@ -33,19 +33,19 @@ pub fn user(name: &str, has_password: bool) -> Request {
     request.into()
 }
 
-/// A role without rights.
+/// A request that adds a role without permissions.
 pub fn role(name: &str) -> Request {
     let name = name.to_owned();
     pb::AuthRoleAddRequest { name }.into()
 }
 
-/// Gives a user a role.
+/// A request that grants a role to a user.
 pub fn grant_role(user: &str, role: &str) -> Request {
     let (user, role) = (user.to_owned(), role.to_owned());
     pb::AuthUserGrantRoleRequest { user, role }.into()
 }
 
-/// Gives a role a right.
+/// A request that grants a permission to a role.
 pub fn grant_permission(role: &str, permission: Permission) -> Request {
     let request = pb::AuthRoleGrantPermissionRequest {
         name: role.to_owned(),
@@ -54,7 +54,7 @@ pub fn grant_permission(role: &str, permission: Permission) -> Request {
     request.into()
 }
 
-/// The right to all keys that begin with `prefix`.
+/// A permission for all keys under `prefix`.
 pub fn keys(prefix: &str, perm_type: Type) -> Permission {
     Permission {
         perm_type: perm_type.into(),

@@ -12,19 +12,18 @@ use super::Context;
 use super::stream::Stream;
 use crate::client::Client;
 
-/// How waiting for an event went.
+/// The result of waiting for an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WaitResult {
-    /// It came, at this revision.
+    /// The event occurred at this revision.
     Came(i64),
-    /// The watch broke, or said nothing for long: whether the key is there has to be asked again.
+    /// The watch broke or stayed silent for too long, so the caller must read the key again.
     Unsure,
-    /// The caller did not want to wait any longer.
+    /// The caller stopped waiting.
     GivenUp,
 }
 
-/// Waits until something of `kind` happens to one key, or to any key of a range, at `revision` or later, by one watch at
-/// `client`'s member.
+/// Waits for an event of `kind` on a key or range, at `revision` or later, by one watch at the client's member.
 pub async fn event(
     context: &Context,
     workload: &'static str,

@@ -26,13 +26,14 @@ use crate::history::{Answer, Outcome};
 pub const BARRIER: &str = "barrier";
 /// Barriers: `barrier/gate/<generation>`.
 pub const GATES: &str = "barrier/gate/";
-/// Who passed one: `barrier/passed/<generation>/<client>`, with the revision as the value.
+/// Records of passing a barrier: `barrier/passed/<generation>/<client>`, with the revision as the value.
 pub const PASSED: &str = "barrier/passed/";
-/// Double barriers: `barrier/double/<generation>/`, and in it `m/<client>` of who is in, with how many have to come as the
-/// value, `ready` when they all came, `in/<client>` and `out/<client>` of who passed, with the revision as the value.
+/// Double barriers: `barrier/double/<generation>/`. Under it, `m/<client>` is a participant, with the required count as the
+/// value; `ready` exists once all have arrived; and `in/<client>` and `out/<client>` record passages, with the revision as the
+/// value.
 pub const DOUBLES: &str = "barrier/double/";
 
-/// Passes barriers until the load is to end.
+/// Passes barriers until the workload must stop.
 pub async fn run(context: Context, clients: u32) {
     let at_gates = clients.div_ceil(2);
     let mut tasks = JoinSet::new();
@@ -70,7 +71,7 @@ impl Actor {
 
     async fn stopped(context: Context) {
         let mut stop = context.stop;
-        // An error means that the run is gone.
+        // An error means that the run was dropped.
         let _ = stop.wait_for(|stop| *stop).await;
     }
 
@@ -103,13 +104,13 @@ impl Actor {
                     [],
                 );
                 if !matches!(self.client.call(up).await, Outcome::Ok(_)) {
-                    // It may come up later, and goes with the session.
+                    // The key may appear later, and is deleted with the session.
                     break;
                 }
                 let open = Duration::from_millis(self.rng.random_range(20..=400));
                 self.context.sleep(open).await;
                 if self.rng.random_bool(0.05) {
-                    // The next one is put up beside what this leaves.
+                    // The next barrier is created while this one's key remains.
                     session.freeze().await;
                     dies = true;
                     break;
@@ -155,8 +156,8 @@ impl Actor {
         }
     }
 
-    /// Waits until a gate that was there at revision `at` is gone, and gives the revision at which it is. `None` at the end
-    /// of the load.
+    /// Waits for the deletion of a gate that existed at revision `at`, and returns a revision at which it is gone. Returns
+    /// `None` when the workload must stop.
     async fn wait_for_gate(&mut self, gate: &str, mut at: i64) -> Option<i64> {
         loop {
             let waited = event(
@@ -198,7 +199,7 @@ impl Actor {
             if !self.meet_once(&mut session, generation, count).await {
                 break;
             }
-            // When all are in the last one, all are out of the one before it.
+            // Once all have entered a barrier, all have left the previous one.
             if tidies && generation > 2 {
                 let before = format!("{DOUBLES}{}/", generation - 1);
                 let tidy = pb::DeleteRangeRequest {
@@ -214,7 +215,7 @@ impl Actor {
         }
     }
 
-    /// One double barrier. `false` at the end of the load.
+    /// Passes one double barrier. Returns false when the workload must stop.
     async fn meet_once(
         &mut self,
         session: &mut Option<Session>,
@@ -243,7 +244,7 @@ impl Actor {
         true
     }
 
-    /// Comes to a double barrier and waits until all have. Gives the revision at which they had.
+    /// Enters a double barrier, waits for all participants, and returns the revision at which all had arrived.
     async fn enter(
         &mut self,
         session: &mut Option<Session>,
@@ -326,7 +327,7 @@ impl Actor {
         None
     }
 
-    /// Waits until nobody is in a double barrier any more. Gives the revision at which that is so.
+    /// Waits until a double barrier is empty, and returns the revision at which it is.
     async fn leave(&mut self, place: &str) -> Option<i64> {
         let members = format!("{place}m/");
         while !self.context.stopped() {
@@ -359,7 +360,7 @@ impl Actor {
     }
 }
 
-/// Waits until the session may have ended, if there is one.
+/// Waits until the session, if any, may have expired.
 async fn lost(session: Option<&Session>) {
     if let Some(session) = session {
         session.lost().await;

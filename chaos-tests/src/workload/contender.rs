@@ -26,25 +26,25 @@ use super::wait_queue::{Behavior, Held, RETRY_DELAY, WAIT_MAX};
 use crate::client::Client;
 use crate::history::{Answer, HoldEnd, Nanos, Outcome, Request};
 
-/// What is contended for.
+/// A lock or a leadership, as a [`Contender`] uses it.
 pub trait Contended: Sized + Send + 'static {
     /// The workload's name in histories.
     const WORKLOAD: &'static str;
-    /// Where the lines are: `<this><name>/<lease in hex>`.
+    /// Prefix of the wait queues: `<prefix><name>/<lease in hex>`.
     const LINES: &'static str;
-    /// How often it is contended for with one session, at most.
+    /// Maximum number of acquisitions per session.
     const ROUNDS: i32;
-    /// Whether who walks away from a line by keys takes its key along, and looks after every wait of unclear end what is left;
-    /// otherwise only after one that it gave up at the service.
+    /// Whether a contender that abandons a key-based wait deletes its key, and checks for leftovers after every indeterminate
+    /// wait. Otherwise it checks only after abandoning a wait at the service.
     const LOOKS_BACK: bool;
-    /// Whether the service is asked only once to take it back: what was sent may still be done, and would take away a later
-    /// key of the same session.
+    /// Whether a release at the service is never retried, because the first request could still execute and delete a later key
+    /// of the same session.
     const GIVEN_BACK_ONCE: bool;
 
-    /// What the contender's key in line says.
+    /// Returns the value of the contender's key.
     fn value(contender: &mut Contender<Self>) -> Bytes;
 
-    /// Waits in line at the service.
+    /// Waits for the grant through the service.
     fn ask(
         contender: &mut Contender<Self>,
         session: &Session,
@@ -52,7 +52,7 @@ pub trait Contended: Sized + Send + 'static {
         value: Bytes,
     ) -> impl Future<Output = Attempt> + Send;
 
-    /// Writes to the store as the holder. Whether it may still be one, by the answer.
+    /// Writes to the store as the holder. Returns false if the response shows that the hold is lost.
     fn say(
         contender: &mut Contender<Self>,
         session: &Session,
@@ -60,7 +60,7 @@ pub trait Contended: Sized + Send + 'static {
         by_service: bool,
     ) -> impl Future<Output = bool> + Send;
 
-    /// Works with what is held for a while. Whether that is to show in the resources.
+    /// Works as the holder for a while. Returns whether to write to the external resources.
     fn work(
         contender: &mut Contender<Self>,
         session: &Session,
@@ -68,30 +68,30 @@ pub trait Contended: Sized + Send + 'static {
         by_service: bool,
     ) -> impl Future<Output = bool> + Send;
 
-    /// Asks the service to take it back.
+    /// Releases through the service.
     fn give_back(contender: &Contender<Self>, session: &Session, held: &Held) -> Request;
 }
 
-/// What became of an attempt to be the first in a line.
+/// The result of an attempt to reach the head of a wait queue.
 #[derive(Debug)]
 pub enum Attempt {
-    /// It is.
+    /// The contender is the holder.
     Held(Held),
-    /// It is not, and nothing of the attempt is left.
+    /// The attempt failed and left no key.
     Not,
-    /// It is not, but a key may be left, or may come up later. It goes with the session.
+    /// The attempt failed, and a key may remain or appear later. It is deleted with the session.
     Unclear,
 }
 
 /// A client that contends for one lock or leadership.
 pub struct Contender<P> {
-    /// The run.
+    /// The workload's environment.
     pub context: Context,
-    /// Its process.
+    /// The client process.
     pub client: Client,
     /// The lock or election.
     pub name: String,
-    /// Its chance.
+    /// The contender's RNG.
     pub rng: SmallRng,
     resources: Resources,
     serial: u64,
@@ -99,7 +99,7 @@ pub struct Contender<P> {
 }
 
 impl<P: Contended> Contender<P> {
-    /// One that has not begun.
+    /// Creates a contender.
     pub fn new(
         context: &Context,
         client: Client,
@@ -118,7 +118,7 @@ impl<P: Contended> Contender<P> {
         }
     }
 
-    /// Contends until the load is to end.
+    /// Contends until the workload must stop.
     pub async fn run(mut self) {
         while !self.context.stopped() {
             let seconds = self.rng.random_range(1..=3);
@@ -136,29 +136,29 @@ impl<P: Contended> Contender<P> {
         }
     }
 
-    /// Goes on as a new process, which it has to where a call was given up.
+    /// Continues as a new process, which is required after an abandoned call.
     fn go_elsewhere_at_once(&mut self) {
         let member = self.context.any_member(&mut self.rng);
         self.client.move_to(member);
     }
 
-    /// The same, after a pause.
+    /// Pauses, then continues as a new process.
     pub async fn go_elsewhere(&mut self) {
         self.go_elsewhere_at_once();
         self.context.sleep(RETRY_DELAY).await;
     }
 
-    /// Its line: the name by which the service knows it.
+    /// Returns the name of the wait queue at the service.
     pub fn line(&self) -> String {
         format!("{}{}", P::LINES, self.name)
     }
 
-    /// Its key in that.
+    /// Returns the contender's key in the wait queue.
     pub fn key(&self, session: &Session) -> String {
         format!("{}/{:x}", self.line(), session.lease())
     }
 
-    /// A value that nobody else writes.
+    /// Returns a unique value.
     pub fn unique(&mut self) -> String {
         self.serial += 1;
         format!("{}/{}", self.client.number(), self.serial)
@@ -186,7 +186,7 @@ impl<P: Contended> Contender<P> {
                 }
                 Attempt::Unclear => {
                     self.go_elsewhere_at_once();
-                    // The service is to take the key away by itself, while the lease lives on.
+                    // The service must delete the key itself, although the lease lives on.
                     if P::LOOKS_BACK || by_service && manner == Behavior::WalksAway {
                         let wait = manner.lives_on(&mut self.rng);
                         patience_ends(&self.context, &session, wait).await;
@@ -217,7 +217,7 @@ impl<P: Contended> Contender<P> {
         session.close(&mut self.client).await;
     }
 
-    /// Works as long as it certainly holds, and gives back. Whether the session can be used again.
+    /// Works while the hold is certain, then releases it. Returns whether the session is reusable.
     async fn work_and_give_back(
         &mut self,
         session: &Session,
@@ -257,7 +257,7 @@ impl<P: Contended> Contender<P> {
         false
     }
 
-    /// Stands still for longer than the lease lives, as a process may, and goes on without looking.
+    /// Pauses for longer than the lease's TTL, then continues without checking the hold.
     async fn work_through_a_pause(&mut self, session: &mut Session, held: Held, by_service: bool) {
         let read = self.resources.read(&self.name, &held);
         session.freeze().await;
@@ -281,8 +281,8 @@ impl<P: Contended> Contender<P> {
         held.ended(&self.context, who, what, until, end);
     }
 
-    /// Asks the service for a place in line and waits for its answer, as `manner` has it. `None` if the answer was not waited
-    /// for, or is of no use to whoever waited.
+    /// Enqueues at the service and waits for the grant, according to `manner`. Returns `None` if the wait was abandoned or its
+    /// result is unusable.
     pub async fn wait_at_service(
         &mut self,
         session: &Session,
@@ -300,8 +300,7 @@ impl<P: Contended> Contender<P> {
         }
     }
 
-    /// Somebody else ends the session while an answer is waited for, and it is still waited for: `None`, then, for what it
-    /// says is of no use to whoever waited.
+    /// Revokes the session during a wait, and keeps waiting. Returns `None`, because the result is unusable.
     async fn outlive(&mut self, session: &Session, request: impl Into<Request>) -> Option<Outcome> {
         let member = self.context.any_member(&mut self.rng);
         let mut other = self.context.client(P::WORKLOAD, member);
@@ -319,14 +318,14 @@ impl<P: Contended> Contender<P> {
         };
         tokio::select! {
             biased;
-            // An error means that the run is gone.
+            // An error means that the run was dropped.
             _ = stop.wait_for(|stop| *stop) => {}
             () = waits_on => {}
         }
         None
     }
 
-    /// Stands in line by keys, as clients do that know nothing of services.
+    /// Enqueues with key-value requests, like a client that does not use the services.
     async fn stand(&mut self, session: &Session, manner: Behavior, value: Bytes) -> Attempt {
         let limit = manner.call_timeout(&mut self.rng);
         let attempt = self.come_first(session, value, limit).await;
@@ -341,7 +340,7 @@ impl<P: Contended> Contender<P> {
         }
     }
 
-    /// Creates a key, waits for the one before it to go, and looks again, until its key is the first.
+    /// Creates a key and watches each predecessor in turn, until the key is at the head.
     async fn come_first(&mut self, session: &Session, value: Bytes, limit: Duration) -> Attempt {
         let context = self.context.clone();
         let mut give_up = pin!(patience_ends(&context, session, limit));
@@ -377,7 +376,7 @@ impl<P: Contended> Contender<P> {
             return self.held(key, token);
         }
         loop {
-            // Whether the own key is still there, and whom it is behind, at one revision.
+            // Read the own key and its predecessor at one revision.
             let look = txn(
                 [created_at(&key, token)],
                 [Op::RequestRange(created_before(&line, token))],
@@ -418,20 +417,19 @@ impl<P: Contended> Contender<P> {
         }
     }
 
-    /// It is the first now.
+    /// Records that the contender has reached the head.
     pub fn held(&self, key: String, token: i64) -> Attempt {
         let from = self.context.recorder.now();
         Attempt::Held(Held { key, token, from })
     }
 }
 
-/// Returns when a place in line is not to be waited for any longer: after `limit`, when the session may have ended, or at
-/// the end of the load.
+/// Completes when a wait must be abandoned: after `limit`, when the session may have expired, or when the workload must stop.
 async fn patience_ends(context: &Context, session: &Session, limit: Duration) {
     let mut stop = context.stop.clone();
     tokio::select! {
         biased;
-        // An error means that the run is gone.
+        // An error means that the run was dropped.
         _ = stop.wait_for(|stop| *stop) => {}
         () = session.lost() => {}
         () = tokio::time::sleep(limit) => {}

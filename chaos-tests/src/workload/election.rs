@@ -23,15 +23,15 @@ use crate::history::{Answer, Observed, Outcome, Record, Request};
 
 /// Workload name in histories.
 pub const ELECTION: &str = "election";
-/// Where the lines are: `election/line/<election>/<lease in hex>`. Values begin with `c/` where the leader campaigned with
-/// them, with `p/` where it proclaimed them.
+/// Prefix of the wait queues: `election/line/<election>/<lease in hex>`. Campaign values begin with `c/`, and proclaimed ones
+/// with `p/`.
 pub const LINES: &str = "election/line/";
 
-/// Clients of one election, and how many of them observe.
+/// Number of clients per election.
 const CLIENTS: u32 = 8;
 const OBSERVERS: u32 = 2;
 
-/// Campaigns and observes until the load is to end.
+/// Campaigns and observes until the workload must stop.
 pub async fn run(context: Context, clients: u32) {
     let elections = clients.div_ceil(CLIENTS).max(1);
     let resources = Resources::of(ELECTION);
@@ -42,7 +42,7 @@ pub async fn run(context: Context, clients: u32) {
         let client = context.client(ELECTION, member);
         let election = format!("e{}", number % elections);
         let place = number / elections;
-        // The first of an election is a candidate, the next ones observe.
+        // The first client of an election is a candidate, and the next ones are observers.
         if (1..=OBSERVERS).contains(&place) {
             let observer = Observer {
                 client,
@@ -60,7 +60,7 @@ pub async fn run(context: Context, clients: u32) {
     while tasks.join_next().await.is_some() {}
 }
 
-/// A leadership, as something to contend for.
+/// The election variant of the contender protocol.
 struct Leadership;
 
 impl Contended for Leadership {
@@ -95,7 +95,7 @@ impl Contended for Leadership {
         }
     }
 
-    /// Proclaims something.
+    /// Proclaims a new value.
     async fn say(
         candidate: &mut Contender<Self>,
         session: &Session,
@@ -169,7 +169,7 @@ impl Observer {
             let name = format!("{LINES}{}", self.election).into();
             self.client.call(service::LeaderRequest { name }).await;
             let observer = self.context.recorder.next_observer();
-            // Begins anew now and then, though nothing is wrong.
+            // Restart now and then, even without a failure.
             let most = Duration::from_millis(self.rng.random_range(1000..=20_000));
             let context = self.context.clone();
             let observing = async {
@@ -206,7 +206,7 @@ impl Observer {
         }));
     }
 
-    /// Observes by one stream of the election service, until it ends.
+    /// Observes through one stream of the election service, until it ends.
     async fn by_service(&self, observer: u32) {
         let request = service::LeaderRequest {
             name: format!("{LINES}{}", self.election).into(),
@@ -222,7 +222,7 @@ impl Observer {
         }
     }
 
-    /// Observes by reads and watches: who is first now, then its key until that is deleted, then who was first at that very
+    /// Observes with reads and watches: reads the leader, watches its key until the deletion, then reads the leader at that
     /// revision. Returns when a watch breaks.
     async fn by_keys(&mut self, observer: u32) {
         let line = format!("{LINES}{}/", self.election);
@@ -253,8 +253,8 @@ impl Observer {
         }
     }
 
-    /// Follows the key of who leads until it is deleted, and gives the revision of that; or, where nobody leads, all keys
-    /// until somebody does, whom it tells of and follows then.
+    /// Watches the leader's key and returns the revision of its deletion. Without a leader, first watches all keys until one
+    /// appears, and records it.
     async fn follow(&self, observer: u32, watched: (Bytes, Bytes), from: i64) -> Option<i64> {
         let request = pb::WatchCreateRequest {
             key: watched.0,
@@ -274,7 +274,7 @@ impl Observer {
             }
             for event in &response.events {
                 let kv = event.kv.as_ref()?;
-                // Where all keys are watched, the first that comes leads, and the others stand behind it.
+                // The first key to appear is the leader's, and later ones queue behind it.
                 if *leader.get_or_insert_with(|| kv.key.clone()) != kv.key {
                     continue;
                 }

@@ -15,22 +15,22 @@ use rand::seq::{IndexedRandom, SliceRandom};
 
 use crate::history::{Answer, Outcome, Request, executed_ops};
 
-/// What one client draws its requests from: the keys it is at, and what it has seen of them.
+/// One client's request generator: its current keys and their last observed state.
 #[derive(Debug)]
 pub struct Draw {
-    /// Before the number in every value.
+    /// Prefix of every value.
     name: String,
     serial: u64,
     prefix: String,
     keys: Vec<Bytes>,
-    /// What was last seen of each key.
+    /// The last observed state of each key.
     seen: BTreeMap<Bytes, KeyValue>,
-    /// The greatest revision seen.
+    /// The highest revision observed.
     revision: i64,
 }
 
 impl Draw {
-    /// Requests whose values begin with `name`, which nobody else's do.
+    /// Creates a generator whose values begin with `name`, which must be unique.
     pub fn new(name: String) -> Self {
         Self {
             name,
@@ -42,7 +42,7 @@ impl Draw {
         }
     }
 
-    /// Goes to `keys` keys that begin with `prefix`, unless it is there. The prefix ends in a slash.
+    /// Switches to `keys` keys under `prefix`, which must end in a slash. Does nothing if they are current.
     pub fn on(&mut self, prefix: &str, keys: usize) {
         if self.prefix == prefix {
             return;
@@ -55,7 +55,7 @@ impl Draw {
         self.seen.clear();
     }
 
-    /// Draws a request.
+    /// Generates a request.
     pub fn next(&mut self, rng: &mut SmallRng) -> Request {
         match rng.random_range(0..100) {
             0..18 => self.put(rng).into(),
@@ -69,7 +69,7 @@ impl Draw {
         }
     }
 
-    /// Remembers what an outcome tells of the keys.
+    /// Updates the observed state from an outcome.
     pub fn learn(&mut self, request: &Request, outcome: &Outcome) {
         let Outcome::Ok(answer) = outcome else {
             return;
@@ -134,7 +134,7 @@ impl Draw {
         }
     }
 
-    /// Mostly 0, which is now; else one around what was seen last.
+    /// Returns a read revision: usually 0 for the latest, otherwise one near the last observed.
     fn revision(&self, rng: &mut SmallRng) -> i64 {
         match rng.random_range(0..100) {
             0..80 => 0,
@@ -143,7 +143,7 @@ impl Draw {
         }
     }
 
-    /// All keys, or those from one to another.
+    /// Returns a random key range, or that of all keys.
     fn span(&self, rng: &mut SmallRng) -> (Bytes, Bytes) {
         match rng.random_range(0..4) {
             0 => (self.key(rng), self.key(rng)),
@@ -152,7 +152,7 @@ impl Draw {
         }
     }
 
-    /// Where the keys end.
+    /// Returns the range end of the current keys.
     fn end(&self) -> Bytes {
         format!("{}0", self.prefix.trim_end_matches('/')).into()
     }
@@ -202,7 +202,7 @@ impl Draw {
         }
     }
 
-    /// A comparison that holds if `key` is as it was seen last; now and then another one.
+    /// Returns a comparison that usually holds if `key` is unchanged since it was last observed.
     fn guard(&self, rng: &mut SmallRng, key: Bytes) -> pb::Compare {
         let seen = self.seen.get(&key).cloned().unwrap_or_default();
         let union = match rng.random_range(0..5) {
@@ -257,7 +257,7 @@ impl Draw {
         }
     }
 
-    /// A transaction of several operations, each on a key of its own.
+    /// Returns a transaction whose operations use distinct keys.
     fn several(&mut self, rng: &mut SmallRng) -> pb::TxnRequest {
         let mut keys = self.keys.clone();
         keys.shuffle(rng);
@@ -309,7 +309,7 @@ impl Draw {
                 },
                 ..Default::default()
             }),
-            // Also what the transaction has written before it.
+            // This read also sees the transaction's earlier writes.
             _ => Op::RequestRange(pb::RangeRequest {
                 key: self.prefix.clone().into(),
                 range_end: self.end(),
@@ -318,7 +318,7 @@ impl Draw {
         })
     }
 
-    /// A transaction within a transaction, after a write that its comparison must not see.
+    /// Returns a nested transaction that follows a write which its comparison must not see.
     fn nested(&mut self, rng: &mut SmallRng) -> pb::TxnRequest {
         let mut keys = self.keys.clone();
         keys.shuffle(rng);

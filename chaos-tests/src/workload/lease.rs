@@ -19,15 +19,15 @@ use pb::request_op::Request as Op;
 
 /// Workload name in histories.
 pub const LEASE: &str = "lease";
-/// Where its keys are: `lease/<client>/<serial>`.
+/// Key prefix: `lease/<client>/<serial>`.
 pub const KEYS: &str = "lease/";
 
-/// Leases of a client at once.
+/// Maximum number of concurrent leases per client.
 const AT_ONCE: usize = 4;
-/// How many leases that are gone are still asked after.
+/// Number of ended leases that a client still queries.
 const REMEMBERED: usize = 4;
 
-/// Uses leases until the load is to end.
+/// Uses leases until the workload must stop.
 pub async fn run(context: Context, clients: u32) {
     let mut tasks = JoinSet::new();
     for number in 0..clients {
@@ -50,11 +50,11 @@ pub async fn run(context: Context, clients: u32) {
 /// How a lease is renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RenewalPolicy {
-    /// Three times in its life.
+    /// Three times per TTL.
     Regularly,
-    /// At any time in it, sometimes just before its end.
+    /// At random times, sometimes just before the expiry.
     Irregularly,
-    /// Not at all.
+    /// Never.
     Never,
 }
 
@@ -63,9 +63,9 @@ struct Lease {
     id: i64,
     ttl: Duration,
     manner: RenewalPolicy,
-    /// When it is renewed next.
+    /// Time of the next renewal.
     next: Nanos,
-    /// When renewals are to stop, and it is left alone or revoked.
+    /// When renewals stop, and the lease is left to expire or revoked.
     until: Nanos,
     keys: Vec<String>,
 }
@@ -105,7 +105,7 @@ impl User {
         }
     }
 
-    /// Rests, but not past the next renewal.
+    /// Pauses, but not past the next renewal.
     async fn pause(&mut self) {
         let drawn = self.context.pause.mul_f64(self.rng.random_range(0.0..=1.0));
         let now = self.context.recorder.now();
@@ -119,7 +119,7 @@ impl User {
         self.context.sleep(pause).await;
     }
 
-    /// Any member for the next call, most often the same as for the last.
+    /// Chooses the member for the next call, usually the current one.
     fn wander(&mut self) {
         if self.rng.random_bool(0.2) {
             let member = self.context.any_member(&mut self.rng);
@@ -216,7 +216,7 @@ impl User {
         self.gone.push(id);
     }
 
-    /// Renews a lease no more: it ends by itself, or is revoked.
+    /// Stops renewing a lease, and either lets it expire or revokes it.
     async fn abandon(&mut self, index: usize) {
         if self.rng.random_bool(0.6) {
             self.held[index].manner = RenewalPolicy::Never;
@@ -226,7 +226,7 @@ impl User {
         self.client
             .call(pb::LeaseRevokeRequest { id: lease.id })
             .await;
-        // A renewal of it must find it gone, at whichever member.
+        // A renewal at any member must now find the lease gone.
         if self.rng.random_bool(0.5) {
             self.wander();
             let renewal = pb::LeaseKeepAliveRequest { id: lease.id };
@@ -251,7 +251,7 @@ impl User {
         }
     }
 
-    /// Asks for the time that is left of a lease, and drops it when it is gone.
+    /// Queries a lease's remaining TTL, and forgets the lease once it is gone.
     async fn ask_after_one(&mut self) {
         if self.held.is_empty() {
             return;
@@ -301,7 +301,7 @@ impl User {
         }
     }
 
-    /// Puts a key of one lease under another.
+    /// Attaches a key to a different lease.
     async fn move_a_key(&mut self) {
         let Some((from, key)) = self.a_key() else {
             return;
@@ -315,7 +315,7 @@ impl User {
         }
     }
 
-    /// Deletes a key, or puts it under no lease and then deletes it.
+    /// Deletes a key, sometimes after detaching it from its lease.
     async fn take_a_key_away(&mut self) {
         let Some((index, key)) = self.a_key() else {
             return;
@@ -346,7 +346,7 @@ impl User {
         }
     }
 
-    /// Asks for a lease by a number that is taken.
+    /// Requests a lease with an ID that is in use.
     async fn grant_again(&mut self) {
         if let Some(id) = self.held.choose(&mut self.rng).map(|lease| lease.id) {
             self.client.call(pb::LeaseGrantRequest { ttl: 5, id }).await;

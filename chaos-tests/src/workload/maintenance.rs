@@ -16,10 +16,10 @@ use crate::history::{Answer, Member, Outcome, Request};
 /// Workload name in histories.
 pub const WORKLOAD: &str = "maintenance";
 
-/// How far behind the newest revision a compaction is asked for, at most.
+/// Maximum distance of a compaction behind the latest revision.
 const BEHIND: i64 = 300;
 
-/// How far ahead of the newest revision that some member knows a revision is that none can have.
+/// Offset that certainly yields a future revision.
 const AHEAD: i64 = 1_000_000;
 
 /// Runs `clients` operators, each with a connection to every member.
@@ -43,7 +43,7 @@ pub async fn run(context: Context, clients: u32) {
 struct Operator {
     context: Context,
     rng: SmallRng,
-    /// One for each member, in their order.
+    /// One client per member, in member order.
     clients: Vec<Client>,
     number: u32,
     serial: u64,
@@ -64,7 +64,7 @@ impl Operator {
                 }
                 17..=18 => self.move_leader().await,
                 _ => {
-                    // The default action reads them.
+                    // The default action lists the alarms.
                     self.anywhere(pb::AlarmRequest::default()).await;
                 }
             }
@@ -72,19 +72,19 @@ impl Operator {
         }
     }
 
-    /// Asks any member.
+    /// Sends a request to a random member.
     async fn anywhere(&mut self, request: impl Into<Request>) -> Option<Answer> {
         let at = self.rng.random_range(0..self.clients.len());
         answer(self.clients[at].call(request).await)
     }
 
-    /// The newest revision by some member.
+    /// Returns a random member's current revision.
     async fn revision(&mut self) -> Option<i64> {
         let answer = self.anywhere(pb::StatusRequest {}).await;
         answer.map(|answer| answer.header().revision)
     }
 
-    /// Compacts somewhere behind the newest revision, at it, or at one that is yet to come, which is refused.
+    /// Compacts behind the latest revision, at it, or at a future one, which must be rejected.
     async fn compact(&mut self) {
         let Some(newest) = self.revision().await else {
             return;
@@ -105,14 +105,13 @@ impl Operator {
         .await;
     }
 
-    /// Whether some witness has seen this revision, which can be compacted then without a loss to the log.
+    /// Waits for a witness to see `revision`, after which a compaction leaves no gap in the event log.
     async fn was_witnessed(&self, revision: i64) -> bool {
         let call_timeout = self.context.call_timeout;
         self.context.witnessed.has(revision, call_timeout).await
     }
 
-    /// Compacts at the very revision at which a key was deleted, and watches from there at every member: the deletion has to
-    /// be seen, as the last thing that happened to the key up to that revision.
+    /// Compacts exactly at a deletion, then watches from that revision at every member. Each must deliver the deletion.
     async fn compact_at_a_deletion(&mut self) {
         let key = Bytes::from(format!("{WORKLOAD}/{}", self.number));
         for _ in 0..2 {
@@ -157,7 +156,7 @@ impl Operator {
         }
     }
 
-    /// Watches a key at `member` from revision `from` on, until it sees what happened at `to`.
+    /// Watches a key at `member` from revision `from` until the event at `to`.
     async fn watch(&mut self, member: Member, key: Bytes, from: i64, to: i64) {
         let watcher = self.context.recorder.next_watcher();
         let create = pb::WatchCreateRequest {
@@ -186,7 +185,7 @@ impl Operator {
         drop(stream);
     }
 
-    /// The hash of the same revision at every member.
+    /// Requests the hash of one revision from every member.
     async fn hashes(&mut self) {
         let Some(newest) = self.revision().await else {
             return;
@@ -198,7 +197,7 @@ impl Operator {
         }
     }
 
-    /// What every member says of itself, by those that answer: their ids and whom they call leader.
+    /// Returns the index, ID and known leader of each member that responds.
     async fn statuses(&mut self) -> Vec<(usize, u64, u64)> {
         let mut ids = Vec::new();
         for (at, client) in self.clients.iter_mut().enumerate() {
@@ -210,7 +209,7 @@ impl Operator {
         ids
     }
 
-    /// Hands leadership to another member.
+    /// Transfers leadership to another member.
     async fn move_leader(&mut self) {
         let statuses = self.statuses().await;
         let leads = |(_, id, leader): &&(usize, u64, u64)| id == leader;

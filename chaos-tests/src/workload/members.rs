@@ -22,28 +22,29 @@ use crate::history::{Answer, Member, MemberEvent, MemberStep, Outcome, Record, R
 /// Workload name in histories.
 pub const MEMBERS: &str = "members";
 
-/// The ports at which a member can be reached by others. It begins with the first.
+/// The peer ports of a member. It initially advertises the first.
 pub const PORTS: [u16; 2] = [2380, 2381];
 
-/// With this flag members come and go faster: servers wait otherwise until those who came last have been connected for long.
+/// Speeds up membership changes. Without this flag, servers reject a change until the newest members have been connected for a
+/// while.
 pub const NO_STRICT_RECONFIG: &str = "--strict-reconfig-check=false";
 
-/// The longest pause of an operator between two changes.
+/// Maximum pause between two changes.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// How long the process of a member that was removed is given to end by itself.
+/// Time that a removed member gets to exit.
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The pause between two tries.
+/// Delay between attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-/// How long an operator goes on with what it has begun once it is to end.
+/// Time that an operator gets to finish its change after the workload must stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// Runs `clients` operators, each of whom works on one machine at a time.
+/// Runs `clients` operators, each of which works on one machine at a time.
 pub async fn run(context: Context, clients: u32) {
     let mut first = Operator::new(&context, 0, Arc::default());
-    // Whoever judges has to know with whom all began.
+    // The checker needs the initial membership.
     let Some(members) = first.list().await else {
         return;
     };
@@ -54,14 +55,14 @@ pub async fn run(context: Context, clients: u32) {
     operators.join_all().await;
 }
 
-/// A machine, and who lives there.
+/// A machine and its current member.
 #[derive(Debug)]
 struct Host {
     machine: Member,
-    /// The member on it.
+    /// The member's ID.
     id: u64,
     is_learner: bool,
-    /// Where a new member is reached there.
+    /// Peer URLs for a new member on this machine.
     urls: Vec<String>,
 }
 
@@ -80,9 +81,9 @@ struct Operator {
     context: Context,
     rng: SmallRng,
     client: Client,
-    /// The places on which nobody works.
+    /// The machines that no operator is working on.
     free: Arc<Mutex<Vec<Host>>>,
-    /// When it stops trying, once it is to end.
+    /// The deadline, once the workload must stop.
     limit: Option<Instant>,
 }
 
@@ -118,7 +119,7 @@ impl Operator {
         }
     }
 
-    /// Has the others reach a member at another port from now on. One that never served has to find itself first.
+    /// Moves a member to its other peer port. A member that has never served must first find itself in the membership.
     async fn reach_elsewhere(&mut self, place: &Host) {
         let members = self.list().await.unwrap_or_default();
         let has_served = |m: &pb::Member| m.id == place.id && !m.name.is_empty();
@@ -138,7 +139,7 @@ impl Operator {
         self.ask(request).await;
     }
 
-    /// Removes a member, and puts a new one in its place, until there is one with a vote.
+    /// Removes a member and adds replacements until one is a voter.
     async fn replace(&mut self, place: &mut Host) {
         loop {
             self.note(place.machine, MemberEvent::Leaves);
@@ -148,7 +149,7 @@ impl Operator {
                 self.note(place.machine, MemberEvent::Stays);
                 break;
             }
-            // Some are in a hurry.
+            // Sometimes proceed without waiting.
             if self.rng.random_bool(0.7) {
                 self.act(place, MachineAction::Await(EXIT_TIMEOUT)).await;
             }
@@ -164,7 +165,7 @@ impl Operator {
             }
             let pause = PAUSE.mul_f64(self.rng.random_range(0.0..=2.0));
             self.context.sleep(pause).await;
-            // Some learners never get a vote.
+            // Some learners are never promoted.
             if self.context.stopped() || self.rng.random_bool(0.7) {
                 break;
             }
@@ -174,7 +175,7 @@ impl Operator {
         }
     }
 
-    /// False if the member certainly stays.
+    /// Removes a member. Returns false if it certainly remains.
     async fn remove(&mut self, id: u64) -> bool {
         let mut may_be_under_way = false;
         while self.goes_on() {
@@ -183,7 +184,7 @@ impl Operator {
                 Outcome::Failed(error) if error.message.contains("member not found") => {
                     return true;
                 }
-                // The others are not as well as they have to be for it.
+                // The cluster is not healthy enough for a removal.
                 Outcome::Failed(_) if !may_be_under_way => {
                     if self.context.stopped() || self.rng.random_bool(0.1) {
                         return false;
@@ -197,10 +198,10 @@ impl Operator {
         false
     }
 
-    /// Adds a member in the place of one that was removed. `None` if it had to be given up.
+    /// Adds a replacement for a removed member. Returns `None` on timeout.
     async fn add(&mut self, place: &Host) -> Option<pb::MemberAddResponse> {
         let mut is_learner = self.rng.random_bool(0.4);
-        // An answer was lost: it may be there already, or may come to be at any time.
+        // After a lost response, the member may exist already or appear at any time.
         let mut may_be_there = false;
         while self.goes_on() {
             let request = pb::MemberAddRequest {
@@ -233,13 +234,13 @@ impl Operator {
         None
     }
 
-    /// Gives a learner its vote as soon as it has what the others have.
+    /// Promotes a learner as soon as it has caught up.
     async fn promote(&mut self, place: &mut Host) {
         while self.goes_on() {
             let request = pb::MemberPromoteRequest { id: place.id };
             place.is_learner = match self.ask(request).await {
                 Outcome::Ok(_) => false,
-                // A try whose answer was lost did it.
+                // An earlier attempt succeeded, but its response was lost.
                 Outcome::Failed(error) => !error.message.ends_with("promote a learner member"),
                 Outcome::Unknown(_) => true,
             };
@@ -250,7 +251,7 @@ impl Operator {
         }
     }
 
-    /// Who the members are now. `None` if nobody said so in time.
+    /// Lists the members. Returns `None` on timeout.
     async fn list(&mut self) -> Option<Vec<pb::Member>> {
         while self.goes_on() {
             let request = pb::MemberListRequest { linearizable: true };
@@ -262,13 +263,13 @@ impl Operator {
         None
     }
 
-    /// Whether there is time left for what was begun.
+    /// Returns whether there is time left to finish the current change.
     fn goes_on(&mut self) -> bool {
         let now = Instant::now();
         !self.context.stopped() || now < *self.limit.get_or_insert(now + DRAIN_TIMEOUT)
     }
 
-    /// Asks, and goes to another member if that fails.
+    /// Sends a request, and switches to another member if it fails.
     async fn ask(&mut self, request: impl Into<Request>) -> Outcome {
         let outcome = self.client.call(request).await;
         if !matches!(outcome, Outcome::Ok(_)) || self.rng.random_bool(0.3) {

@@ -27,28 +27,28 @@ use crate::history::Member;
 /// Workload name in histories.
 pub const WORKLOAD: &str = "overload";
 
-/// Where the keys lie.
+/// Key prefix.
 const PREFIX: &str = "overload/";
 
-/// How many bytes of large values a run writes.
+/// Total bytes of large values per run.
 const LARGE_BYTES: usize = 6 << 20;
 
 /// The largest value that fits a request, with room for its key.
 pub const LARGEST_VALUE: usize = (3 << 19) - 4096;
 
-/// Writers of a burst, and what each of them writes.
+/// Writers in a burst, and writes per writer.
 const BURST: (usize, usize) = (96, 6);
 
-/// Readers of everything at once.
+/// Number of concurrent readers of all keys.
 const READERS: usize = 24;
 
-/// Connections that are opened and left alone.
+/// Number of idle connections.
 const IDLERS: usize = 100;
 
-/// How long they are.
+/// How long the connections stay idle.
 const IDLE: Duration = Duration::from_millis(1500);
 
-/// Runs `clients` clients that each make one burst after another.
+/// Runs `clients` clients, each of which sends one burst after another.
 pub async fn run(context: Context, clients: u32) {
     let large_left = Arc::new(AtomicUsize::new(LARGE_BYTES));
     let mut tasks = JoinSet::new();
@@ -70,14 +70,14 @@ struct Overload {
     rng: SmallRng,
     number: u32,
     serial: u64,
-    /// What is left of the large values, of all clients together.
+    /// Remaining budget for large values, shared by all clients.
     large_left: Arc<AtomicUsize>,
 }
 
 impl Overload {
     async fn run(mut self) {
         if self.number == 0 {
-            // Too large for any request: refused, by every member.
+            // Every member must reject an oversized request.
             for member in 1..=self.context.members {
                 self.put_large(member, 2 * LARGEST_VALUE).await;
             }
@@ -100,7 +100,7 @@ impl Overload {
         value.into()
     }
 
-    /// A connection of its own.
+    /// Opens a separate connection.
     fn channel(&self, member: Member) -> Connection {
         let dial = &self.context.dial;
         dial.channel(member, dial.user_of(WORKLOAD))
@@ -110,7 +110,7 @@ impl Overload {
         self.context.any_member(&mut self.rng)
     }
 
-    /// Many writers, all at once.
+    /// Runs many writers concurrently.
     async fn burst(&mut self) {
         let (writers, writes) = BURST;
         let mut tasks = JoinSet::new();
@@ -138,7 +138,7 @@ impl Overload {
         tasks.join_all().await;
     }
 
-    /// A large value, as long as the run may write any.
+    /// Writes a large value if the budget allows.
     async fn large(&mut self) {
         let bytes = self.rng.random_range(LARGEST_VALUE / 8..=LARGEST_VALUE);
         let take = |left: usize| left.checked_sub(bytes);
@@ -160,7 +160,7 @@ impl Overload {
         client.call(put).await;
     }
 
-    /// Everything that was written, read by many at once.
+    /// Reads all keys from many clients concurrently.
     async fn read_everything(&mut self) {
         let (key, range_end) = prefix(PREFIX);
         let mut tasks = JoinSet::new();
@@ -176,14 +176,14 @@ impl Overload {
             let call_timeout = self.context.call_timeout;
             tasks.spawn(async move {
                 let mut kv = KvClient::new(channel).max_decoding_message_size(usize::MAX);
-                // Any end of it will do: what matters is what the others meet meanwhile.
+                // The result is irrelevant. The point is the effect on other clients.
                 let _ = tokio::time::timeout(call_timeout, kv.range(request)).await;
             });
         }
         tasks.join_all().await;
     }
 
-    /// Connections with a watcher of everything each, that nobody reads.
+    /// Opens connections that each watch all keys and never read.
     async fn idle(&mut self) {
         let (key, range_end) = prefix(PREFIX);
         let create = pb::WatchCreateRequest {
@@ -203,7 +203,7 @@ impl Overload {
                 let first = pb::WatchRequest {
                     request_union: Some(pb::watch_request::RequestUnion::CreateRequest(create)),
                 };
-                // Requests that never end would keep the connection, whatever becomes of the answers.
+                // An open request stream would keep the connection alive even after the responses are dropped.
                 let (end, ended) = oneshot::channel::<()>();
                 let requests = stream::once(ready(first))
                     .chain(stream::once(ended).filter_map(|_| ready(None)));

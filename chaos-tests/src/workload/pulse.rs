@@ -15,34 +15,33 @@ use super::kv_ops::{get, put};
 use crate::client::Client;
 use crate::history::{Answer, Member, Operation, Outcome, Record, Recorder};
 
-/// The name in histories of calls that prepare others.
+/// Workload name of the set-up calls.
 const PULSE: &str = "pulse";
 
-/// When a call is given up: as late as a patient client would, for some faults make all calls slow, and others are begun
-/// meanwhile.
+/// Timeout for a call. It is long because some faults slow down all calls; new calls start meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The seconds of leases that outlive a run.
+/// A lease TTL, in seconds, that outlasts a run.
 const TTL: i64 = 3600;
 
-/// What clients want of a member.
+/// The kinds of request whose availability is measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Service {
-    /// Keys written.
+    /// Writes.
     Writes,
-    /// Keys read, linearizably.
+    /// Linearizable reads.
     Reads,
-    /// Leases renewed.
+    /// Lease renewals.
     Renewals,
-    /// Locks that go from one holder to the next.
+    /// Lock handoffs.
     Handovers,
 }
 
 impl Service {
-    /// All of them.
+    /// All services.
     pub const ALL: [Self; 4] = [Self::Writes, Self::Reads, Self::Renewals, Self::Handovers];
 
-    /// Its name for people, and that of its calls in histories.
+    /// Returns the display name, which is also the workload name in histories.
     pub fn name(self) -> &'static str {
         match self {
             Self::Writes => "writes",
@@ -52,7 +51,7 @@ impl Service {
         }
     }
 
-    /// Whether a call shows that it was had.
+    /// Returns whether a call shows the service as available.
     pub fn was_had(self, op: &Operation) -> bool {
         op.workload == self.name() && is_success(&op.outcome)
     }
@@ -60,14 +59,14 @@ impl Service {
 
 fn is_success(outcome: &Outcome) -> bool {
     match outcome {
-        // This is how a member says that there is no such lease.
+        // A TTL of 0 means that the lease does not exist.
         Outcome::Ok(Answer::LeaseKeepAlive(answer)) => answer.ttl > 0,
         Outcome::Ok(_) => true,
         Outcome::Failed(_) | Outcome::Unknown(_) => false,
     }
 }
 
-/// Whether every member has given every service more than once.
+/// Returns whether every member has provided every service more than once.
 pub fn is_steady(recorder: &Recorder, members: Member) -> bool {
     recorder.look(0, |records| {
         (1..=members).all(|member| {
@@ -82,7 +81,7 @@ pub fn is_steady(recorder: &Recorder, members: Member) -> bool {
     })
 }
 
-/// Begins `clients` calls of each kind at every member after each pause.
+/// Starts `clients` calls of each kind at every member after each pause.
 pub async fn run(context: Context, clients: u32) {
     let mut pulses = JoinSet::new();
     for member in 1..=context.members {
@@ -112,7 +111,7 @@ async fn at_member(context: Context, member: Member, number: u32) {
     pulses.join_all().await;
 }
 
-/// A lease; none if the load ends before there is one.
+/// Grants a lease. Returns `None` if the workload must stop first.
 async fn lease(context: &Context, member: Member) -> Option<i64> {
     let mut client = context.client(PULSE, member);
     while !context.stopped() {
@@ -124,19 +123,19 @@ async fn lease(context: &Context, member: Member) -> Option<i64> {
     None
 }
 
-/// Has a call made after each pause, by somebody who is free. When the load ends it goes on until one succeeds, so that it is
-/// seen when service was back; other calls that are under way then are given up.
+/// Starts a call on an idle caller after each pause. When the workload must stop, continues until one call succeeds, to record
+/// when service resumed, and cancels the others.
 async fn beat(context: Context, first: Caller) {
     let mut stop = context.stop.clone();
     let mut over = pin!(async {
-        // Nobody is left to ask for calls if it is never said.
+        // An error means that the run was dropped.
         let _ = stop.wait_for(|stop| *stop).await;
         tokio::time::sleep(TIMEOUT).await;
     });
     let mut beats = tokio::time::interval(context.pause.max(Duration::from_millis(1)));
     beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut calls = JoinSet::new();
-    // In turn: one whose connection is refused must not take the place of those that are served.
+    // Round robin, so that a caller whose connection is refused does not starve the others.
     let mut free = VecDeque::new();
     for number in 0_u64.. {
         tokio::select! {
@@ -158,11 +157,11 @@ async fn beat(context: Context, first: Caller) {
 struct Caller {
     service: Service,
     client: Client,
-    /// Whoever holds a lock before it.
+    /// The client that holds the lock before each handoff.
     before: Client,
-    /// Of the key that is written and read; those of locks have a number behind it.
+    /// The key that is written and read. Lock names add a number to it.
     name: String,
-    /// Of the holder before and its own.
+    /// The leases of the previous holder and of this caller.
     leases: [i64; 2],
 }
 
@@ -177,7 +176,7 @@ impl Caller {
         }
     }
 
-    /// Makes a call, and says whether it succeeded.
+    /// Makes a call and returns whether it succeeded.
     async fn call(mut self, number: u64) -> (Self, bool) {
         let client = &mut self.client;
         let outcome = match self.service {
@@ -195,7 +194,7 @@ impl Caller {
         (self, is_success(&outcome))
     }
 
-    /// A lock of its own is obtained, wished for by somebody else, and given back.
+    /// Acquires a private lock, queues a second client for it, and releases it.
     async fn hand_over(&mut self, number: u64) -> Outcome {
         let [holder, heir] = self.leases.map(|lease| lock::LockRequest {
             name: format!("{}/{number}", self.name).into(),

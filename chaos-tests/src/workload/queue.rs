@@ -27,19 +27,19 @@ use crate::history::{Answer, HoldEnd, Nanos, Outcome};
 
 /// Workload name in histories.
 pub const QUEUE: &str = "queue";
-/// Where jobs are: `queue/job/<queue>/<priority>/<id>`; their value is their id.
+/// Prefix of jobs: `queue/job/<queue>/<priority>/<id>`, with the ID as the value.
 pub const JOBS: &str = "queue/job/";
-/// Where claims are: `queue/claim/<queue>/<priority>/<id>`; their value is no other's.
+/// Prefix of claims: `queue/claim/<queue>/<priority>/<id>`, with a unique value.
 pub const CLAIMS: &str = "queue/claim/";
 
 /// Clients of one queue.
 const CLIENTS: u32 = 9;
-/// Jobs that a queue has at most, more or less.
+/// Approximate maximum number of jobs in a queue.
 const MOST_JOBS: i64 = 30;
-/// How long workers go on after the end of the load, until producers are gone and their queue is empty.
+/// Time that workers get to drain their queues after the workload must stop.
 const DRAIN: Duration = Duration::from_secs(20);
 
-/// Produces and works until the load is to end, and works until the queues are empty.
+/// Produces and works until the workload must stop, then drains the queues.
 pub async fn run(context: Context, clients: u32) {
     let queues = clients.div_ceil(CLIENTS).max(1);
     let mut tasks = JoinSet::new();
@@ -57,7 +57,7 @@ pub async fn run(context: Context, clients: u32) {
             producers: Arc::downgrade(&producing),
         };
         let producing = Arc::clone(&producing);
-        // Of three, two work; of one, that one does both in turns.
+        // Two clients in three are workers. A single client alternates between both roles.
         match (number / queues) % 3 {
             0 if clients > queues => tasks.spawn(async move {
                 part.produce().await;
@@ -89,12 +89,12 @@ struct Actor {
     number: u32,
     rng: SmallRng,
     serial: u64,
-    /// Gone when nobody produces any more.
+    /// Dangling once all producers have stopped.
     producers: Weak<()>,
 }
 
 impl Actor {
-    /// Whether no job comes any more.
+    /// Returns whether all producers have stopped.
     fn no_more_come(&self) -> bool {
         self.context.stopped() && self.producers.strong_count() == 0
     }
@@ -158,7 +158,7 @@ impl Actor {
             [Op::RequestPut(put(&key, id, 0))],
             [],
         );
-        // One of unknown outcome is not sent again: it might come twice.
+        // An indeterminate enqueue is not retried, since that could duplicate the job.
         self.client.call(enqueue).await;
         self.pause().await;
     }
@@ -191,7 +191,7 @@ impl Actor {
         }
     }
 
-    /// Works on a few jobs with one session. Whether the queue was seen empty when no job came any more.
+    /// Processes a few jobs with one session. Returns whether the queue was empty after all producers had stopped.
     async fn work_with(&mut self, mut session: Session, end: Option<Instant>) -> bool {
         let mut is_done = false;
         for _ in 0..self.rng.random_range(3..=30) {
@@ -215,7 +215,7 @@ impl Actor {
             let held = match self.claim(&session, &job, seen).await {
                 Ok(Some(held)) => held,
                 Ok(None) => continue,
-                // It may have it and not know: that goes with the session.
+                // The claim may have succeeded, and then ends with the session.
                 Err(()) => break,
             };
             let manner = if self.context.stopped() {
@@ -224,7 +224,7 @@ impl Actor {
                 Behavior::draw(&mut self.rng)
             };
             match manner {
-                // There is no line to wait in.
+                // There is no wait queue to abandon.
                 Behavior::Orderly | Behavior::Outlived => {
                     if !self.finish(&session, &job, &held, true).await {
                         break;
@@ -244,7 +244,7 @@ impl Actor {
                     session.freeze().await;
                     let over = Duration::from_millis(self.rng.random_range(300..=2000));
                     tokio::time::sleep(session.ttl() + over).await;
-                    // Another has it by now, or had it.
+                    // Another worker may have claimed the job meanwhile.
                     let ack = self.end_of(&job, &held, true);
                     self.client.call(ack).await;
                     self.ended(&session, &job, &held, session.deadline(), HoldEnd::Lost);
@@ -256,8 +256,7 @@ impl Actor {
         is_done
     }
 
-    /// The best job that nobody has claimed, and the revision at which that is so; or how many jobs there are, if there is
-    /// none to claim.
+    /// Returns the best available job and the revision of the read, or the number of jobs if none is available.
     async fn best(&mut self) -> Result<(Option<Job>, i64), ()> {
         let look = txn(
             [],
@@ -297,7 +296,7 @@ impl Actor {
         })
     }
 
-    /// Claims a job if nothing better came since `seen`. `Err` if that is not known.
+    /// Claims a job unless a better one was enqueued after `seen`. Returns `Err` if the outcome is indeterminate.
     async fn claim(&mut self, session: &Session, job: &Job, seen: i64) -> Result<Option<Held>, ()> {
         let key = format!("{CLAIMS}{}", job.name);
         let value = self.unique();
@@ -326,7 +325,7 @@ impl Actor {
         }
     }
 
-    /// The acknowledgement of a job, or its return.
+    /// Returns the transaction that acknowledges or releases a job.
     fn end_of(&self, job: &Job, held: &Held, is_done: bool) -> pb::TxnRequest {
         let guard = [created_at(&held.key, held.token)];
         let claim = Op::RequestDeleteRange(delete(&held.key));
@@ -338,7 +337,7 @@ impl Actor {
         }
     }
 
-    /// Works, and acknowledges the job or gives it back. Whether the session can be used again.
+    /// Processes a job, then acknowledges or releases it. Returns whether the session is reusable.
     async fn finish(&mut self, session: &Session, job: &Job, held: &Held, is_done: bool) -> bool {
         let work = Duration::from_millis(self.rng.random_range(5..=60));
         let lost = tokio::time::timeout(work, session.lost()).await.is_ok();

@@ -10,7 +10,7 @@ use super::wait_queue::Held;
 use crate::client::Client;
 use crate::history::{Effect, Record};
 
-/// Pairs of resources by name. Clones are the same.
+/// Pairs of a fenced and an unfenced resource, by name. Clones share them.
 #[derive(Debug, Clone)]
 pub struct Resources {
     workload: &'static str,
@@ -20,7 +20,7 @@ pub struct Resources {
 #[derive(Debug, Clone, Copy, Default)]
 struct Pair {
     fenced: u64,
-    /// The greatest token that the fenced one was shown.
+    /// The highest fencing token that the fenced resource has seen.
     token: i64,
     control: u64,
 }
@@ -33,7 +33,7 @@ pub struct Reading {
 }
 
 impl Resources {
-    /// Those of a workload, all at zero.
+    /// Creates the resources of a workload, all zero.
     pub fn of(workload: &'static str) -> Self {
         Self {
             workload,
@@ -41,7 +41,7 @@ impl Resources {
         }
     }
 
-    /// Reads both. The fenced one remembers the token from here on.
+    /// Reads both resources. The fenced one remembers the token.
     pub fn read(&self, name: &str, held: &Held) -> Reading {
         let mut all = self.all.lock();
         let pair = all.entry(name.to_owned()).or_default();
@@ -52,7 +52,7 @@ impl Resources {
         }
     }
 
-    /// Writes one more than was read to both, of which the fenced one refuses a token older than one it was shown.
+    /// Writes the read value plus one to both resources. The fenced one rejects a token older than one that it has seen.
     pub fn write(&self, name: &str, held: &Held, read: Reading, by: (&Context, &Client)) {
         let (context, client) = by;
         let mut all = self.all.lock();

@@ -13,10 +13,10 @@ use super::Context;
 use crate::client::Client;
 use crate::history::{CallerId, Member, Record, Recorder, WatchEvent, WatchStep};
 
-/// The watch id of a message that is for every watcher of its stream.
+/// The watch ID of a response for all watchers on a stream.
 pub const EVERY_WATCHER: i64 = -1;
 
-/// An open stream. Dropping it ends all watches on it, which the history then says.
+/// An open watch stream. Dropping it cancels its watches and records that.
 #[derive(Debug)]
 pub struct Stream {
     watchers: Watchers,
@@ -24,20 +24,20 @@ pub struct Stream {
     responses: Streaming<pb::WatchResponse>,
 }
 
-/// The watchers of a stream. What is left of them when it is dropped was ended by the client.
+/// The watchers of a stream. Those that remain on drop are recorded as cancelled.
 #[derive(Debug)]
 struct Watchers {
     journal: Journal,
-    /// Watchers whose creation the server has not answered, in the order they were asked for: answers come in that order.
+    /// Watchers whose creation is unconfirmed. The server responds in request order.
     awaited: VecDeque<u32>,
-    /// Watchers by the ids the server knows them by.
+    /// Watchers by watch ID.
     ids: BTreeMap<i64, u32>,
-    /// Watchers whose end the client has asked for.
+    /// Watchers whose cancellation is unconfirmed.
     leaving: BTreeSet<u32>,
 }
 
 impl Watchers {
-    /// Says of all that are left how they ended.
+    /// Records the end of all remaining watchers.
     fn end(&mut self, step: &WatchEvent) {
         let ids = std::mem::take(&mut self.ids).into_values();
         for watcher in ids.chain(std::mem::take(&mut self.awaited)) {
@@ -52,7 +52,7 @@ impl Drop for Watchers {
     }
 }
 
-/// Writes the steps of watchers at one member.
+/// Records the events of watchers at one member.
 #[derive(Debug, Clone)]
 struct Journal {
     recorder: Recorder,
@@ -80,10 +80,10 @@ impl Journal {
 }
 
 impl Stream {
-    /// Opens a stream at `member` with one watcher on it.
+    /// Opens a stream at `member` with one watcher.
     ///
     /// # Errors
-    /// The member does not answer within the run's patience, or answers with an error; the history has it as a broken watch.
+    /// If the call fails or times out, which is recorded as a broken watch.
     pub async fn open(
         context: &Context,
         workload: &'static str,
@@ -117,7 +117,7 @@ impl Stream {
             ids: BTreeMap::new(),
             leaving: BTreeSet::new(),
         };
-        // The receiver is held right here.
+        // The receiver is still alive here.
         let _ = requests.send(request(RequestUnion::CreateRequest(create)));
         let mut service = client.watch();
         let opening = service.watch(UnboundedReceiverStream::new(receiver));
@@ -137,19 +137,19 @@ impl Stream {
         }
     }
 
-    /// The member it is at.
+    /// Returns the member that serves the stream.
     pub fn member(&self) -> Member {
         self.watchers.journal.member
     }
 
-    /// Asks for one more watcher.
+    /// Creates another watcher.
     pub fn watch(&mut self, watcher: u32, create: pb::WatchCreateRequest) {
         self.watchers.journal.asked(watcher, &create);
         self.watchers.awaited.push_back(watcher);
         self.send(RequestUnion::CreateRequest(create));
     }
 
-    /// Asks how far the stream is.
+    /// Requests a progress notification.
     pub fn ask_progress(&mut self) {
         for watcher in self.watchers.ids.values() {
             self.watchers
@@ -161,14 +161,14 @@ impl Stream {
         ));
     }
 
-    /// Asks for the end of a watcher. Messages for it may still come until the server confirms that.
+    /// Cancels a watcher. Responses for it may arrive until the server confirms.
     pub fn cancel(&mut self, watcher: u32) {
         let known = self
             .watchers
             .ids
             .iter()
             .find(|(_, known)| **known == watcher);
-        // Asked for twice, it might hit the next watcher of the same id.
+        // A second cancellation could hit a later watcher with the same ID.
         if let Some((&watch_id, _)) = known
             && self.watchers.leaving.insert(watcher)
         {
@@ -180,16 +180,16 @@ impl Stream {
     }
 
     fn send(&self, union: RequestUnion) {
-        // A stream that has ended says so at the next receive.
+        // If the stream has ended, the next receive reports it.
         let _ = self.requests.send(request(union));
     }
 
-    /// The next message and the watchers it is for.
+    /// Returns the next response and its watchers.
     ///
-    /// Giving this up before it is done loses nothing.
+    /// This method is cancel safe.
     ///
     /// # Errors
-    /// The stream ended; the history has it as broken for every watcher on it.
+    /// If the stream has ended, which is recorded for each of its watchers.
     pub async fn receive(&mut self) -> Result<(Vec<u32>, pb::WatchResponse), Status> {
         let received = self.responses.message().await;
         let received = received.and_then(|response| {
@@ -223,8 +223,7 @@ impl Stream {
         }
     }
 
-    /// Whom a message is for. One with an id that no watcher of this stream has is kept under a watcher that asked for
-    /// nothing: that is for the checker to judge.
+    /// Returns the watchers of a response. One with an unknown ID is recorded under a new watcher, for the checker to report.
     fn recipients(&mut self, response: &pb::WatchResponse) -> Vec<u32> {
         let watcher = if response.created {
             self.watchers.awaited.pop_front()
@@ -235,7 +234,7 @@ impl Stream {
         };
         let watcher = watcher.unwrap_or_else(|| self.watchers.journal.recorder.next_watcher());
         if response.canceled {
-            // A creation that was refused may carry the id of a watcher that goes on.
+            // A rejected creation may carry the ID of an existing watcher.
             if self.watchers.ids.get(&response.watch_id) == Some(&watcher) {
                 self.watchers.ids.remove(&response.watch_id);
             }
@@ -245,7 +244,7 @@ impl Stream {
         vec![watcher]
     }
 
-    /// The client gives the stream up as broken, because of `status`.
+    /// Abandons the stream and records it as broken with `status`.
     pub fn give_up(mut self, status: &Status) {
         self.broken(status);
     }

@@ -16,10 +16,10 @@ use super::{
 use crate::client::{Client, Users};
 use crate::history::{Outcome, Request};
 
-/// The name under which users are set up in histories.
+/// Workload name of the set-up calls.
 const USERS: &str = "users";
 
-/// Workloads that need no more than their own keys, which begin with their names.
+/// Workloads that need only the keys under their own name.
 const LIMITED: [&str; 10] = [
     append::APPEND,
     barrier::BARRIER,
@@ -33,17 +33,16 @@ const LIMITED: [&str; 10] = [
     watch::WORKLOAD,
 ];
 
-/// How long setting everybody up may take.
+/// Timeout for the whole set-up.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The user as whom clients of a workload call.
+/// Returns the user of a workload's clients.
 pub fn of(workload: &'static str) -> &'static str {
     let limited = LIMITED.iter().find(|name| **name == workload);
     limited.copied().unwrap_or(ROOT)
 }
 
-/// Creates all users with their rights, and has clients say who they are from then on. False if the cluster did not take all
-/// of it in time.
+/// Creates all users and permissions, and enables authentication. Returns false on timeout.
 pub async fn set_up(context: &Context) -> bool {
     let mut client = context.client(USERS, 1);
     let has_passwords = matches!(context.dial.users(), Users::Tokens(_));
@@ -61,7 +60,7 @@ pub async fn set_up(context: &Context) -> bool {
             let reserved = keys(recipes::RESERVED, Type::Readwrite);
             requests.push(grant_permission(workload, reserved));
         }
-        // Some watches are about whatever happens. Who lists leases learns of all their keys.
+        // Some watches cover all keys, and listing leases reveals all their keys.
         if [watch::WORKLOAD, lease::LEASE].contains(&workload) {
             requests.push(grant_permission(workload, everything(Type::Read)));
         }
@@ -78,12 +77,12 @@ pub async fn set_up(context: &Context) -> bool {
     true
 }
 
-/// Asks until it is done. Members that have just started may not know of users yet.
+/// Retries a request until it succeeds. A member that has just started may not know the users yet.
 async fn settle(client: &mut Client, request: Request, limit: Instant) -> bool {
     while Instant::now() < limit {
         match client.call(request.clone()).await {
             Outcome::Ok(_) => return true,
-            // A try before this one did it, and its answer was lost.
+            // An earlier attempt succeeded, but its response was lost.
             Outcome::Failed(error) if error.message.contains("already exists") => return true,
             Outcome::Failed(_) | Outcome::Unknown(_) => {
                 tokio::time::sleep(Duration::from_millis(100)).await;

@@ -9,28 +9,28 @@ use super::Context;
 use crate::client::Client;
 use crate::history::{Hold, HoldEnd, Nanos, Record};
 
-/// The longest that a place in line is waited for.
+/// Maximum time that a waiter waits.
 pub const WAIT_MAX: Duration = Duration::from_secs(15);
-/// The pause before something that failed is tried again.
+/// Delay before a retry.
 pub const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// What a contender is about to do with its place, or with what it stands in line for.
+/// How a contender behaves in one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Behavior {
-    /// Waits, works, gives back.
+    /// Waits, works and releases.
     Orderly,
-    /// Stands still for longer than its lease lives, then goes on.
+    /// Pauses for longer than its lease's TTL, then continues.
     Pauses,
-    /// Dies while it holds.
+    /// Crashes while it holds.
     Dies,
-    /// Walks away while it waits, if it has to wait, and lives on.
+    /// Abandons its wait, if it has to wait, and keeps its session.
     WalksAway,
-    /// Has its session ended while it waits, if it has to wait, and waits on all the same. Otherwise orderly.
+    /// Loses its session while it waits, if it has to wait, and keeps waiting. Otherwise orderly.
     Outlived,
 }
 
 impl Behavior {
-    /// Most are orderly.
+    /// Returns a random behavior, usually orderly.
     pub fn draw(rng: &mut SmallRng) -> Self {
         match rng.random_range(0..100) {
             0..82 => Self::Orderly,
@@ -41,7 +41,7 @@ impl Behavior {
         }
     }
 
-    /// How long its place is waited for.
+    /// Returns how long the contender waits.
     pub fn call_timeout(self, rng: &mut SmallRng) -> Duration {
         match self {
             Self::WalksAway => Duration::from_millis(rng.random_range(1..=400)),
@@ -49,8 +49,8 @@ impl Behavior {
         }
     }
 
-    /// How long the session goes on after a wait at a service that was given up. Of those who walk away, some live on for
-    /// longer than the server may take to remove their key by itself.
+    /// Returns how long the session outlives an abandoned wait. Some sessions outlast the time in which the server must delete
+    /// the key itself.
     pub fn lives_on(self, rng: &mut SmallRng) -> Duration {
         match self {
             Self::WalksAway if rng.random_bool(0.5) => Duration::from_millis(6500),
@@ -59,19 +59,19 @@ impl Behavior {
     }
 }
 
-/// Something that is held.
+/// A hold in progress.
 #[derive(Debug)]
 pub struct Held {
-    /// The key that stands for it.
+    /// The holder's key.
     pub key: String,
-    /// Its create revision.
+    /// The key's create revision.
     pub token: i64,
-    /// When its holder learned of it.
+    /// When the holder received the grant.
     pub from: Nanos,
 }
 
 impl Held {
-    /// Records that the holder believed in it until `until`.
+    /// Records that the holder relied on the hold until `until`.
     pub fn ended(
         &self,
         context: &Context,

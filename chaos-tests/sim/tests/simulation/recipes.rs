@@ -55,7 +55,7 @@ fn every_way_in_which_recipes_are_misused_is_noticed() {
         "which is bad",
         "which nobody had set together",
     ];
-    // What clients do in one run is left to chance, and some of it goes wrong only in some of them.
+    // Clients act at random, so some misuse shows only with some seeds.
     for seed in 1..=8 {
         let verdict = run(seed, Workload::RecipesMisused, 5000, Vec::new()).verdict;
         let violations = verdict.judgements.iter().flat_map(|it| &it.violations);

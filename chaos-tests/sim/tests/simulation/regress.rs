@@ -6,7 +6,7 @@ use baton_chaos_sim::episode;
 use chaos_tests::plan::Plan;
 use chaos_tests::run::read_json;
 
-/// What is broken in a run of the plan. Whether it proves that nothing else is is another matter.
+/// Returns the violations in a run of the plan, ignoring its coverage.
 fn broken(name: &str) -> Vec<String> {
     let plans = Path::new(env!("CARGO_MANIFEST_DIR")).join("../regress");
     let plan: Plan = read_json(&plans.join(name)).expect("a plan");

@@ -15,16 +15,16 @@ use crate::real::http;
 use crate::real::node::Node;
 use crate::real::wait::{POLL_INTERVAL, until};
 
-/// How wrong a clock may seem that is right: as long as a line may take to be logged and read.
+/// Tolerated clock error in seconds: the time that a line may take to be logged and read.
 const SLACK: f64 = 2.0;
 
-/// How long a member is waited for that says no time.
+/// How long to wait for a member that logs no timestamp.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long a server may take to log a line.
 const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a clock with a wrong rate is watched.
+/// How long a clock is observed to measure its rate.
 const RATE_WINDOW: Duration = Duration::from_millis(1500);
 
 pub(super) async fn jump(
@@ -147,7 +147,7 @@ fn clocks(nodes: &[Arc<Node>]) -> Result<Vec<&Clock>, Abort> {
     Ok(clocks)
 }
 
-/// How far each clock is ahead, as far as members say. Those that another fault has ended are waited for.
+/// Measures the offset of each member's clock, waiting for members that another fault has killed.
 async fn all_ahead(nodes: &[Arc<Node>]) -> Vec<Option<f64>> {
     let began = Instant::now();
     let mut found = Vec::new();
@@ -169,8 +169,8 @@ fn say(found: &[Option<f64>]) -> String {
     format!("ahead of the right time by {}", said.join(", "))
 }
 
-/// How far the clock of a member is ahead of the right time, in seconds; negative if it is behind. The member is made to
-/// log a line with its time in it, by a request that it refuses for its host.
+/// Measures the offset of a member's clock in seconds. A request with a disallowed host name makes the member log a timestamped
+/// line.
 async fn ahead(node: &Node) -> anyhow::Result<f64> {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     let host = format!("clock-{}.invalid", NEXT.fetch_add(1, Ordering::Relaxed));

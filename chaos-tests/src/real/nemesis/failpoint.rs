@@ -14,13 +14,13 @@ use crate::real::http;
 use crate::real::node::Node;
 use crate::real::wait::POLL_INTERVAL;
 
-/// How long the code is given to come to a point, at least.
+/// Minimum time that the server gets to reach a failpoint.
 const REACH_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// How long the end of a process may take to be known after its last connection broke.
+/// Time from a broken connection until the process's exit is observed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Where the server shows its points and has them armed.
+/// The endpoint that lists and arms failpoints.
 const PAGE: &str = "/debug/chaos/points";
 
 #[derive(Deserialize)]
@@ -96,7 +96,7 @@ pub(super) async fn point(
     Ok(())
 }
 
-/// Arms this point and no other.
+/// Arms this failpoint and disarms all others.
 async fn arm(node: &Arc<Node>, list: &str) -> Result<()> {
     let path = if list.is_empty() {
         PAGE.to_owned()
@@ -112,13 +112,13 @@ async fn arm(node: &Arc<Node>, list: &str) -> Result<()> {
             );
             Ok(())
         }
-        // It may have come to the point while it answered.
+        // The member may have crashed at the failpoint before it responded.
         Err(_) if node.ended(EXIT_TIMEOUT).await => Ok(()),
         Err(error) => Err(error),
     }
 }
 
-/// How often a member has come to a point, if it says so.
+/// Returns how often a member has reached a failpoint, if it responds.
 async fn now(node: &Arc<Node>, point: &str) -> Option<u64> {
     let (_, body) = http::ask(node.member, "GET", PAGE).await.ok()?;
     hits(&body, point).ok()
@@ -143,7 +143,7 @@ mod tests {
 
     use super::*;
 
-    /// A member whose process ends soon, by itself: its network is not there.
+    /// Returns a member whose process exits at once, because its network namespace does not exist.
     fn short_lived(home: &Path, recorder: &Recorder) -> Arc<Node> {
         let layout = Layout {
             member: u64::MAX,

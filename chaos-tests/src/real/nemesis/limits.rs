@@ -19,7 +19,7 @@ use crate::real::node::Node;
 use crate::real::tool::run;
 use crate::real::wait::{POLL_INTERVAL, until};
 
-/// How long a limit is given to show.
+/// Time that a limit gets to show an effect.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn cpu(
@@ -108,7 +108,7 @@ pub(super) async fn descriptors(
         let open = || fs::read_dir(format!("/proc/{pid}/fd")).map_or(0, Iterator::count);
         let limit = u64::try_from(open()).unwrap_or(u64::MAX) + spare;
         let old = rustix::process::getrlimit(Resource::Nofile);
-        // Only the soft limit: a hard limit that was lowered may be beyond raising.
+        // Only the soft limit, because a lowered hard limit may be impossible to raise again.
         let new = Rlimit {
             current: Some(limit),
             maximum: old.maximum,
@@ -132,7 +132,7 @@ pub(super) async fn descriptors(
     injection.healing();
     drop(connections);
     for (process, old) in before {
-        // One that ended took its limit along.
+        // The limit of a process that has exited needs no reset.
         let _ = prlimit(Some(process), Resource::Nofile, old);
     }
     settle(&nodes).await;
@@ -154,7 +154,7 @@ pub(super) async fn leak_connections(
         let address = (Party::Member(*member).address(), CLIENT_PORT);
         for _ in 0..count {
             let connecting = tokio::time::timeout(POLL_INTERVAL * 5, TcpStream::connect(address));
-            // One that is full takes no more.
+            // A server at its limit accepts no more connections.
             let Ok(Ok(connection)) = connecting.await else {
                 break;
             };
@@ -170,26 +170,26 @@ pub(super) async fn leak_connections(
     Ok(())
 }
 
-/// Takes all that a group gets of a processor, for a moment: a member with little to do may never meet its limit.
+/// Briefly uses up a cgroup's CPU quota, since an idle member may never reach its limit.
 async fn spin(group: &Cgroup) {
-    // It always ends as something that was stopped.
+    // The command always ends by timeout.
     let spin = "exec timeout 0.2 sh -c 'while true; do true; done'";
     let _ = run_inside(group, spin, &[]).await;
 }
 
-/// Takes what memory is left in a group, once, by writing a file from within it: what it leaves in the page cache counts. The
-/// member may have given back most of what it had when the limit was set.
+/// Uses up a cgroup's remaining memory by filling the page cache from within it. The member may have freed most of its memory
+/// since the limit was set.
 async fn press(node: &Node, group: &Cgroup, limit: u64) -> anyhow::Result<()> {
     let file = node.home().join("pressure");
     let count = ((limit >> 20) + 16).to_string();
     let write = "exec dd if=/dev/zero of=\"$1\" bs=1M count=\"$2\"";
-    // It may be the one that is ended for want of memory, which shows the limit as well.
+    // The OOM killer may choose this process, which also proves the limit.
     let _ = run_inside(group, write, &[&file.to_string_lossy(), &count]).await;
     fs::remove_file(file)?;
     Ok(())
 }
 
-/// Runs a script as a part of a group.
+/// Runs a script in a cgroup.
 async fn run_inside(group: &Cgroup, script: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let script = format!("{ENTER}{script}");
     let directories: Vec<_> = group.directories().map(Path::to_string_lossy).collect();
@@ -208,7 +208,7 @@ fn groups(nodes: &[Arc<Node>]) -> Result<Vec<&Cgroup>, Abort> {
     }
 }
 
-/// Waits a while until something shows.
+/// Polls for a while until `shown` holds.
 async fn shows(shown: impl Fn() -> bool) {
     until(EFFECT_TIMEOUT, || async { shown().then_some(()) }).await;
 }

@@ -17,7 +17,7 @@ use crate::real::udp_probe::{self, Burst, PING, ProbeResult};
 use crate::real::wait::until;
 use crate::seed;
 
-/// How long after healing a link may take to be as before.
+/// Time that a healed link may take to return to normal.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn delay(injection: &mut Injection, ms: u64, jitter_ms: u64) -> Result<(), Abort> {
@@ -42,7 +42,7 @@ pub(super) async fn delay(injection: &mut Injection, ms: u64, jitter_ms: u64) ->
     };
     let (seen, disturbed) = observe(&network, from, to, burst).await?;
     let least = delay.saturating_sub(jitter);
-    // Times that differ by several gaps between datagrams put some out of order.
+    // Jitter of several datagram intervals must reorder some.
     let reordered = seen.overtaken > 0 || jitter < 4 * burst.gap || disturbed;
     let late = seen.median() >= least || (seen.arrived == 0 && disturbed);
     let text = format!(
@@ -114,7 +114,7 @@ pub(super) async fn repeat(injection: &mut Injection, percent: u32) -> Result<()
         ..many(percent)
     };
     let began = Instant::now();
-    // What another fault takes from the volley may have been all that was repeated of it.
+    // Another fault may have dropped all duplicates.
     let (seen, disturbed) = loop {
         let (seen, disturbed) = observe(&network, from, to, burst).await?;
         if seen.again > 0 || !disturbed || began.elapsed() >= RECOVERY_TIMEOUT {
@@ -175,7 +175,7 @@ pub(super) async fn slow(
         run("tc", &back).await?;
     }
     let from = Party::Member(targets[0]);
-    // About half a second's worth, and more than the burst that passes at once.
+    // About half a second of traffic, and more than the token bucket's burst.
     let burst = Burst {
         count: u32::try_from(kbit / 16).unwrap_or(u32::MAX).clamp(10, 500),
         gap: Duration::from_micros(200),
@@ -226,7 +226,7 @@ pub(super) async fn reset(injection: &mut Injection, target: Target) -> Result<(
     injection.healing();
     let new = until(RECOVERY_TIMEOUT, || some_of(&targets, false)).await;
     let new = new.transpose()?.unwrap_or_default();
-    // Nothing is left of a reset: whether new connections are made is up to both ends.
+    // A reset needs no healing. Reconnecting is up to the endpoints.
     injection.healed(format!("{new} connections made since"));
     Ok(())
 }
@@ -254,7 +254,7 @@ async fn connections(member: u64, reset: bool) -> anyhow::Result<usize> {
     Ok(run("nsenter", &arguments).await?.lines().count())
 }
 
-/// Two members whose link stands for all.
+/// Returns two members whose link represents all links.
 fn ends(injection: &mut Injection) -> Result<(Party, Party), Abort> {
     injection.members = injection.everybody();
     match injection.members[..] {
@@ -263,7 +263,7 @@ fn ends(injection: &mut Injection) -> Result<(Party, Party), Abort> {
     }
 }
 
-/// So many that some of them are met by what meets `percent` of a hundred.
+/// Returns a probe that is large enough to show a fault that affects `percent` of all packets.
 fn many(percent: u32) -> Burst {
     Burst {
         count: (800 / percent.max(1)).clamp(50, 800),
@@ -279,7 +279,7 @@ fn rate_of(seen: &ProbeResult, bytes: usize) -> u64 {
     bits / millis.max(1)
 }
 
-/// Sends datagrams, and says whether another fault was at work on the network before or after.
+/// Sends a probe, and reports whether another network fault was active before or after it.
 async fn observe(
     network: &NetworkFaultGuard,
     from: Party,
@@ -291,7 +291,7 @@ async fn observe(
     Ok((seen, before || network.has_other_faults()))
 }
 
-/// Sends datagrams until they arrive as they should.
+/// Sends probes until one shows a healthy link.
 async fn recovered(
     network: &NetworkFaultGuard,
     from: Party,

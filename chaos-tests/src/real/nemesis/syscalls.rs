@@ -18,17 +18,17 @@ use crate::real::host::program;
 use crate::real::node::Node;
 use crate::real::wait::{POLL_INTERVAL, until};
 
-/// Everything that waits for a disk to keep something.
+/// All system calls that make data durable.
 pub(super) const SYNCS: &str = "fsync,fdatasync,sync_file_range,msync";
-/// Writes at a place, of which a connection has none.
+/// Positional writes, which sockets do not use.
 pub(super) const WRITES: &str = "pwrite64,pwritev,pwritev2";
-/// Reads from a place.
+/// Positional reads.
 const READS: &str = "pread64,preadv,preadv2";
 
-/// How long a tracer may take to take hold or let go.
+/// Time that strace may take to attach or detach.
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a call is waited for that shows the fault.
+/// How long to wait for an affected system call.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) async fn slow(injection: &mut Injection, target: Target, ms: u64) -> Result<(), Abort> {
@@ -98,7 +98,7 @@ fn flusher(node: &Node) -> Option<u32> {
     thread.file_name().to_str()?.parse().ok()
 }
 
-/// All syncs take long, and the targets die of something else.
+/// Delays the syncs of all members, and kills the targets meanwhile.
 pub(super) async fn kill_amid_slow_syncs(
     injection: &mut Injection,
     target: Target,
@@ -128,12 +128,12 @@ pub(super) async fn kill_amid_slow_syncs(
     Ok(())
 }
 
-/// What has a call take this much longer, in the words of strace.
+/// Returns the strace injection that delays a call by `ms`.
 fn longer(ms: u64) -> String {
     format!("delay_enter={}", ms * 1000)
 }
 
-/// One of these calls fails.
+/// Makes one of the given system calls fail.
 pub(super) async fn fail(
     injection: &mut Injection,
     target: Target,
@@ -159,7 +159,7 @@ pub(super) async fn fail(
     Ok(())
 }
 
-/// All reads fail, if there are any: most of what clients ask for is in memory.
+/// Makes all reads fail. There may be none, since most requests are served from memory.
 pub(super) async fn fail_reads(injection: &mut Injection, target: Target) -> Result<(), Abort> {
     need("strace")?;
     let nodes = injection.take(target).await?;
@@ -183,7 +183,7 @@ pub(super) async fn fail_reads(injection: &mut Injection, target: Target) -> Res
     Ok(())
 }
 
-/// Takes hold of processes and has something happen to their calls.
+/// Attaches to processes and injects a fault into their system calls.
 async fn trace(
     injection: &Injection,
     nodes: &[Arc<Node>],
@@ -204,7 +204,7 @@ async fn detach_all(tracers: Vec<Tracer>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// `strace` at a process.
+/// An `strace` that is attached to a process.
 struct Tracer {
     node: Arc<Node>,
     /// The traced process or thread.
@@ -233,7 +233,7 @@ impl Tracer {
             .arg(&log)
             .args(["-e", &format!("trace={calls}")])
             .args(["-e", &format!("inject={calls}:{what}")])
-            // An interrupt of the terminal is not meant for it.
+            // Ctrl-C in a terminal must not reach strace.
             .process_group(0)
             .kill_on_drop(true)
             .spawn()?;
@@ -246,7 +246,7 @@ impl Tracer {
         let began = Instant::now();
         while !tracer.holds() {
             if let Some(status) = tracer.child.try_wait()? {
-                // The first call that failed may have ended the process already.
+                // The first failed call may already have crashed the process.
                 anyhow::ensure!(tracer.effects("INJECTED") > 0, "strace ended: {status}");
                 break;
             }
@@ -272,7 +272,7 @@ impl Tracer {
         tracer.is_some_and(|tracer| tracer.trim() != "0")
     }
 
-    /// How often it did what it is for.
+    /// Returns the number of injections.
     fn effects(&self, word: &str) -> usize {
         let text = fs::read(&self.log).unwrap_or_default();
         String::from_utf8_lossy(&text).matches(word).count()
@@ -284,14 +284,14 @@ impl Tracer {
             .id()
             .and_then(|id| Pid::from_raw(id.cast_signed()))
         {
-            // It may have ended with the process.
+            // strace may have exited with its tracee.
             let _ = kill_process(pid, Signal::INT);
         }
         if tokio::time::timeout(ATTACH_TIMEOUT, self.child.wait())
             .await
             .is_err()
         {
-            // The kernel lets a process go whose tracer is gone.
+            // The kernel detaches a process whose tracer has exited.
             self.child.kill().await?;
         }
         if self.holds() {
@@ -301,7 +301,7 @@ impl Tracer {
     }
 }
 
-/// Waits until a tracer shows its effect, or for `call_timeout`; returns how often it did.
+/// Waits up to `call_timeout` for an injection, and returns the number of injections.
 async fn await_effect(tracers: &[Tracer], word: &str, call_timeout: Duration) -> usize {
     let seen = || async {
         let seen: usize = tracers.iter().map(|tracer| tracer.effects(word)).sum();
