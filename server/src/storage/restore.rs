@@ -108,8 +108,8 @@ fn cluster(
     Bootstrap::restored(&restored).map_err(RestoreError::Cluster)
 }
 
-/// Starts the log after [`INITIAL_LOG_ID`], as after a snapshot from the leader. If counters are bumped or holds revoked, every member
-/// appends the same entry for that, and the first leader commits it.
+/// Starts the log after [`INITIAL_LOG_ID`], as after a snapshot from the leader. If counters are bumped or holds revoked,
+/// every member appends the same entry for that, and the first leader commits it.
 async fn begin_log(data_dir: &DataDir, safeguards: Safeguards) -> Result<(), RestoreError> {
     let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread)?;
     let LogId { term, index } = INITIAL_LOG_ID;
