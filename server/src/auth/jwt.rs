@@ -48,10 +48,10 @@ pub struct Claims {
     /// The user that the token was issued to.
     pub username: String,
     /// The auth revision when the token was issued.
-    #[serde(deserialize_with = "whole")]
+    #[serde(deserialize_with = "integer")]
     pub revision: u64,
     /// Expiry in seconds since the Unix epoch. Tokens from other issuers may omit it.
-    #[serde(default = "never")]
+    #[serde(default = "no_expiry")]
     exp: f64,
     /// Start of validity, in seconds since the Unix epoch.
     #[serde(default)]
@@ -59,11 +59,11 @@ pub struct Claims {
 }
 
 /// Accepts `7.0` as well as `7`: JSON does not distinguish them, and some issuers write the former.
-fn whole<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+fn integer<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
     f64::deserialize(deserializer).map(|number| number as u64)
 }
 
-fn never() -> f64 {
+fn no_expiry() -> f64 {
     f64::INFINITY
 }
 

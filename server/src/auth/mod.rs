@@ -124,7 +124,7 @@ impl Auth {
                 Effect::TokensEnded { user } => {
                     self.revocations.lock().of_users.insert(user.clone(), now);
                     if let Tokens::Simple(tokens) = &self.tokens {
-                        tokens.end_of(user);
+                        tokens.revoke_user(user);
                     }
                 }
                 Effect::AllTokensEnded => {
@@ -133,7 +133,7 @@ impl Auth {
                         of_users: BTreeMap::new(),
                     };
                     if let Tokens::Simple(tokens) = &self.tokens {
-                        tokens.end_all();
+                        tokens.revoke_all();
                     }
                 }
                 _ => {}

@@ -15,7 +15,7 @@ const WAITING_MAX: usize = 1000;
 #[derive(Debug)]
 pub struct Passwords {
     cost: u32,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     waiting: AtomicUsize,
 }
 
@@ -43,7 +43,7 @@ impl Passwords {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             cost,
-            turns: Arc::new(Semaphore::new((processors / 2).max(1))),
+            permits: Arc::new(Semaphore::new((processors / 2).max(1))),
             waiting: AtomicUsize::new(0),
         }
     }
@@ -80,7 +80,7 @@ impl Passwords {
     ) -> Result<bool, PasswordError> {
         // CVE-2020-15115: anyone could log in as a user with an empty password.
         let can_match = hash.is_some() && !password.is_empty();
-        let hash = hash.unwrap_or_else(|| nobodys(self.cost));
+        let hash = hash.unwrap_or_else(|| dummy_hash(self.cost));
         let verified = self.work(move || bcrypt::verify(password, &hash));
         Ok(verified.await?.unwrap_or(false) && can_match)
     }
@@ -95,7 +95,7 @@ impl Passwords {
         if waiting >= WAITING_MAX {
             return Err(PasswordError::Busy);
         }
-        let turn = Arc::clone(&self.turns).acquire_owned().await;
+        let turn = Arc::clone(&self.permits).acquire_owned().await;
         // The work continues if the call is cancelled, so it must keep the permit.
         let done = tokio::task::spawn_blocking(move || {
             let _turn = turn;
@@ -108,7 +108,7 @@ impl Passwords {
 }
 
 /// Returns a dummy hash to verify against for unknown users, so that timing does not reveal whether a user exists.
-fn nobodys(cost: u32) -> String {
+fn dummy_hash(cost: u32) -> String {
     format!("$2b${cost:02}$N9qo8uLOickgx2ZMRZoMyeIjZAgcfl7p92ldGxad68LJZdL17lhWy")
 }
 
@@ -117,31 +117,33 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_of_nobody_takes_as_long_as_one_of_a_user() {
+    fn the_dummy_hash_has_the_configured_cost() {
         for cost in [4, 10, 31] {
-            let hash: bcrypt::HashParts = nobodys(cost).parse().unwrap();
+            let hash: bcrypt::HashParts = dummy_hash(cost).parse().unwrap();
             assert_eq!(hash.get_cost(), cost);
         }
     }
 
     /// Otherwise a client that repeatedly logs in and disconnects could occupy every blocking thread.
     #[tokio::test]
-    async fn a_call_that_is_given_up_keeps_its_turn_until_its_work_is_done() {
+    async fn a_canceled_call_keeps_its_permit_until_its_work_is_done() {
         let passwords = Passwords::new(4);
-        let turns = passwords.turns.available_permits();
+        let permits = passwords.permits.available_permits();
         let (end, ended) = std::sync::mpsc::channel::<()>();
         let mut call = Box::pin(passwords.work(move || ended.recv()));
         assert!(futures_util::poll!(call.as_mut()).is_pending());
         drop(call);
-        assert_eq!(passwords.turns.available_permits(), turns - 1);
+        assert_eq!(passwords.permits.available_permits(), permits - 1);
         drop(end);
-        let all = passwords.turns.acquire_many(u32::try_from(turns).unwrap());
+        let all = passwords
+            .permits
+            .acquire_many(u32::try_from(permits).unwrap());
         drop(all.await.unwrap());
     }
 
     /// Uses a hash from older etcd releases, which accepted passwords of any length.
     #[tokio::test]
-    async fn a_long_password_counts_as_far_as_bcrypt_looks_at_it() {
+    async fn a_long_password_is_verified_up_to_the_bcrypt_limit() {
         let passwords = Passwords::new(4);
         let long = "x".repeat(100);
         let refused = passwords.hash(long.clone()).await;

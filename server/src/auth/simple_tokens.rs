@@ -96,13 +96,13 @@ impl SimpleTokens {
     }
 
     /// Invalidates a user's tokens.
-    pub fn end_of(&self, user: &str) {
+    pub fn revoke_user(&self, user: &str) {
         let mut known = self.known.lock();
         known.users.retain(|_, token| token.user != user);
     }
 
     /// Invalidates all tokens.
-    pub fn end_all(&self) {
+    pub fn revoke_all(&self) {
         self.known.lock().users.clear();
     }
 
@@ -145,7 +145,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_token_ends_when_it_was_not_used_for_its_time() {
+    async fn a_token_expires_when_unused_for_its_ttl() {
         let ttl = Duration::from_secs(300);
         let tokens = SimpleTokens::new(ttl);
         let draft = Draft::draw();

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::url::Url;
 
 /// The DNS record of a new host may appear after the member starts. etcd waits as long.
-const LOOK_UP_TIME: Duration = Duration::from_secs(30);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 type Hosts<'a> = BTreeMap<&'a str, Vec<IpAddr>>;
@@ -33,7 +33,7 @@ pub(super) async fn check(
     let port = |url: &Url| url.host_port().map(|(_, port)| port);
     compare(name, listed, advertised, |a, b| port(a) == port(b))?;
 
-    let deadline = Instant::now() + LOOK_UP_TIME;
+    let deadline = Instant::now() + LOOKUP_TIMEOUT;
     let mut hosts = Hosts::new();
     for (host, _) in listed.iter().chain(advertised).filter_map(Url::host_port) {
         let found = find(host, deadline, &look_up).await;
@@ -106,7 +106,7 @@ async fn find(
 }
 
 /// Whether two URLs currently resolve to the same host and port.
-pub async fn is_same_place(one: &Url, other: &Url) -> bool {
+pub async fn is_same_address(one: &Url, other: &Url) -> bool {
     let (Some((a, a_port)), Some((b, b_port))) = (one.host_port(), other.host_port()) else {
         return one == other;
     };
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn names_and_addresses_of_one_host_are_the_same() {
+    async fn names_and_addresses_of_one_host_match() {
         for (listed, advertised) in [
             ("http://n1:1", "http://n1.example.org:1"),
             ("http://n1:1", "http://10.0.0.1:1"),
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_really_differs_is_named_with_where_it_is() {
+    async fn a_mismatch_reports_the_urls_and_their_addresses() {
         for (listed, advertised, error) in [
             (
                 "http://n1:1",
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn another_port_and_equal_texts_need_no_look_up() {
+    async fn different_ports_and_identical_urls_need_no_lookup() {
         let start = Instant::now();
         let error = checked("http://nowhere:2", "http://nowhere:1").await;
         assert!(error.is_err_and(|error| error.contains("has a=http://nowhere:2 but missing")));
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_name_that_comes_up_late_is_waited_for() {
+    async fn a_failed_lookup_is_retried_until_the_timeout() {
         let start = Instant::now();
         let late = async |host: &str| match start.elapsed() < Duration::from_secs(20) {
             true => Err(io::Error::other("not yet")),
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_system_knows_localhost() {
+    async fn the_system_resolver_resolves_localhost() {
         let address: IpAddr = [127, 0, 0, 1].into();
         assert!(look_up("localhost").await.unwrap().contains(&address));
         assert_eq!(look_up("127.0.0.1").await.unwrap(), [address]);

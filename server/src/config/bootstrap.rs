@@ -160,14 +160,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_of_a_single_member_are_those_etcd_gives() {
+    fn ids_of_a_single_member_match_etcd() {
         let found = Bootstrap::of("a", "a=http://127.0.0.1:41002", "tok").unwrap();
         assert_eq!(found.member_id, 0x13ea_b467_9b3c_8005);
         assert_eq!(found.cluster_id, 0xdf4b_71c6_d997_a4f6);
     }
 
     #[test]
-    fn ids_of_three_members_are_those_etcd_gives() {
+    fn ids_of_three_members_match_etcd() {
         let found = Bootstrap::of(
             "n1",
             "n1=http://localhost:2380,n2=http://127.0.0.1:22380,\
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_is_added_again_has_another_id() {
+    fn a_re_added_member_gets_a_new_id() {
         let urls = ["http://a:1".to_owned()];
         assert_ne!(
             member_id(&urls, "t", Some(1)),
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_that_cannot_be_this_members_is_refused() {
+    fn an_invalid_initial_cluster_is_rejected() {
         for (cluster, error) in [
             ("b=http://a:1", "couldn't find local name \"a\""),
             (

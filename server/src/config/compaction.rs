@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::settings::Settings;
-use super::{not_zero, value};
+use super::{non_zero, value};
 
 const BATCH_DEFAULT: usize = 1000;
 const PAUSE_DEFAULT: Duration = Duration::from_millis(10);
@@ -42,7 +42,7 @@ impl Compaction {
                 0 => BATCH_DEFAULT,
                 batch => batch,
             },
-            pause: not_zero(pause).unwrap_or(PAUSE_DEFAULT),
+            pause: non_zero(pause).unwrap_or(PAUSE_DEFAULT),
         })
     }
 }
@@ -68,7 +68,7 @@ fn auto_compaction(mode: &str, retention: &str) -> Result<AutoCompaction, String
                 None if retention.is_empty() => Duration::ZERO,
                 None => value::parse_duration(retention).ok_or_else(invalid)?,
             };
-            Ok(not_zero(period).map_or(AutoCompaction::Off, AutoCompaction::Periodic))
+            Ok(non_zero(period).map_or(AutoCompaction::Off, AutoCompaction::Periodic))
         }
         "" => Err("undefined auto-compaction-mode".to_owned()),
         other => Err(format!("unknown auto-compaction-mode {other:?}")),

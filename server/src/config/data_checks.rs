@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::settings::Settings;
-use super::{gates, not_zero};
+use super::{gates, non_zero};
 
 /// Schedule of the corruption checks between members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,14 +23,14 @@ impl DataChecks {
         let gate = |name| gates::is_on(settings.text("feature-gates"), name);
         let is_on = |flag, name| settings.is_on(flag) || gate(name);
         let after_compactions = is_on("compact-hash-check-enabled", "CompactHashCheck");
-        let compaction_interval = not_zero(settings.duration("compact-hash-check-time"));
+        let compaction_interval = non_zero(settings.duration("compact-hash-check-time"));
         if after_compactions && compaction_interval.is_none() {
             return Err("--compact-hash-check-time must be >0 (set to 0s)".to_owned());
         }
         Ok(Self {
             is_automatic: settings.is_on("divergence-check"),
             at_start: is_on("initial-corrupt-check", "InitialCorruptCheck"),
-            interval: not_zero(settings.duration("corrupt-check-time")),
+            interval: non_zero(settings.duration("corrupt-check-time")),
             compaction_interval: compaction_interval.filter(|_| after_compactions),
         })
     }

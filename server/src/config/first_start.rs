@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::discovery::Discovery;
 use super::settings::Settings;
-use super::{ConfigError, Url, bootstrap, not_valid};
+use super::{ConfigError, Url, bootstrap, invalid_config};
 
 /// Settings that apply only to a member without data.
 #[derive(Clone, Debug)]
@@ -40,7 +40,7 @@ impl FirstStart {
         let mut refusal = settings.first_start_refusal.clone();
         let given = settings.text("initial-cluster");
         let discovery = Discovery::resolve(settings).unwrap_or_else(|error| {
-            refusal.get_or_insert(not_valid(error));
+            refusal.get_or_insert(invalid_config(error));
             None
         });
         let cluster = if discovery.is_some() {
@@ -49,7 +49,7 @@ impl FirstStart {
             BTreeMap::from([(name.to_owned(), advertised.to_vec())])
         } else {
             bootstrap::parse_initial_cluster(given).unwrap_or_else(|error| {
-                refusal.get_or_insert(not_valid(error));
+                refusal.get_or_insert(invalid_config(error));
                 BTreeMap::new()
             })
         };

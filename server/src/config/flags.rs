@@ -280,14 +280,14 @@ mod tests {
     }
 
     #[test]
-    fn every_default_is_a_value_of_its_kind() {
+    fn every_default_is_valid_for_its_type() {
         for flag in all().filter(|flag| !flag.default.is_empty()) {
             value::check(flag.kind, flag.default).unwrap();
         }
     }
 
     #[test]
-    fn every_old_name_stands_for_a_flag_of_the_same_kind() {
+    fn every_old_name_maps_to_a_flag_of_the_same_type() {
         for flag in all() {
             if let OldNameOf(new) = flag.effect {
                 assert_eq!(find(new).unwrap().kind, flag.kind, "{}", flag.name);
@@ -296,14 +296,14 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_of_the_finger_finds_the_flag_that_was_meant() {
+    fn a_typo_suggests_the_intended_flag() {
         assert_eq!(nearest("listen-client-url"), Some("listen-client-urls"));
         assert_eq!(nearest("datadir"), Some("data-dir"));
         assert_eq!(nearest("completely-different-thing-altogether"), None);
     }
 
     #[test]
-    fn a_part_of_a_name_finds_the_flag_that_was_meant() {
+    fn a_partial_name_suggests_the_intended_flag() {
         assert_eq!(nearest("quota"), Some("quota-backend-bytes"));
         assert_eq!(nearest("retention"), Some("auto-compaction-retention"));
         assert_eq!(nearest("to"), None);

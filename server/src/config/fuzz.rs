@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn any_arguments_are_refused_or_can_be_used() {
+    fn arbitrary_arguments_are_rejected_or_usable() {
         let samples = [
             "--name=a\n--initial-cluster=a=http://a:1,b=http://b:1\n--initial-cluster-state\nnew",
             "--listen-client-urls=https://[::1]:2\n--advertise-client-urls=unix://a\n--cert-file=c\n--key-file=k",
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn any_file_is_refused_or_can_be_used() {
+    fn an_arbitrary_file_is_rejected_or_usable() {
         let samples = [
             "name: a\ndata-dir: {a: [1, 2.5, null]}\nlisten-peer-urls: [http://a:1]\n",
             "client-transport-security:\n  cert-file: \"\\x41\"\n  auto-tls: true\n",
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_of_a_value_is_read_again() {
+    fn parsed_values_round_trip() {
         let samples = [
             "http://b:2, http://[::1]:1,https://a:65535",
             "unix://a.sock, unixs:///b",

@@ -18,7 +18,7 @@ const FEATURE_GATES: &[(&str, bool)] = &[
 ];
 
 /// The gates that have an effect.
-const OBEYED: [&str; 2] = ["CompactHashCheck", "InitialCorruptCheck"];
+const HONORED: [&str; 2] = ["CompactHashCheck", "InitialCorruptCheck"];
 
 /// The gates that are beta in etcd. All others are alpha.
 const BETA: [&str; 3] = [
@@ -43,7 +43,7 @@ pub(super) fn features(text: &str) -> Vec<Feature> {
     let features = FEATURE_GATES.iter().map(|(name, default)| Feature {
         name,
         stage: if BETA.contains(name) { "BETA" } else { "ALPHA" },
-        is_on: match OBEYED.contains(name) {
+        is_on: match HONORED.contains(name) {
             true => is_on(text, name),
             false => *default,
         },
@@ -73,7 +73,7 @@ pub(super) fn check(text: &str) -> Result<Vec<String>, String> {
             .ok_or_else(|| format!("unrecognized feature gate: {gate}"))?;
         let on = value::parse_bool(on)
             .ok_or_else(|| format!("invalid value {on:?} for feature gate {gate}"))?;
-        if on != default && !OBEYED.contains(&gate) {
+        if on != default && !HONORED.contains(&gate) {
             warnings.push(format!("the feature gate {gate}={on} has no effect"));
         }
     }

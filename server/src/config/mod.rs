@@ -26,7 +26,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 pub use addresses::Addresses;
-pub use advertised::is_same_place;
+pub use advertised::is_same_address;
 pub use bootstrap::{Bootstrap, BootstrapMember, cluster_id, member_id};
 pub use compaction::{AutoCompaction, Compaction};
 pub use data_checks::DataChecks;
@@ -220,11 +220,11 @@ fn load_with(
         Request::Version => Ok(Action::Version(version())),
         Request::Start(settings) => resolve(settings)
             .map(|config| Action::Serve(Box::new(config)))
-            .map_err(not_valid),
+            .map_err(invalid_config),
     }
 }
 
-fn not_valid(message: String) -> ConfigError {
+fn invalid_config(message: String) -> ConfigError {
     ConfigError::fatal(format!(
         "error verifying flags, {message}. See 'batond --help'."
     ))
@@ -360,7 +360,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         max_txn_ops: settings.at_least_one("max-txn-ops")?,
         max_request_bytes: settings.at_least_one("max-request-bytes")?,
         max_concurrent_streams: settings.at_least_one("max-concurrent-streams")?,
-        grpc_keepalive_interval: not_zero(settings.duration("grpc-keepalive-interval")),
+        grpc_keepalive_interval: non_zero(settings.duration("grpc-keepalive-interval")),
         grpc_keepalive_timeout: settings.duration("grpc-keepalive-timeout"),
         socket_reuse_port: settings.is_on("socket-reuse-port"),
         compaction: Compaction::resolve(&settings)?,
@@ -369,7 +369,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
             settings.duration("watch-progress-notify-interval"),
         )?,
         warning_apply_duration: settings.duration("warning-apply-duration"),
-        warning_unary_request_duration: not_zero(
+        warning_unary_request_duration: non_zero(
             settings.duration("warning-unary-request-duration"),
         ),
         cors: list(settings.text("cors")),
@@ -382,7 +382,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         features: gates::features(settings.text("feature-gates")),
         log: Log::resolve(&settings)?,
         rpc_threads: rpc_threads(settings.within("rpc-threads")?),
-        values: values_kept(settings.within("value-cache-bytes")?),
+        values: value_cache_limits(settings.within("value-cache-bytes")?),
         warnings,
     })
 }
@@ -435,7 +435,7 @@ fn quota(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<u64>,
     Ok(Some(bytes))
 }
 
-fn not_zero(duration: Duration) -> Option<Duration> {
+fn non_zero(duration: Duration) -> Option<Duration> {
     (!duration.is_zero()).then_some(duration)
 }
 
@@ -452,7 +452,7 @@ fn progress_interval(interval: Duration) -> Result<Duration, String> {
     Ok(interval)
 }
 
-fn values_kept(cache_bytes: u64) -> ValueCacheLimits {
+fn value_cache_limits(cache_bytes: u64) -> ValueCacheLimits {
     ValueCacheLimits {
         long_bytes: cache_bytes,
         short: match cache_bytes {

@@ -126,7 +126,7 @@ impl Settings {
     }
 
     /// Warns about settings that have no effect, and rejects those that cannot safely be ignored.
-    fn weigh(&mut self) -> Result<(), ConfigError> {
+    fn check_ignored(&mut self) -> Result<(), ConfigError> {
         let refusal = |name, text, why| {
             ConfigError::fatal(format!("--{name}={text} is not supported: {why}"))
         };
@@ -190,7 +190,7 @@ pub(super) fn read(
         }
     };
     settings.rename()?;
-    settings.weigh()?;
+    settings.check_ignored()?;
     Ok(Request::Start(settings))
 }
 

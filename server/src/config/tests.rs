@@ -36,7 +36,7 @@ fn texts(urls: &[Url]) -> Vec<&str> {
 }
 
 #[test]
-fn without_flags_a_member_serves_localhost_alone() {
+fn by_default_a_single_member_serves_localhost() {
     let config = flags(&[]);
     assert_eq!(config.name, "default");
     assert_eq!(config.data_dir, PathBuf::from("default.etcd"));
@@ -50,7 +50,7 @@ fn without_flags_a_member_serves_localhost_alone() {
 }
 
 #[test]
-fn every_spelling_of_go_is_read() {
+fn every_go_flag_syntax_is_accepted() {
     for args in [
         &["-name", "a"][..],
         &["--name", "a"],
@@ -77,7 +77,7 @@ fn a_bool_takes_no_separate_value() {
 }
 
 #[test]
-fn a_command_line_that_cannot_be_read_is_a_usage_error() {
+fn a_malformed_command_line_is_a_usage_error() {
     for (args, error) in [
         (&["--foo"][..], "flag provided but not defined: -foo"),
         (&["--nam", "x"], "did you mean --name?"),
@@ -99,7 +99,7 @@ fn a_command_line_that_cannot_be_read_is_a_usage_error() {
 }
 
 #[test]
-fn help_names_every_flag_that_does_something() {
+fn help_lists_the_honored_flags() {
     let Action::Print(help) = load_all(&["-h"], &[], "").unwrap() else {
         panic!("help is printed");
     };
@@ -138,7 +138,7 @@ fn the_environment_fills_in_what_the_command_line_left_out() {
 }
 
 #[test]
-fn a_flag_given_twice_over_is_fatal() {
+fn a_setting_from_two_sources_is_fatal() {
     let shadowed = load_all(&["--name", "b"], &[("ETCD_NAME", "a")], "").unwrap_err();
     assert!(
         shadowed
@@ -194,7 +194,7 @@ fn a_flag_that_must_not_be_ignored_is_refused() {
 }
 
 #[test]
-fn flags_that_only_count_without_data_are_refused_only_then() {
+fn invalid_bootstrap_flags_are_rejected_only_at_bootstrap() {
     for (flag, error) in [
         (
             "--initial-cluster=garbage",
@@ -221,7 +221,7 @@ fn a_refused_flag_at_its_default_is_accepted() {
 }
 
 #[test]
-fn an_old_name_sets_the_flag_of_today() {
+fn an_old_name_sets_the_current_flag() {
     let config = flags(&["--experimental-snapshot-catchup-entries=10"]);
     assert_eq!(config.snapshot_catchup_entries, 10);
 }
@@ -278,7 +278,7 @@ fn an_unknown_v2_deprecation_stage_is_refused() {
 }
 
 #[test]
-fn settings_that_contradict_each_other_are_refused_in_etcds_words() {
+fn conflicting_settings_are_rejected_with_etcd_error_texts() {
     for (args, error) in [
         (
             &["--listen-client-urls=http://127.0.0.1:1"][..],
@@ -373,7 +373,7 @@ fn settings_that_contradict_each_other_are_refused_in_etcds_words() {
 }
 
 #[test]
-fn retention_counts_hours_durations_or_revisions() {
+fn retention_accepts_hours_durations_or_revisions() {
     for (mode, retention, expected) in [
         (
             "periodic",
@@ -398,7 +398,7 @@ fn retention_counts_hours_durations_or_revisions() {
 }
 
 #[test]
-fn the_quota_may_be_lifted() {
+fn the_quota_can_be_disabled() {
     assert_eq!(
         flags(&["--quota-backend-bytes=-1"]).quota_backend_bytes,
         None
@@ -410,7 +410,7 @@ fn the_quota_may_be_lifted() {
 }
 
 #[test]
-fn short_values_stay_in_memory_unless_none_may() {
+fn short_values_are_cached_unless_the_cache_is_disabled() {
     for (size, long_bytes, short) in [("1MiB", 1 << 20, 64), ("0", 0, 0)] {
         let config = flags(&[&format!("--value-cache-bytes={size}")]);
         assert_eq!(config.values, ValueCacheLimits { long_bytes, short });
@@ -612,7 +612,7 @@ fn certificates_are_read_from_the_sections_of_a_config_file() {
 }
 
 #[test]
-fn protection_that_a_listener_does_not_give_is_named_in_a_warning() {
+fn an_unprotected_listener_causes_a_warning() {
     for (args, warning) in [
         (
             &["--cert-file=a", "--key-file=b"][..],
@@ -660,7 +660,7 @@ fn an_empty_config_file_means_the_defaults() {
 }
 
 #[test]
-fn a_config_file_that_cannot_be_used_says_why() {
+fn an_unusable_config_file_is_rejected_with_the_reason() {
     for (file, error) in [
         ("name: [", "is not valid"),
         ("max-txn-ops: many", "\"many\" for max-txn-ops"),
@@ -684,7 +684,7 @@ fn a_config_file_that_cannot_be_used_says_why() {
 }
 
 #[test]
-fn signed_tokens_are_configured_as_etcd_has_it() {
+fn jwt_options_follow_the_etcd_syntax() {
     let directory = tempfile::tempdir().expect("a directory");
     let secret = directory.path().join("secret");
     std::fs::write(&secret, "secret").expect("a file");

@@ -209,7 +209,7 @@ impl Tls {
             "client-cert-allowed-hostname",
         )?;
         let identifies_clients = settings.is_on("client-cert-auth");
-        warn_of_open_doors(
+        warn_about_plaintext_listeners(
             &of_clients,
             given.is_some(),
             identifies_clients.then_some("--client-cert-auth"),
@@ -238,7 +238,7 @@ impl Tls {
             versions: common.versions,
             cipher_suites: common.cipher_suites.clone(),
         };
-        tls.warn_of_idle_rules(warnings);
+        tls.warn_about_unused_rules(warnings);
         Ok(Some(tls))
     }
 
@@ -275,7 +275,7 @@ impl Tls {
                     .to_owned(),
             );
         }
-        warn_of_open_doors(
+        warn_about_plaintext_listeners(
             listen,
             given.is_some(),
             identifies_clients.then_some("--peer-client-cert-auth"),
@@ -317,7 +317,7 @@ impl Tls {
             versions: common.versions,
             cipher_suites: common.cipher_suites.clone(),
         };
-        tls.warn_of_idle_rules(warnings);
+        tls.warn_about_unused_rules(warnings);
         Ok(Some(tls))
     }
 
@@ -337,7 +337,7 @@ impl Tls {
             .map(PathBuf::as_path)
     }
 
-    fn warn_of_idle_rules(&self, warnings: &mut Vec<String>) {
+    fn warn_about_unused_rules(&self, warnings: &mut Vec<String>) {
         let has_rules = self.allowed != Allowed::All || self.revocations.is_some();
         if has_rules && !self.asks_for_certificates() {
             warnings.push(format!(
@@ -417,7 +417,7 @@ fn allowed(settings: &Settings, names: &str, hosts: &str) -> Result<Allowed, Str
 }
 
 /// Warns about plaintext listeners, because an operator who configures certificates may assume that all are encrypted.
-fn warn_of_open_doors(
+fn warn_about_plaintext_listeners(
     listen: &[Url],
     has_identity: bool,
     asks_by: Option<&str>,

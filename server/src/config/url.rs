@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn every_malformed_url_is_refused_with_what_is_wrong() {
+    fn a_malformed_url_is_rejected_with_the_reason() {
         for (text, error) in [
             ("localhost:1", "URL scheme must be"),
             ("ftp://a:1", "URL scheme must be"),

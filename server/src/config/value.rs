@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_go_reads_them() {
+    fn duration_parsing_matches_go() {
         for (text, ms) in [
             ("0", Some(0)),
             ("100ms", Some(100)),
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_a_unit_may_name_it() {
+    fn numbers_accept_a_unit_suffix() {
         for (kind, text, number) in [
             (Kind::Millis, "100", Some(100)),
             (Kind::Millis, "100ms", Some(100)),

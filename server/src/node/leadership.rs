@@ -13,7 +13,7 @@ use crate::core::{Core, Leadership, ProposeError};
 use crate::storage::FAILED_DISK_HELP;
 
 /// Number of leases that a new leader loads between yields. No heartbeat is sent during a batch.
-const LEASES_AT_ONCE: usize = 4096;
+const LEASE_BATCH: usize = 4096;
 
 /// Derives [`Leadership`] from Raft's state, and starts and stops the lessor accordingly.
 pub(super) async fn watch(
@@ -103,7 +103,7 @@ async fn lead(core: &Core, lessor: &Lessor, term: u64) {
     let mut next = Some(i64::MIN);
     while let Some(from) = next {
         let view = core.lease_view();
-        let last = view.read_ttls(from, LEASES_AT_ONCE, |leases| lessor.take_in(leases));
+        let last = view.read_ttls(from, LEASE_BATCH, |leases| lessor.take_in(leases));
         next = last.and_then(|last| last.checked_add(1));
         tokio::task::yield_now().await;
     }

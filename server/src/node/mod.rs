@@ -51,19 +51,19 @@ use crate::watch::{History, Ring, WatchHub};
 use recovery::Recovered;
 
 /// How long a stopping member waits for in-flight proposals.
-const DRAIN_TIME: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long shutdown waits for the state store to settle. Beyond that, replaying at the next start is faster.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Polling interval for in-flight proposals.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Number of consecutive empty polls after which the proposals count as drained.
-const QUIET_LOOKS: u32 = 4;
+const DRAIN_EMPTY_POLLS: u32 = 4;
 
 /// Timeout for one leadership transfer.
-const HANDOVER_TIME: Duration = Duration::from_millis(400);
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(400);
 /// Maximum number of leadership transfer attempts.
-const HANDOVERS_MAX: usize = 2;
+const TRANSFER_ATTEMPTS_MAX: usize = 2;
 
 /// Advice for the operator of a removed member.
 pub const REMOVED_MEMBER_HELP: &str = "this member was removed from the cluster for good. To let this machine take part again, \
@@ -299,12 +299,12 @@ impl Node {
                 tracing::warn!(%error, "cannot publish this member yet; trying again");
             }
         }
-        self.clear_difference().await;
+        self.clear_divergence_alarm().await;
         core.shared.ready.send_replace(true);
     }
 
     /// Clears the alarm of a member that had diverged and was resynchronized at this start.
-    async fn clear_difference(&self) {
+    async fn clear_divergence_alarm(&self) {
         let core = &self.core;
         let member_id = core.member_id();
         let cleared = AlarmRequest {
@@ -324,11 +324,11 @@ impl Node {
     pub async fn hand_over(&self) {
         let core = &self.core;
         // The successor may be shutting down too without having announced it. In that case, try the next one.
-        for _ in 0..HANDOVERS_MAX {
+        for _ in 0..TRANSFER_ATTEMPTS_MAX {
             let Some(to) = core.successor().filter(|_| core.is_leader()) else {
                 break;
             };
-            match tokio::time::timeout(HANDOVER_TIME, core.transfer_leader(to)).await {
+            match tokio::time::timeout(TRANSFER_TIMEOUT, core.transfer_leader(to)).await {
                 Ok(Ok(next)) => tracing::info!(to = format!("{next:x}"), "handed leadership over"),
                 Ok(Err(_)) | Err(_) => {
                     tracing::warn!(to = format!("{to:x}"), "could not hand leadership over");
@@ -345,8 +345,8 @@ impl Node {
         let decided = async {
             // A call may be between two proposals, so one empty poll is not enough.
             let mut quiet_for = 0;
-            while quiet_for < QUIET_LOOKS {
-                tokio::time::sleep(LOOK_INTERVAL).await;
+            while quiet_for < DRAIN_EMPTY_POLLS {
+                tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
                 quiet_for = match core.proposals_pending() {
                     0 => quiet_for + 1,
                     _ => 0,
@@ -355,13 +355,16 @@ impl Node {
             // Read barriers complete in order, so this one drains all earlier reads.
             let _ = core.read_barrier().await;
         };
-        let _ = tokio::time::timeout(DRAIN_TIME, decided).await;
+        let _ = tokio::time::timeout(DRAIN_TIMEOUT, decided).await;
         core.end_proposals();
         core.shared.raft.shutdown().await;
         // Flush the queued rows, so that a restart has little to replay.
         let _ = core.shared.flusher.snapshot().await;
         let settled = core.shared.flusher.settle();
-        if !matches!(tokio::time::timeout(SETTLE_TIME, settled).await, Ok(Ok(()))) {
+        if !matches!(
+            tokio::time::timeout(SETTLE_TIMEOUT, settled).await,
+            Ok(Ok(()))
+        ) {
             tracing::debug!(
                 "the state store did not settle in time: the next start has more to replay"
             );
@@ -459,7 +462,7 @@ fn core(
     peers: Peers,
     compacted: watch::Receiver<i64>,
 ) -> (Core, watch::Sender<Leadership>, impl Future<Output = ()>) {
-    let (told, leadership) = watch::channel(Leadership {
+    let (leadership_sender, leadership) = watch::channel(Leadership {
         term: 0,
         leader: 0,
         since: Instant::now(),
@@ -503,7 +506,7 @@ fn core(
         request_times: RequestTimes::default(),
     };
     let shared = Arc::new(shared);
-    (Core { shared }, told, run_rounds)
+    (Core { shared }, leadership_sender, run_rounds)
 }
 
 /// Returns the callback that dispatches the effects of applied entries to the components.

@@ -27,7 +27,7 @@ use crate::raft::{self, NotChanged, Proposed, ReadRequester};
 use crate::storage::LOST_MEMBER_HELP;
 
 /// How long a membership query waits for quorum. The caller's own timeout is not much longer.
-const BARRIER_TIME: Duration = Duration::from_secs(1);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Accepts inbound peer streams for a member.
 #[derive(Clone)]
@@ -65,12 +65,12 @@ impl Acceptor {
     /// Converts the acceptor into the network's callback.
     pub fn into_accept(self) -> Accept {
         // A rejected member keeps retrying, so throttle the log.
-        let told = LogThrottle::default();
+        let throttle = LogThrottle::default();
         Arc::new(move |hello, stream| {
             let accepted = self.accept(hello, stream);
             match &accepted {
                 Ok(()) => {}
-                Err(_) if !told.should_log(hello.from) => {}
+                Err(_) if !throttle.should_log(hello.from) => {}
                 Err(refusal) if refusal.kind() == REMOVED => tracing::info!(
                     from = format!("{:x}", hello.from),
                     "told a member that it was removed from the cluster"
@@ -95,7 +95,7 @@ impl Acceptor {
         let _context = self.runtime.enter();
         if (hello.cluster_id, hello.from, hello.to) == (0, 0, 0) {
             self.runtime
-                .spawn(pausable(self.clone().introduce_members(stream)));
+                .spawn(pausable(self.clone().serve_membership_queries(stream)));
             return Ok(());
         }
         let refused = |why: String| Err(io::Error::other(why));
@@ -108,7 +108,7 @@ impl Acceptor {
                 hello.cluster_id
             ));
         }
-        if self.is_from_an_earlier_life(hello.from) && !planted(Mutant::JoinerFounds) {
+        if self.is_unknown_to_single_member(hello.from) && !planted(Mutant::JoinerFounds) {
             let why = format!(
                 "member {:x} runs in this cluster, in which this one knows nobody but itself: it has lost its data and begun \
                  anew, or was given an older copy of them. What was written to it since then is not in the cluster, and it \
@@ -120,7 +120,7 @@ impl Acceptor {
         }
         let is_passed_on = hello.through == self.core.member_id() && !hello.passed_on;
         if hello.to != self.core.member_id() && !is_passed_on {
-            self.stop_if_succeeded(hello.to);
+            self.stop_if_replaced(hello.to);
             return refused(format!(
                 "member ID mismatch: this is member {:x}, the caller wants {:x}",
                 self.core.member_id(),
@@ -155,7 +155,7 @@ impl Acceptor {
             Purpose::Calls | Purpose::Renewals | Purpose::Heartbeats => {
                 let member = self.member(&hello);
                 self.runtime
-                    .spawn(this.answer_calls(stream, member, hello.serial));
+                    .spawn(this.serve_calls(stream, member, hello.serial));
             }
             Purpose::Append => {
                 let appends = async move {
@@ -176,7 +176,7 @@ impl Acceptor {
 
     /// Whether this is a single-member cluster that has never known `from`. A joining member is always added before it
     /// dials, so this member must have lost its data or been rolled back.
-    fn is_from_an_earlier_life(&self, from: u64) -> bool {
+    fn is_unknown_to_single_member(&self, from: u64) -> bool {
         let current = self.core.shared.membership.lock();
         let nodes = current.membership.as_ref().map(|current| &current.nodes);
         nodes.is_some_and(|nodes| {
@@ -189,7 +189,7 @@ impl Acceptor {
 
     /// Stops this member if it is still waiting to bootstrap, but the running cluster has replaced it with `successor`,
     /// which peers are dialing at this address.
-    fn stop_if_succeeded(&self, successor: u64) {
+    fn stop_if_replaced(&self, successor: u64) {
         let Shared { raft, peers, .. } = &*self.core.shared;
         let state = self.core.state().try_read();
         let waits = state.is_some_and(|state| state.members().is_empty())
@@ -223,7 +223,7 @@ impl Acceptor {
     }
 
     /// Serves membership queries from a member that does not know its cluster yet.
-    async fn introduce_members(self, mut stream: PeerStream) {
+    async fn serve_membership_queries(self, mut stream: PeerStream) {
         while let Some(Frame {
             kind: Some(frame::Kind::Call(call)),
         }) = stream.rx.next().await
@@ -235,7 +235,7 @@ impl Acceptor {
                     let is_formed = !self.core.state().read().members().is_empty();
                     let may_be_old = is_formed && {
                         let barrier = self.core.read_barrier();
-                        let passed = tokio::time::timeout(BARRIER_TIME, barrier).await;
+                        let passed = tokio::time::timeout(BARRIER_TIMEOUT, barrier).await;
                         !matches!(passed, Ok(Ok(())))
                     };
                     let state = self.core.state().read();
@@ -258,7 +258,7 @@ impl Acceptor {
         }
     }
 
-    async fn answer_calls(self, mut stream: PeerStream, member: Arc<Member>, serial: u64) {
+    async fn serve_calls(self, mut stream: PeerStream, member: Arc<Member>, serial: u64) {
         while let Some(frame) = stream.rx.next().await {
             let Some(frame::Kind::Call(call)) = frame.kind else {
                 return;
@@ -270,12 +270,12 @@ impl Acceptor {
             // One task per call, because a vote waits for the disk and a proposal for quorum.
             self.runtime.spawn(raft::seeded(
                 seed,
-                this.answer_call(call, tx, member, serial),
+                this.handle_call(call, tx, member, serial),
             ));
         }
     }
 
-    async fn answer_call(
+    async fn handle_call(
         self,
         call: Call,
         tx: mpsc::Sender<Frame>,

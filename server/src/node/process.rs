@@ -49,7 +49,7 @@ pub fn main(built: &str) -> ExitCode {
         .map(std::ffi::OsString::into_string)
         .collect();
     let Ok(args) = args else {
-        return refuse_usage("an argument is not valid UTF-8");
+        return usage_error("an argument is not valid UTF-8");
     };
     if args.first().is_some_and(|arg| arg == "inspect") {
         return inspect(&args[1..]);
@@ -64,12 +64,12 @@ pub fn main(built: &str) -> ExitCode {
         Err(ConfigError {
             message,
             is_usage: true,
-        }) => refuse_usage(&message),
+        }) => usage_error(&message),
         Err(refusal) => {
             // The log configuration is not available, so use the defaults.
             match logging::start(&config::Log::default()) {
                 Ok(logging) => fail(&logging, &refusal),
-                Err(error) => refuse_usage(&format!("{refusal} (and cannot log: {error})")),
+                Err(error) => usage_error(&format!("{refusal} (and cannot log: {error})")),
             }
         }
     }
@@ -82,7 +82,7 @@ fn print(text: &str) -> ExitCode {
     }
 }
 
-fn refuse_usage(message: &str) -> ExitCode {
+fn usage_error(message: &str) -> ExitCode {
     let _ = writeln!(io::stderr(), "{message}\n{}", config::usage());
     ExitCode::from(EXIT_USAGE)
 }
@@ -105,7 +105,7 @@ fn inspect(args: &[String]) -> ExitCode {
         _ => None,
     };
     let (Some(shows_entries), [dir]) = (shows_entries, &dirs[..]) else {
-        return refuse_usage("inspect takes a data directory, and --entries to show entries too");
+        return usage_error("inspect takes a data directory, and --entries to show entries too");
     };
     let found = crate::storage::inspect(Path::new(dir), shows_entries);
     let printed = print(&format!("{found:#}\n"));
@@ -120,12 +120,12 @@ fn inspect(args: &[String]) -> ExitCode {
 fn serve(config: &Config) -> ExitCode {
     let logging = match logging::start(&config.log) {
         Ok(logging) => logging,
-        Err(error) => return refuse_usage(&error.to_string()),
+        Err(error) => return usage_error(&error.to_string()),
     };
     abort_on_panic();
     #[cfg(feature = "chaos")]
     if let Err(error) = crate::base::chaos::start() {
-        return refuse_usage(&error);
+        return usage_error(&error);
     }
     for warning in &config.warnings {
         tracing::warn!("{warning}");
@@ -165,8 +165,8 @@ enum Exit {
 
 impl Exit {
     /// Lets a signal that arrived during the shutdown cancel a restart.
-    fn unless(self, stop_asked: &watch::Receiver<bool>) -> Self {
-        if *stop_asked.borrow() {
+    fn unless_stop_requested(self, stop_requested: &watch::Receiver<bool>) -> Self {
+        if *stop_requested.borrow() {
             Self::Stop
         } else {
             self
@@ -225,7 +225,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     record_features(&config.features);
     let limiter = ConnectionLimiter::prepare(config.rpc_threads)?;
     let threads = Threads::start(config.rpc_threads)?;
-    let mut stop_asked = listen_to_signals(&threads, logging);
+    let mut stop_requested = watch_signals(&threads, logging);
     let tls = config.client_tls.as_ref().map(Tls::load).transpose()?;
     let clients = bind_clients(config)?;
     let monitors = bind(&config.addresses.listen_metrics, config.socket_reuse_port)?;
@@ -233,7 +233,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     // Startup may wait for peers indefinitely, so a signal must be able to interrupt it.
     let mut member = tokio::select! {
         started = boot::start(config, threads.runtimes().next(), fatal(logging)) => started?,
-        _ = stop_asked.wait_for(|asked| *asked) => return Ok(Exit::Stop),
+        _ = stop_requested.wait_for(|asked| *asked) => return Ok(Exit::Stop),
     };
     let core = member.node.core().clone();
     let mut removed = core.removed();
@@ -266,14 +266,14 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
         });
         let calls = BoxCloneSyncService::new(calls);
         let calls_max = config.max_concurrent_streams;
-        let pages = Gateway::new(calls, limits.message_bytes_max(), calls_max).into_pages();
+        let pages = Gateway::new(calls, limits.message_bytes_max(), calls_max).into_handler();
         for prefix in RPC_MOUNTS {
             http.add(prefix, Arc::clone(&pages));
         }
         if config.enable_ui {
             let core = core.clone();
             let members = move || core.state().read().members().values().cloned().collect();
-            http.add(ui::PREFIX, ui::into_pages(Box::new(members)));
+            http.add(ui::PREFIX, ui::into_handler(Box::new(members)));
         }
     }
     let v2_watchers = Arc::clone(node.v2_watchers());
@@ -285,7 +285,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
             Arc::clone(&v2_watchers),
             config.quota_backend_bytes,
         );
-        http.add(v2::PREFIX, v2.into_pages());
+        http.add(v2::PREFIX, v2.into_handler());
     }
     let http = http.into_handler();
     let peers = member.serve_peers(http.clone(), calls.clone(), limiter.clone())?;
@@ -295,7 +295,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
         background.spawn(Arc::clone(tls).watch());
     }
     background.spawn(upkeep(metrics));
-    background.spawn(give_back_memory());
+    background.spawn(release_free_memory());
     background.spawn(count_leader_changes(core.clone()));
     background.spawn(pausable(v2::expire(core, v2_watchers)));
 
@@ -326,10 +326,10 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     };
     tokio::select! {
         biased;
-        exit = end(&mut stop_asked, &mut removed, &mut differs) => {
+        exit = end(&mut stop_requested, &mut removed, &mut differs) => {
             member.node.hand_over().await;
             member.stop().await;
-            return Ok(exit.unless(&stop_asked));
+            return Ok(exit.unless_stop_requested(&stop_requested));
         }
         () = pausable(ready) => {}
     }
@@ -341,7 +341,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     let clients = Server::start(clients, &handlers, &limits, &runtimes)?;
     notify_supervisor("READY=1");
 
-    let exit = end(&mut stop_asked, &mut removed, &mut differs).await;
+    let exit = end(&mut stop_requested, &mut removed, &mut differs).await;
     match exit {
         Exit::Stop => notify_supervisor("STOPPING=1"),
         Exit::Restart => clients.begin_shutdown(),
@@ -355,17 +355,17 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     threads.stop();
     // Peers never close their streams, so there is nothing to drain.
     drop(peers);
-    Ok(exit.unless(&stop_asked))
+    Ok(exit.unless_stop_requested(&stop_requested))
 }
 
 /// Returns once the member is told to stop, was removed from the cluster, or has diverged.
 async fn end(
-    stop_asked: &mut watch::Receiver<bool>,
+    stop_requested: &mut watch::Receiver<bool>,
     removed: &mut watch::Receiver<bool>,
     differs: &mut watch::Receiver<bool>,
 ) -> Exit {
     tokio::select! {
-        _ = stop_asked.wait_for(|asked| *asked) => Exit::Stop,
+        _ = stop_requested.wait_for(|asked| *asked) => Exit::Stop,
         Ok(_) = removed.wait_for(|removed| *removed) => {
             tracing::warn!("stopping: {REMOVED_MEMBER_HELP}");
             Exit::Stop
@@ -394,8 +394,8 @@ fn fatal(logging: &Logging) -> Arc<dyn Fn(String) + Send + Sync> {
 /// Becomes true at the first SIGTERM or SIGINT; the second ends the process at once.
 ///
 /// Runs outside the core thread, so that it works even if the core hangs.
-fn listen_to_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bool> {
-    let (asked, stop_asked) = watch::channel(false);
+fn watch_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bool> {
+    let (asked, stop_requested) = watch::channel(false);
     let logging = logging.clone();
     threads.runtimes().next().spawn(async move {
         let (mut terminate, mut interrupt) = match (
@@ -421,7 +421,7 @@ fn listen_to_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bo
             tracing::info!(signal = name, "received signal; shutting down");
         }
     });
-    stop_asked
+    stop_requested
 }
 
 /// Binds the client listeners. If there are dedicated HTTP listeners, the others serve only gRPC.
@@ -497,7 +497,7 @@ async fn upkeep(metrics: Metrics) -> Infallible {
 ///
 /// The allocator releases memory only under heavy allocation or when a thread exits. Otherwise a member that loaded a
 /// million keys at startup, or went idle, would stay at its peak usage.
-async fn give_back_memory() -> Infallible {
+async fn release_free_memory() -> Infallible {
     loop {
         tokio::time::sleep(MEMORY_INTERVAL).await;
         #[allow(clippy::disallowed_methods, reason = "the real process, not simulated")]

@@ -17,7 +17,7 @@ use crate::storage::wal::{Log, LogId};
 use crate::storage::{self, LOST_STATE_HELP, StateStore};
 
 /// Number of rows to read ahead: about a megabyte.
-const ROWS_AT_A_TIME: usize = 4096;
+const READ_AHEAD_ROWS: usize = 4096;
 
 /// The applied state and its log position.
 pub(super) struct Recovered {
@@ -43,7 +43,7 @@ pub(super) async fn recover(
             tracing::warn!(%error, "the applied state cannot be read; rebuilding it");
             // The existing state may be the last copy, so discard it only once a replacement is available.
             if log.state().purged.is_some() {
-                refill(options, peers, log, store).await?;
+                restore_from_peer(options, peers, log, store).await?;
             } else {
                 store.replace(&mut std::iter::empty())?;
             }
@@ -70,7 +70,7 @@ async fn open(
     let purged = log.state().purged;
     if purged.is_some_and(|purged| applied.is_none_or(|a| a.index < purged.index)) {
         loaded = None;
-        refill(options, peers, log, store).await?;
+        restore_from_peer(options, peers, log, store).await?;
         (applied, membership) = storage::read_position(read)?;
     }
     let state = match loaded {
@@ -78,7 +78,7 @@ async fn open(
         None => load(store, options.values).await?,
     };
     if let Some(applied) = applied {
-        void_conflicting_tail(log, applied).await?;
+        discard_conflicting_tail(log, applied).await?;
     }
     Ok(Recovered {
         state,
@@ -113,7 +113,7 @@ async fn resynchronize(
 }
 
 /// Replaces a lost state with that of another member.
-async fn refill(
+async fn restore_from_peer(
     options: &NodeOptions,
     peers: &Peers,
     log: &Log,
@@ -176,7 +176,7 @@ async fn fetch_recent(
 /// Discards the log if it conflicts with a state fetched from a peer. The log may have uncommitted entries at indexes where
 /// the state has different ones, which Raft would treat as corruption. The discarded entries include some that this member
 /// acknowledged, so the new state must already be durable.
-async fn void_conflicting_tail(log: &Log, applied: log::LogId) -> io::Result<()> {
+async fn discard_conflicting_tail(log: &Log, applied: log::LogId) -> io::Result<()> {
     let applied = LogId {
         term: applied.term,
         index: applied.index,
@@ -221,7 +221,7 @@ pub(crate) async fn load(store: &dyn StateStore, values: ValueCacheLimits) -> io
     let view = store.snapshot();
     let mut loading = Loading::keeping(values);
     for table in [Table::Rev, Table::Meta] {
-        let read = |after| Arc::clone(&view).read(table, after, ROWS_AT_A_TIME);
+        let read = |after| Arc::clone(&view).read(table, after, READ_AHEAD_ROWS);
         let mut rows = read(None).await?;
         while let Some((last, _)) = rows.last() {
             let next = read(Some(last.clone()));

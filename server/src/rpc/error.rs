@@ -499,7 +499,7 @@ impl From<RpcError> for Status {
     fn from(error: RpcError) -> Self {
         let (code, text) = error.wire();
         match error {
-            RpcError::NotHeld(why) => Self::new(code, explained(&why)),
+            RpcError::NotHeld(why) => Self::new(code, write_guard_message(&why)),
             RpcError::Circle(circle) => Self::new(code, format!("{text}: {circle}")),
             RpcError::ReservedName(name) => {
                 Self::new(code, format!("{text}: choose another name than {name:?}"))
@@ -510,7 +510,7 @@ impl From<RpcError> for Status {
 }
 
 /// Builds the message for a write that a write guard rejected: the lock's current holder, and the remedy.
-fn explained(why: &NotHeld) -> String {
+fn write_guard_message(why: &NotHeld) -> String {
     let text = |bytes: &[u8]| format!("{:?}", String::from_utf8_lossy(bytes));
     let given = match &why.given[..] {
         [] => "This request shows no hold of it".to_owned(),

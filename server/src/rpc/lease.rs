@@ -17,7 +17,7 @@ use crate::core::ProposeError;
 use crate::core::admission::lease_cost;
 
 /// Delay before retrying a request to the leader.
-const RETRY: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Generates lease IDs for grants that specify none.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ impl Context {
                 } else if let Some(ttl) = Box::pin(self.renew_at_leader(id)).await {
                     return ttl;
                 }
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         };
         self.within_request_timeout(attempts).await
@@ -137,7 +137,7 @@ impl Context {
                         return answer.found.then_some(answer.remaining);
                     }
                 }
-                tokio::time::sleep(RETRY).await;
+                tokio::time::sleep(RETRY_DELAY).await;
             }
         };
         self.within_request_timeout(attempts).await

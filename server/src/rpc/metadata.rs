@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_leader_that_comes_back_in_time_keeps_streams_open() {
+    async fn a_brief_leader_loss_keeps_streams_open() {
         let (tx, rx) = watch::channel(led_by(1));
         let lost = tokio::spawn(leader_lost(rx, Duration::from_secs(3)));
         for _ in 0..5 {
@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn streams_end_when_there_is_no_leader_for_long() {
+    async fn a_prolonged_leader_loss_ends_streams() {
         let (tx, rx) = watch::channel(led_by(1));
         let started = Instant::now();
         tx.send_replace(led_by(0));
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_are_read_in_every_unit() {
+    fn timeouts_are_parsed_in_every_unit() {
         for (text, timeout) in [
             ("1H", Some(Duration::from_secs(3600))),
             ("2M", Some(Duration::from_secs(120))),
@@ -227,7 +227,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_word_true_asks_for_a_leader() {
+    fn only_the_value_true_requires_a_leader() {
         let mut metadata = MetadataMap::new();
         assert!(!requires_leader(&metadata));
         metadata.insert("hasleader", "1".parse().unwrap());

@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_without_a_key_is_refused_before_anything_else_in_it() {
+    fn a_missing_key_is_reported_before_other_errors() {
         let request = RangeRequest {
             sort_order: 99,
             ..RangeRequest::default()
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn a_value_or_lease_beside_the_flag_that_ignores_it_is_refused() {
+    fn a_value_or_lease_conflicts_with_its_ignore_flag() {
         let request = PutRequest {
             key: "k".into(),
             value: "v".into(),
@@ -430,7 +430,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nested_transaction_has_what_its_parent_leaves() {
+    fn a_nested_transaction_shares_the_operation_limit_of_its_parent() {
         let puts = |count: usize, first: usize| -> Vec<RequestOp> {
             (first..first + count)
                 .map(|n| {
@@ -453,7 +453,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_in_lists_do_not_multiply_what_a_transaction_may_have() {
+    fn nesting_does_not_multiply_the_operation_limit() {
         let reads = |count: usize| {
             let read = op(Request::RequestRange(RangeRequest {
                 key: "\0".into(),
@@ -504,7 +504,7 @@ mod tests {
         assert_eq!(
             check(vec![put_op("a"), put_op("a"), RequestOp { request: None }]),
             Err(RpcError::KeyNotFound),
-            "operations are looked at before duplicates are"
+            "operations are validated before the duplicate check"
         );
     }
 }

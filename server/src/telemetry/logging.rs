@@ -371,14 +371,14 @@ mod tests {
     }
 
     #[test]
-    fn a_text_line_is_one_line_whatever_it_quotes() {
+    fn a_text_line_escapes_newlines() {
         let line = logged(LogFormat::Text, || tracing::warn!(port = 7, "two\nlines"));
         assert!(line.ends_with(" two\\nlines port=7\n"), "{line}");
         assert!(line.starts_with("2026-01-02T03:04:05.000006Z warn  telemetry/logging.rs:"));
     }
 
     #[test]
-    fn what_a_library_calls_an_error_is_logged_as_a_warning() {
+    fn library_errors_are_logged_as_warnings() {
         let line = logged(LogFormat::Json, || {
             tracing::error!(target: "some_library", "oh no");
         });
@@ -386,9 +386,9 @@ mod tests {
     }
 
     /// Reports each write, then waits until it may return.
-    struct Stuck(mpsc::Sender<Vec<u8>>, mpsc::Receiver<()>);
+    struct BlockedWriter(mpsc::Sender<Vec<u8>>, mpsc::Receiver<()>);
 
-    impl Write for Stuck {
+    impl Write for BlockedWriter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.send(bytes.to_vec()).map_err(io::Error::other)?;
             self.1.recv().map_err(io::Error::other)?;
@@ -401,16 +401,16 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_stopped_reading_costs_lines_but_never_blocks_the_logger() {
+    fn a_blocked_output_drops_lines_instead_of_blocking_the_logger() {
         let (written, writes) = mpsc::channel();
-        let (go_on, gate) = mpsc::channel();
-        let queue = Queue::start(Box::new(Stuck(written, gate))).unwrap();
+        let (resume, gate) = mpsc::channel();
+        let queue = Queue::start(Box::new(BlockedWriter(written, gate))).unwrap();
         queue.push("first\n".to_owned());
         assert_eq!(writes.recv().unwrap(), b"first\n");
         for _ in 0..QUEUE_LINES_MAX + 3 {
             queue.push("more\n".to_owned());
         }
         assert_eq!(queue.waiting.lock().dropped, 3);
-        drop(go_on);
+        drop(resume);
     }
 }

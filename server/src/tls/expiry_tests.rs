@@ -6,7 +6,7 @@ use tokio::io::duplex;
 use tokio_rustls::rustls::version::TLS13;
 use x509_parser::time::ASN1Time;
 
-use super::tests::{both_ends, configured, flag, made_by_openssl, showing};
+use super::tests::{configured, connector_with, flag, openssl_fixture, run_handshake};
 use super::*;
 
 const REASON: &str = "CaExpiredOrNotYetValid";
@@ -69,8 +69,8 @@ async fn listeners_and_dialers_reject_a_certificate_from_a_ca_outside_its_validi
         let peer = invalid.member(&[&valid.ca]);
         for bundle in [&[&*invalid.ca][..], &[&invalid.ca, &valid.ca]] {
             let verifier = valid.member(bundle);
-            let accepted = both_ends(&peer, &verifier, None).await.1;
-            let dialed = both_ends(&verifier, &peer, None).await.0;
+            let accepted = run_handshake(&peer, &verifier, None).await.1;
+            let dialed = run_handshake(&verifier, &peer, None).await.0;
             for error in [accepted.unwrap_err(), dialed.unwrap_err()] {
                 assert!(error.contains(REASON), "{error}");
             }
@@ -82,7 +82,7 @@ async fn listeners_and_dialers_reject_a_certificate_from_a_ca_outside_its_validi
 async fn an_expired_ca_in_a_bundle_does_not_affect_the_valid_one() {
     let valid = Pki::valid();
     let member = valid.member(&[&Pki::expired().ca, &valid.ca]);
-    let (dialed, accepted) = both_ends(&member, &member, None).await;
+    let (dialed, accepted) = run_handshake(&member, &member, None).await;
     dialed.unwrap();
     accepted.unwrap();
 }
@@ -93,8 +93,8 @@ async fn sessions_are_not_resumed_after_their_ca_expires() {
     let (valid, expiring) = (Pki::valid(), Pki::new(|ca| ca.not_after = expiry));
     let (verifier, peer) = (valid.member(&[&expiring.ca]), expiring.member(&[&valid.ca]));
     let connect = async || {
-        let accepted = both_ends(&peer, &verifier, None).await.1;
-        let dialed = both_ends(&verifier, &peer, None).await.0;
+        let accepted = run_handshake(&peer, &verifier, None).await.1;
+        let dialed = run_handshake(&verifier, &peer, None).await.0;
         [accepted.map(drop), dialed.map(drop)]
     };
     let has_expired = || ASN1Time::now().timestamp() > expiry.unix_timestamp();
@@ -112,9 +112,9 @@ async fn sessions_are_not_resumed_after_their_ca_expires() {
 
 #[tokio::test]
 async fn a_version_1_certificate_from_an_expired_ca_is_rejected() {
-    let ca = std::fs::read_to_string(made_by_openssl("expired-ca.crt")).unwrap();
+    let ca = std::fs::read_to_string(openssl_fixture("expired-ca.crt")).unwrap();
     let server = Pki::valid().member(&[&ca]);
-    let client = showing("of-expired-ca.crt", "first-version.key", &TLS13);
+    let client = connector_with("of-expired-ca.crt", "first-version.key", &TLS13);
     let (near, far) = duplex(1 << 16);
     let name = ServerName::try_from("localhost").unwrap();
     let (_, accepted) = tokio::join!(client.connect(name, near), server.accept(far, None));

@@ -54,7 +54,7 @@ impl Validity {
     }
 
     /// Whether to warn about expiry. For short-lived certificates, the threshold is a quarter of their lifetime.
-    pub(super) fn ends_soon(&self) -> bool {
+    pub(super) fn expires_soon(&self) -> bool {
         let days = (self.end - self.begin) as f64 / SECONDS_PER_DAY;
         self.days_left() < WARNING_DAYS.min(days / 4.0)
     }
@@ -133,20 +133,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_ends_soon_in_its_last_month_or_quarter() {
+    fn a_certificate_expires_soon_in_its_last_month_or_quarter() {
         let day = 24 * 60 * 60;
         let now = ASN1Time::now().timestamp();
-        for (lasts, is_left, ends_soon) in [
+        for (lifetime, days_left, expires_soon) in [
             (365, 31, false),
             (365, 29, true),
             (8, 3, false),
             (8, 1, true),
             (365, -1, true),
         ] {
-            let end = now + is_left * day;
-            let begin = end - lasts * day;
+            let end = now + days_left * day;
+            let begin = end - lifetime * day;
             let validity = Validity { begin, end };
-            assert_eq!(validity.ends_soon(), ends_soon, "{is_left} of {lasts} days");
+            assert_eq!(
+                validity.expires_soon(),
+                expires_soon,
+                "{days_left} of {lifetime} days"
+            );
         }
     }
 }

@@ -73,7 +73,7 @@ impl LoadedConfig {
         if let Some(path) = &settings.revocations {
             let revoked = Revoked::read(path).map(Arc::new);
             let before = reader.before.revoked.take();
-            reader.parts.revoked = Some(reader.or_before(revoked, before)?);
+            reader.parts.revoked = Some(reader.or_previous(revoked, before)?);
         }
         Ok(Self {
             server: identity.map(|pair| reader.server(pair)).transpose()?,
@@ -112,7 +112,7 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
-    fn or_before<T>(&mut self, now: Result<T, String>, before: Option<T>) -> Result<T, String> {
+    fn or_previous<T>(&mut self, now: Result<T, String>, before: Option<T>) -> Result<T, String> {
         match (now, before) {
             (Err(why), Some(before)) => {
                 // Listeners and outgoing peer connections may share a file, so report each error once.
@@ -155,16 +155,16 @@ impl Loader<'_> {
         } else {
             builder.with_no_client_auth()
         };
-        let shown = self.shown(pair, |chain, key, provider| {
+        let credential = self.load_credential(pair, |chain, key, provider| {
             Ok(Arc::new(
                 CertifiedKey::from_der(chain, key, provider)?.into(),
             ))
         });
         let before = self.before.server.take();
-        let (shown, validity) = self.or_before(shown, before)?;
-        self.note(&pair.certificate, validity);
-        self.parts.server = Some((Arc::clone(&shown), validity));
-        let mut config = builder.with_cert_resolver(shown);
+        let (credential, validity) = self.or_previous(credential, before)?;
+        self.record_validity(&pair.certificate, validity);
+        self.parts.server = Some((Arc::clone(&credential), validity));
+        let mut config = builder.with_cert_resolver(credential);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         // Each load gets a new ticket key, so sessions cannot be resumed across a reload.
         config.ticketer = ring::Ticketer::new().map_err(|error| error.to_string())?;
@@ -187,12 +187,12 @@ impl Loader<'_> {
             .with_custom_certificate_verifier(verifier);
         let mut config = match &dialing.identity {
             Some(pair) => {
-                let shown = self.shown(pair, baton_trust::shown);
+                let credential = self.load_credential(pair, baton_trust::shown);
                 let before = self.before.client.take();
-                let (shown, validity) = self.or_before(shown, before)?;
-                self.note(&pair.certificate, validity);
-                self.parts.client = Some((Arc::clone(&shown), validity));
-                builder.with_client_cert_resolver(shown)
+                let (credential, validity) = self.or_previous(credential, before)?;
+                self.record_validity(&pair.certificate, validity);
+                self.parts.client = Some((Arc::clone(&credential), validity));
+                builder.with_client_cert_resolver(credential)
             }
             None => builder.with_no_client_auth(),
         };
@@ -201,7 +201,7 @@ impl Loader<'_> {
     }
 
     /// Loads a certificate chain and its key. The chain's validity is that of the certificate that expires first.
-    fn shown(
+    fn load_credential(
         &self,
         pair: &KeyPair,
         combine: impl FnOnce(
@@ -212,12 +212,12 @@ impl Loader<'_> {
     ) -> Result<Credential, String> {
         let (chain, validities) = files::certificates(&pair.certificate)?;
         let own = chain[0].clone();
-        let shown = combine(chain, files::key(&pair.key)?, &self.provider);
-        let shown = shown.map_err(|error| unusable(pair, &own, &error))?;
-        Ok((shown, validities.into_iter().min_by_key(|it| it.end)))
+        let credential = combine(chain, files::key(&pair.key)?, &self.provider);
+        let credential = credential.map_err(|error| unusable(pair, &own, &error))?;
+        Ok((credential, validities.into_iter().min_by_key(|it| it.end)))
     }
 
-    fn note(&mut self, file: &Path, validity: Option<Validity>) {
+    fn record_validity(&mut self, file: &Path, validity: Option<Validity>) {
         let validity = validity.map(|it| (file.to_owned(), it));
         self.validities.extend(validity);
     }
@@ -239,10 +239,10 @@ impl Loader<'_> {
             Some(known) => known,
             None => {
                 let before = self.before.authorities.take();
-                self.or_before(authorities_in(path), before)?
+                self.or_previous(authorities_in(path), before)?
             }
         };
-        self.note(path, validity);
+        self.record_validity(path, validity);
         self.parts.authorities = Some((authorities.clone(), validity));
         Ok(authorities)
     }

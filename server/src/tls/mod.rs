@@ -44,7 +44,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 /// Time of the last expiry warning for each file. Global, because client and peer TLS may share a file.
 static WARNED: Mutex<BTreeMap<PathBuf, Instant>> = Mutex::new(BTreeMap::new());
 
-fn may_warn_of(file: &Path) -> bool {
+fn should_warn_about(file: &Path) -> bool {
     let mut warned = WARNED.lock();
     let now = Instant::now();
     let last = warned.get(file);
@@ -87,10 +87,7 @@ impl Tls {
     ///
     /// # Errors
     /// As for [`Tls::load`].
-    pub fn load_for_members(
-        settings: &config::Tls,
-        handshakes: Handle,
-    ) -> Result<Arc<Self>, String> {
+    pub fn load_for_peers(settings: &config::Tls, handshakes: Handle) -> Result<Arc<Self>, String> {
         Self::load_with(settings, Some(handshakes))
     }
 
@@ -178,7 +175,7 @@ impl Tls {
         for (path, validity) in &self.loaded().validities {
             let file = path.display().to_string();
             let days = validity.days_left();
-            if validity.ends_soon() && may_warn_of(path) {
+            if validity.expires_soon() && should_warn_about(path) {
                 tracing::warn!(
                     file,
                     days,
@@ -232,7 +229,7 @@ impl Tls {
         let Some([own, ..]) = stream.get_ref().1.peer_certificates() else {
             return Ok((stream, None));
         };
-        let name = name_in(own).map_err(refused)?;
+        let name = valid_common_name(own).map_err(refused)?;
         if let (true, Some(address)) = (self.settings.checks_address, address) {
             peer_address::check(own, address).await.map_err(refused)?;
         }
@@ -257,7 +254,7 @@ impl Tls {
 
 /// Returns a certificate's common name. Rechecks the validity period, because a resumed session skips verification and may
 /// outlive the certificate.
-fn name_in(certificate: &CertificateDer<'_>) -> Result<String, String> {
+fn valid_common_name(certificate: &CertificateDer<'_>) -> Result<String, String> {
     let certificate = files::parse(certificate)?;
     if !certificate.validity().is_valid() {
         return Err("the certificate has ended".to_owned());

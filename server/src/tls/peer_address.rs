@@ -7,14 +7,14 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
 
 use super::files;
-use super::policy::is_for;
+use super::policy::is_valid_for;
 
 /// Checks that `address` matches an IP or DNS subject alternative name of the certificate. A certificate with neither is accepted
 /// from any address.
 pub(super) async fn check(certificate: &CertificateDer<'_>, address: IpAddr) -> Result<(), String> {
     let address = address.to_canonical();
     let (hosts, has_addresses) = names(certificate)?;
-    if hosts.is_empty() && !has_addresses || is_for(certificate, &address.to_string()) {
+    if hosts.is_empty() && !has_addresses || is_valid_for(certificate, &address.to_string()) {
         return Ok(());
     }
     for host in hosts.iter().filter(|host| !host.starts_with("*.")) {
@@ -25,7 +25,7 @@ pub(super) async fn check(certificate: &CertificateDer<'_>, address: IpAddr) -> 
     }
     // Wildcard names can be matched only by a reverse lookup.
     if !hosts.is_empty()
-        && name_of(address)
+        && reverse_lookup(address)
             .await
             .is_ok_and(|name| is_one_of(&name, &hosts))
     {
@@ -53,7 +53,7 @@ fn names(certificate: &CertificateDer<'_>) -> Result<(Vec<String>, bool), String
     Ok((hosts.collect(), has_addresses))
 }
 
-async fn name_of(address: IpAddr) -> io::Result<String> {
+async fn reverse_lookup(address: IpAddr) -> io::Result<String> {
     #[allow(
         clippy::disallowed_methods,
         reason = "there are no host names in simulation"
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_known_by_its_name_or_by_a_wildcard() {
+    fn a_host_matches_its_name_or_a_wildcard() {
         let hosts = ["db-0.example".to_owned(), "*.svc.example".to_owned()];
         assert!(is_one_of("db-0.example.", &hosts));
         assert!(is_one_of("db-1.db.svc.example", &hosts));

@@ -47,7 +47,7 @@ impl CertificatePolicy {
             Allowed::CommonNames(names) => {
                 names.iter().any(|name| name == common_name(&certificate))
             }
-            Allowed::Hosts(hosts) => hosts.iter().any(|host| is_for(own, host)),
+            Allowed::Hosts(hosts) => hosts.iter().any(|host| is_valid_for(own, host)),
         };
         if !is_allowed {
             let subject = certificate.subject();
@@ -72,7 +72,7 @@ pub(super) fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> &'a str {
 }
 
 /// Whether the certificate is valid for a host name or IP address.
-pub(super) fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
+pub(super) fn is_valid_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
     let parsed = ParsedCertificate::try_from(certificate);
     match (parsed, ServerName::try_from(host)) {
         (Ok(certificate), Ok(name)) => verify_server_name(&certificate, &name).is_ok(),

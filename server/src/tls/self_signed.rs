@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_certificate_can_be_made_for_as_long_as_can_be_asked_for() {
+    fn a_certificate_can_be_generated_with_the_maximum_validity() {
         let wanted = SelfSigned {
             hosts: vec!["localhost".to_owned()],
             years: u16::MAX,

@@ -61,12 +61,12 @@ async fn call_from(
     server: &Tls,
     address: Option<IpAddr>,
 ) -> Result<(Option<String>, client::TlsStream<DuplexStream>), String> {
-    let (called, answered) = both_ends(caller, server, address).await;
+    let (called, answered) = run_handshake(caller, server, address).await;
     Ok((answered?, called?))
 }
 
 /// Runs a handshake and returns the client's and the server's results.
-pub(super) async fn both_ends(
+pub(super) async fn run_handshake(
     caller: &Tls,
     server: &Tls,
     address: Option<IpAddr>,
@@ -93,7 +93,7 @@ pub(super) async fn both_ends(
 }
 
 #[tokio::test]
-async fn a_caller_is_known_by_its_common_name_and_so_is_one_that_resumes_its_session() {
+async fn the_common_name_identifies_a_client_in_full_and_resumed_handshakes() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
     let server = server(&authority, &identity, &[]);
@@ -107,7 +107,7 @@ async fn a_caller_is_known_by_its_common_name_and_so_is_one_that_resumes_its_ses
 }
 
 #[tokio::test]
-async fn a_server_that_another_authority_certified_is_not_trusted() {
+async fn a_server_certificate_from_another_ca_is_rejected() {
     let [authority, other] = [(), ()].map(|()| Authority::new().unwrap());
     let identity = other.certify("server", &["127.0.0.1"]).unwrap();
     let server = server(&authority, &identity, &[]);
@@ -133,20 +133,20 @@ async fn a_revoked_certificate_does_not_resume_its_session() {
 }
 
 /// Returns the path of a fixture generated with `openssl`, for certificates that the test CA cannot issue.
-pub(super) fn made_by_openssl(name: &str) -> PathBuf {
+pub(super) fn openssl_fixture(name: &str) -> PathBuf {
     let directory = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     directory.join("src/tls/testdata").join(name)
 }
 
 /// Returns a connector that presents a certificate and trusts any server.
-pub(super) fn showing(
+pub(super) fn connector_with(
     certificate: &str,
     key: &str,
     version: &'static SupportedProtocolVersion,
 ) -> TlsConnector {
     let provider = Arc::new(ring::default_provider());
-    let (chain, _) = files::certificates(&made_by_openssl(certificate)).unwrap();
-    let key = files::key(&made_by_openssl(key)).unwrap();
+    let (chain, _) = files::certificates(&openssl_fixture(certificate)).unwrap();
+    let key = files::key(&openssl_fixture(key)).unwrap();
     let shown = baton_trust::shown(chain, key, &provider).unwrap();
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&[version])
@@ -158,15 +158,15 @@ pub(super) fn showing(
 }
 
 #[tokio::test]
-async fn a_certificate_of_the_first_version_tells_who_calls_if_a_trusted_authority_signed_it() {
+async fn a_version_1_certificate_from_a_trusted_ca_identifies_the_client() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
     let trusting = |name| {
-        let trusted = flag("trusted-ca-file", made_by_openssl(name));
+        let trusted = flag("trusted-ca-file", openssl_fixture(name));
         server(&authority, &identity, &[trusted])
     };
     for version in [&TLS12, &TLS13] {
-        let caller = showing("first-version.crt", "first-version.key", version);
+        let caller = connector_with("first-version.crt", "first-version.key", version);
         let call = async |server: Arc<Tls>| {
             let (near, far) = duplex(1 << 16);
             let name = ServerName::try_from("localhost").unwrap();
@@ -183,7 +183,7 @@ async fn a_certificate_of_the_first_version_tells_who_calls_if_a_trusted_authori
 }
 
 #[test]
-fn keys_of_unknown_kinds_are_named_whoever_has_them() {
+fn unsupported_key_types_are_named_in_the_error() {
     let authority = Authority::new().unwrap();
     let placeholder = authority.certify("server", &["127.0.0.1"]).unwrap();
     let load = |flags: &[String]| {
@@ -196,20 +196,20 @@ fn keys_of_unknown_kinds_are_named_whoever_has_them() {
         let config = configured(&[&own, flags].concat());
         Tls::load(&config.client_tls.unwrap())
     };
-    let p521 = made_by_openssl("p521.crt");
-    let of_its_own = load(&[
+    let p521 = openssl_fixture("p521.crt");
+    let own_key = load(&[
         flag("cert-file", &p521),
-        flag("key-file", made_by_openssl("p521.key")),
+        flag("key-file", openssl_fixture("p521.key")),
     ]);
-    let of_an_authority = load(&[flag("trusted-ca-file", &p521)]);
-    for refusal in [of_its_own, of_an_authority].map(Result::unwrap_err) {
+    let ca_key = load(&[flag("trusted-ca-file", &p521)]);
+    for refusal in [own_key, ca_key].map(Result::unwrap_err) {
         assert!(refusal.contains("its key is ECDSA with P-521"), "{refusal}");
     }
     for (name, kind) in [
         ("p521.crt", "its key is ECDSA with P-521"),
         ("rsa1024.crt", "its key is RSA with 1024 bits"),
     ] {
-        let (chain, _) = files::certificates(&made_by_openssl(name)).unwrap();
+        let (chain, _) = files::certificates(&openssl_fixture(name)).unwrap();
         let certificate = files::parse(&chain[0]).unwrap();
         let refusal = key_types::refusal(&certificate, &key_types::RSA_BITS).unwrap();
         assert!(refusal.contains(kind), "{refusal}");
@@ -217,7 +217,7 @@ fn keys_of_unknown_kinds_are_named_whoever_has_them() {
 }
 
 #[tokio::test]
-async fn only_allowed_names_are_let_in() {
+async fn only_allowed_names_are_accepted() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
     let allowed = authority.certify("alice", &["a.example"]).unwrap();
@@ -236,8 +236,7 @@ async fn only_allowed_names_are_let_in() {
 }
 
 #[tokio::test]
-async fn whoever_is_refused_is_told_in_the_handshake_by_members_that_call_and_by_those_that_are_called()
- {
+async fn listeners_and_dialers_send_an_alert_to_a_rejected_peer() {
     let authority = Authority::new().unwrap();
     let certify = |name| authority.certify(name, &["127.0.0.1"]).unwrap();
     let [strict, other] = ["m0", "m1"].map(certify);
@@ -253,7 +252,7 @@ async fn whoever_is_refused_is_told_in_the_handshake_by_members_that_call_and_by
         Tls::load(&config.peer_tls.unwrap()).unwrap()
     };
     let other = member(&other, &[]);
-    for (rule, reason, told) in [
+    for (rule, reason, alert) in [
         (
             "--peer-cert-allowed-cn=m0".to_owned(),
             "the certificate of CN=m1 is not one of those allowed",
@@ -266,19 +265,19 @@ async fn whoever_is_refused_is_told_in_the_handshake_by_members_that_call_and_by
         ),
     ] {
         let strict = member(&strict, &[rule]);
-        let (called, answered) = both_ends(&other, &strict, None).await;
+        let (called, answered) = run_handshake(&other, &strict, None).await;
         assert!(answered.unwrap_err().contains(reason));
         let called = called.unwrap_err();
-        assert!(called.contains(told), "{called}");
-        let (called, answered) = both_ends(&strict, &other, None).await;
+        assert!(called.contains(alert), "{called}");
+        let (called, answered) = run_handshake(&strict, &other, None).await;
         assert!(called.unwrap_err().contains(reason));
         let answered = answered.unwrap_err();
-        assert!(answered.contains(told), "{answered}");
+        assert!(answered.contains(alert), "{answered}");
     }
 }
 
 #[tokio::test]
-async fn members_shake_hands_in_a_runtime_that_has_the_time() {
+async fn peer_handshakes_run_on_the_handshake_runtime() {
     let directory = tempfile::tempdir().unwrap();
     let config = configured(&[
         flag("data-dir", directory.path()),
@@ -289,7 +288,7 @@ async fn members_shake_hands_in_a_runtime_that_has_the_time() {
         .build()
         .unwrap();
     let settings = config.peer_tls.unwrap();
-    let member = Tls::load_for_members(&settings, other.handle().clone()).unwrap();
+    let member = Tls::load_for_peers(&settings, other.handle().clone()).unwrap();
     member.make_certificate().unwrap();
     let handshakes = async { call(&member, &member).await };
     let mut handshakes = std::pin::pin!(handshakes);
@@ -300,14 +299,14 @@ async fn members_shake_hands_in_a_runtime_that_has_the_time() {
     assert_eq!(other.metrics().num_alive_tasks(), 2);
     let (end, ended) = tokio::sync::oneshot::channel::<()>();
     #[allow(clippy::disallowed_methods, reason = "a runtime of its own")]
-    let at_work = std::thread::spawn(move || other.block_on(ended));
+    let worker = std::thread::spawn(move || other.block_on(ended));
     assert_eq!(handshakes.await, Ok(None));
     drop(end);
-    at_work.join().unwrap().unwrap_err();
+    worker.join().unwrap().unwrap_err();
 }
 
 #[tokio::test]
-async fn a_member_is_let_in_from_the_addresses_in_its_certificate() {
+async fn a_peer_is_accepted_only_from_the_addresses_in_its_certificate() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("m0", &["127.0.0.1"]).unwrap();
     let own = [
@@ -335,7 +334,7 @@ async fn a_member_is_let_in_from_the_addresses_in_its_certificate() {
 }
 
 /// Returns the subject of the server's certificate.
-async fn shown(server: &Tls, authority: &Authority) -> String {
+async fn server_subject(server: &Tls, authority: &Authority) -> String {
     let caller = caller(authority, &authority.certify("alice", &[]).unwrap());
     let (_, stream) = call_from(&caller, server, None).await.unwrap();
     let chain = stream.get_ref().1.peer_certificates().unwrap();
@@ -352,19 +351,19 @@ async fn renewed_files_are_used_and_broken_ones_are_not() {
         std::fs::rename(&new.certificate, &identity.certificate).unwrap();
         std::fs::rename(&new.key, &identity.key).unwrap();
     };
-    assert_eq!(shown(&server, &authority).await, "CN=old");
+    assert_eq!(server_subject(&server, &authority).await, "CN=old");
 
     std::fs::write(&identity.certificate, "broken").unwrap();
     server.check_files();
-    assert_eq!(shown(&server, &authority).await, "CN=old");
+    assert_eq!(server_subject(&server, &authority).await, "CN=old");
 
     replace(&certify("new"));
     server.check_files();
-    assert_eq!(shown(&server, &authority).await, "CN=new");
+    assert_eq!(server_subject(&server, &authority).await, "CN=new");
 }
 
 #[tokio::test]
-async fn whoever_is_revoked_while_another_file_is_broken_is_not_let_in() {
+async fn a_revocation_takes_effect_while_another_file_is_broken() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
     let [alice, bob] = ["alice", "bob"].map(|name| authority.certify(name, &[]).unwrap());
@@ -379,7 +378,7 @@ async fn whoever_is_revoked_while_another_file_is_broken_is_not_let_in() {
 }
 
 #[test]
-fn metrics_tell_when_certificates_end_and_whether_files_are_broken() {
+fn metrics_report_certificate_expiry_and_unusable_files() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify_until("server", &[], 2020).unwrap();
     let server = server(&authority, &identity, &[]);
@@ -401,18 +400,18 @@ fn metrics_tell_when_certificates_end_and_whether_files_are_broken() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_log_warns_of_each_file_once_a_day_whoever_uses_it() {
+async fn expiry_warnings_are_limited_to_one_per_file_per_day() {
     let [first, second] = ["first", "second"].map(Path::new);
-    assert!(may_warn_of(first));
-    assert!(!may_warn_of(first));
-    assert!(may_warn_of(second));
+    assert!(should_warn_about(first));
+    assert!(!should_warn_about(first));
+    assert!(should_warn_about(second));
     tokio::time::advance(WARNING_INTERVAL).await;
-    assert!(may_warn_of(first));
+    assert!(should_warn_about(first));
 }
 
 /// Mimics a Kubernetes secret update: the files are symlinks into a directory that is itself a symlink.
 #[tokio::test]
-async fn files_that_links_lead_to_are_followed_when_the_links_change() {
+async fn files_are_reloaded_when_their_symlinks_change() {
     let authority = Authority::new().unwrap();
     let directory = tempfile::tempdir().unwrap();
     let path = |name: &str| directory.path().join(name);
@@ -434,15 +433,15 @@ async fn files_that_links_lead_to_are_followed_when_the_links_change() {
     let placeholder = authority.certify("unused", &[]).unwrap();
     // The last occurrence of a repeated flag wins.
     let server = server(&authority, &placeholder, &flags);
-    assert_eq!(shown(&server, &authority).await, "CN=first");
+    assert_eq!(server_subject(&server, &authority).await, "CN=first");
     publish("second");
     std::fs::remove_dir_all(path("first")).unwrap();
     server.check_files();
-    assert_eq!(shown(&server, &authority).await, "CN=second");
+    assert_eq!(server_subject(&server, &authority).await, "CN=second");
 }
 
 #[tokio::test]
-async fn a_member_without_certificates_makes_one_that_others_like_it_trust() {
+async fn auto_tls_generates_a_certificate_that_auto_tls_peers_trust() {
     let directory = tempfile::tempdir().unwrap();
     let config = configured(&[
         flag("data-dir", directory.path()),
@@ -454,7 +453,7 @@ async fn a_member_without_certificates_makes_one_that_others_like_it_trust() {
     let tls = Tls::load(&settings).unwrap();
     assert!(
         directory.path().read_dir().unwrap().next().is_none(),
-        "not yet"
+        "loading generates no files"
     );
     tls.make_certificate().unwrap();
     let certificate = directory.path().join("fixtures/peer/cert.pem");
@@ -472,7 +471,7 @@ async fn a_member_without_certificates_makes_one_that_others_like_it_trust() {
 }
 
 #[tokio::test]
-async fn versions_and_cipher_suites_are_those_allowed() {
+async fn only_allowed_versions_and_cipher_suites_are_negotiated() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
     let alice = authority.certify("alice", &[]).unwrap();
@@ -496,7 +495,7 @@ async fn versions_and_cipher_suites_are_those_allowed() {
 }
 
 #[test]
-fn files_that_cannot_be_used_refuse_the_start_and_do_not_show_the_key() {
+fn unusable_files_fail_the_load_without_leaking_the_key() {
     let authority = Authority::new().unwrap();
     let [mine, other] = ["mine", "other"].map(|name| authority.certify(name, &[]).unwrap());
     let load = |certificate: &PathBuf, key: &PathBuf| {

@@ -65,7 +65,7 @@ impl CallError {
     }
 
     /// Builds the HTTP response for a call that failed before its first message.
-    pub(super) fn into_answer(self, is_of_stream: bool) -> Answer {
+    pub(super) fn into_response(self, is_of_stream: bool) -> Answer {
         let text = self.text(is_of_stream) + if is_of_stream { "\n" } else { "" };
         let mut answer = Answer::new(Full::from(text).boxed_unsync());
         *answer.status_mut() = self.status;

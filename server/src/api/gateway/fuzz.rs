@@ -24,7 +24,7 @@ pub fn requests(text: &[u8]) {
             .chunks(size)
             .map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
         let chunks: Vec<_> = chunks.collect();
-        let found = requests::in_chunks(stream::iter(chunks), txn.clone(), usize::MAX);
+        let found = requests::parse_stream(stream::iter(chunks), txn.clone(), usize::MAX);
         let found =
             found.map(|message| message.map(|it| it.encode_to_vec()).map_err(|it| it.code()));
         found.collect::<Vec<_>>().now_or_never()

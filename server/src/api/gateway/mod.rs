@@ -28,7 +28,7 @@ use tonic::codec::{EncodeBody, Streaming};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
-use super::http::{Answer, Pages, RequestBody};
+use super::http::{Answer, MountedHandler, RequestBody};
 use crate::base::ack_timeout::AckTimeout;
 use crate::rpc::metadata::parse_timeout;
 use error::CallError;
@@ -57,7 +57,7 @@ pub struct Gateway {
 /// The metadata and response messages of a call.
 struct Responses {
     metadata: HeaderMap,
-    silence_max: Option<AckTimeout>,
+    ack_timeout: Option<AckTimeout>,
     first: Option<Bytes>,
     rest: Streaming<Bytes>,
     permit: Option<OwnedSemaphorePermit>,
@@ -77,16 +77,16 @@ impl Gateway {
     }
 
     /// Converts the gateway into a handler that can be mounted on the HTTP router.
-    pub fn into_pages(self) -> Pages {
+    pub fn into_handler(self) -> MountedHandler {
         let gateway = Arc::new(self);
         Arc::new(move |request| {
             let gateway = Arc::clone(&gateway);
             Box::pin(async move {
-                if !socket::is_wanted(request.headers()) {
+                if !socket::is_upgrade(request.headers()) {
                     return gateway.answer(request).await;
                 }
                 let opened = socket::open(gateway, request);
-                opened.unwrap_or_else(|refusal| CallError::from(refusal).into_answer(false))
+                opened.unwrap_or_else(|refusal| CallError::from(refusal).into_response(false))
             })
         })
     }
@@ -101,13 +101,13 @@ impl Gateway {
         };
         let method = match method {
             Ok(method) => method,
-            Err(refusal) => return CallError::from(refusal).into_answer(false),
+            Err(refusal) => return CallError::from(refusal).into_response(false),
         };
         let is_stream = method.is_server_streaming();
         match self.answers(method, &request.headers, body).await {
             Ok(answers) if is_stream => answers.into_lines(),
-            Ok(answers) => answers.into_one(),
-            Err(refusal) => refusal.into_answer(is_stream),
+            Ok(answers) => answers.into_unary(),
+            Err(refusal) => refusal.into_response(is_stream),
         }
     }
 
@@ -130,7 +130,7 @@ impl Gateway {
         if method.is_client_streaming() {
             let chunks = body.into_chunks();
             let chunks = chunks.map_err(|unread| Status::invalid_argument(unread.reason));
-            let messages = requests::in_chunks(chunks, method.input(), self.json_bytes_max);
+            let messages = requests::parse_stream(chunks, method.input(), self.json_bytes_max);
             return Ok(self.call(method, metadata, messages).await?);
         }
         let text = body.read(self.json_bytes_max).await?;
@@ -164,7 +164,7 @@ impl Gateway {
             Streaming::new_response(decoder, body, StatusCode::OK, None, Some(usize::MAX));
         Ok(Responses {
             metadata: head.headers,
-            silence_max: head.extensions.remove(),
+            ack_timeout: head.extensions.remove(),
             first: rest.message().await?,
             rest,
             permit,
@@ -174,7 +174,7 @@ impl Gateway {
 
 impl Responses {
     /// Builds the HTTP response of a unary call.
-    fn into_one(self) -> Answer {
+    fn into_unary(self) -> Answer {
         let Self {
             metadata,
             first,
@@ -198,13 +198,13 @@ impl Responses {
     /// Streams the responses as newline-delimited JSON.
     fn into_lines(mut self) -> Answer {
         let metadata = std::mem::take(&mut self.metadata);
-        let silence_max = self.silence_max;
+        let ack_timeout = self.ack_timeout;
         let lines = self.into_results().map(|answer| {
             let text = text(answer, true);
             [&text, &b"\n"[..]].concat().into()
         });
         let mut answer = answer(metadata, lines);
-        if let Some(max) = silence_max {
+        if let Some(max) = ack_timeout {
             answer.extensions_mut().insert(max);
         }
         answer

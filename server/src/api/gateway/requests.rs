@@ -8,7 +8,7 @@ use tonic::Status;
 use super::json;
 
 /// Parses `chunks` as a sequence of concatenated JSON objects, each limited to `bytes_max`.
-pub(super) fn in_chunks<C>(
+pub(super) fn parse_stream<C>(
     chunks: C,
     kind: MessageDescriptor,
     bytes_max: usize,

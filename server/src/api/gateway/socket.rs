@@ -30,12 +30,12 @@ const BUFFER_BYTES: usize = 4 << 10;
 /// Time that the client has to close its side after the last response.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// A client whose host acknowledges no data for this long is considered dead.
-const SILENCE_MAX: AckTimeout = AckTimeout(Duration::from_secs(120));
+const ACK_TIMEOUT: AckTimeout = AckTimeout(Duration::from_secs(120));
 /// Subprotocol that precedes the token in `Sec-WebSocket-Protocol`, the only header that browsers can set on a WebSocket.
 const BEARER: &str = "Bearer";
 
 /// Whether the request is a WebSocket upgrade.
-pub(super) fn is_wanted(headers: &HeaderMap) -> bool {
+pub(super) fn is_upgrade(headers: &HeaderMap) -> bool {
     let protocol = headers.get(UPGRADE).map(HeaderValue::as_bytes);
     protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case(b"websocket"))
 }
@@ -61,7 +61,7 @@ pub(super) fn open(
     let mut metadata = super::metadata(headers)?;
     let mut answer = Answer::default();
     *answer.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    answer.extensions_mut().insert(SILENCE_MAX);
+    answer.extensions_mut().insert(ACK_TIMEOUT);
     let accepted = answer.headers_mut();
     accepted.insert(CONNECTION, HeaderValue::from_static("upgrade"));
     accepted.insert(UPGRADE, HeaderValue::from_static("websocket"));
@@ -74,7 +74,7 @@ pub(super) fn open(
     }
     tokio::spawn(async move {
         if let Ok(connection) = upgraded.await {
-            converse(&gateway, &method, metadata, connection).await;
+            relay(&gateway, &method, metadata, connection).await;
         }
         drop(held);
     });
@@ -92,7 +92,7 @@ fn token(headers: &HeaderMap) -> Option<HeaderValue> {
 }
 
 /// Runs the call until it ends or the client closes the connection.
-async fn converse(
+async fn relay(
     gateway: &Gateway,
     method: &MethodDescriptor,
     metadata: HeaderMap,
@@ -116,7 +116,7 @@ async fn converse(
         }
     };
     let texts = ReceiverStream::new(texts).map(Ok);
-    let messages = requests::in_chunks(texts, method.input(), gateway.json_bytes_max);
+    let messages = requests::parse_stream(texts, method.input(), gateway.json_bytes_max);
     let messages = messages.take(if method.is_client_streaming() {
         usize::MAX
     } else {

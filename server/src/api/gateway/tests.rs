@@ -10,7 +10,7 @@ use rand::{Rng, SeedableRng};
 use super::*;
 
 #[test]
-fn a_message_in_json_is_the_same_message() {
+fn messages_round_trip_through_json() {
     let mut random = SmallRng::seed_from_u64(11);
     for method in methods().values() {
         for kind in [method.input(), method.output()] {
@@ -64,7 +64,7 @@ fn any_value(kind: &Kind, depth: usize, random: &mut SmallRng) -> Value {
 }
 
 #[test]
-fn whatever_comes_is_read_or_refused() {
+fn arbitrary_input_is_parsed_or_rejected() {
     let samples: [&[u8]; 4] = [
         br#"{"compare":[{"target":"CREATE","key":"Zm9v","createRevision":"0"}],"success":[{"request_put":{"key":"Zm9v"}}]}"#,
         br#"{"success":[{"request_range":{"key":"/w==","limit":5,"sort_order":1}}]} {"failure":[]}"#,
@@ -77,7 +77,7 @@ fn whatever_comes_is_read_or_refused() {
 }
 
 #[test]
-fn a_refusal_names_the_field() {
+fn a_parse_error_names_the_field() {
     let txn = methods()["/v3/kv/txn"].input();
     let refused = |text: &str| {
         json::parse(text.as_bytes(), txn.clone())

@@ -15,7 +15,7 @@ use crate::rpc::write::Write;
 use crate::telemetry::logging::since_epoch;
 
 /// Maximum number of characters logged of an unknown user name.
-const NAME_SHOWN_MAX: usize = 100;
+const LOGGED_NAME_MAX: usize = 100;
 
 pub(super) struct Auth {
     rpc: Context,
@@ -78,7 +78,7 @@ impl Auth {
             };
             if hash.is_none() {
                 // The name is now only logged. Truncating it bounds the memory of queued logins.
-                name = name.chars().take(NAME_SHOWN_MAX).collect();
+                name = name.chars().take(LOGGED_NAME_MAX).collect();
             }
             if !auth.passwords.verify(password.clone(), hash).await? {
                 tracing::info!(user = name, "wrong password, or no such user");

@@ -48,7 +48,7 @@ impl Baton {
         ),
         Status,
     > {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let caller = metadata::admit(core, request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let (coordinator, user) = (self.coordinator.clone(), caller.clone());
@@ -65,12 +65,14 @@ impl Baton {
     }
 
     /// Runs a call unless it is a retry, which gets the first response.
-    async fn once<A: Message + Default>(
+    async fn deduplicate<A: Message + Default>(
         &self,
         caller: &Caller,
         work: impl Future<Output = Result<A, RpcError>>,
     ) -> Result<Response<A>, Status> {
-        Ok(Response::new(self.coordinator.once(caller, work).await?))
+        Ok(Response::new(
+            self.coordinator.deduplicate(caller, work).await?,
+        ))
     }
 }
 
@@ -102,7 +104,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::HoldRequest>,
     ) -> Result<Response<Self::HoldStream>, Status> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         // A separate task, so that the lease is revoked again if the call is cancelled during the grant.
@@ -126,7 +128,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::LineResponse>, Status> {
         let caller = self.coordinator.rpc.admit(&request)?;
         let of = request.into_inner().of.into();
-        let line = self.coordinator.standing(&caller, of).await?;
+        let line = self.coordinator.list_queue(&caller, of).await?;
         Ok(Response::new(line))
     }
 
@@ -151,8 +153,10 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::ReleaseResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("Release", request)?;
         let pb::ReleaseRequest { of, fencing_token } = request;
-        let released = self.coordinator.free(&caller, of.into(), fencing_token);
-        self.once(&caller, released).await
+        let released = self
+            .coordinator
+            .force_release(&caller, of.into(), fencing_token);
+        self.deduplicate(&caller, released).await
     }
 
     async fn ask_to_release(
@@ -167,7 +171,7 @@ impl pb::baton_server::Baton for Baton {
         } = request;
         let coordinator = &self.coordinator;
         let asked = coordinator.ask_to_release(&caller, of.into(), reason, fencing_token);
-        self.once(&caller, asked).await
+        self.deduplicate(&caller, asked).await
     }
 
     async fn proclaim(
@@ -184,7 +188,7 @@ impl pb::baton_server::Baton for Baton {
             .coordinator
             .proclaim(&caller, of.into(), fencing_token, value);
         let answer = |()| pb::ProclaimResponse {};
-        self.once(&caller, proclaimed.map_ok(answer)).await
+        self.deduplicate(&caller, proclaimed.map_ok(answer)).await
     }
 
     async fn hand_over(
@@ -218,7 +222,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::SetLimitResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("SetLimit", request)?;
         let set = self.coordinator.set_limit(&caller, request);
-        self.once(&caller, set.map_ok(|()| pb::SetLimitResponse {}))
+        self.deduplicate(&caller, set.map_ok(|()| pb::SetLimitResponse {}))
             .await
     }
 
@@ -228,7 +232,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::CountResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("Count", request)?;
         let counted = counter::count(&self.coordinator, &caller, request);
-        self.once(&caller, counted).await
+        self.deduplicate(&caller, counted).await
     }
 
     async fn arrive_at_latch(
@@ -247,7 +251,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::ResetLatchResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("ResetLatch", request)?;
         let reset = latch::reset(&self.coordinator, &caller, &request.latch);
-        self.once(&caller, reset.map_ok(|()| pb::ResetLatchResponse {}))
+        self.deduplicate(&caller, reset.map_ok(|()| pb::ResetLatchResponse {}))
             .await
     }
 
@@ -349,7 +353,7 @@ impl pb::baton_server::Baton for Baton {
         &self,
         request: Request<pb::TakeJobsRequest>,
     ) -> Result<Response<pb::TakeJobsResponse>, Status> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let (caller, request) = self.coordinator.admit_write("TakeJobs", request)?;
         let taking = poll::take(&self.coordinator, caller, request);
@@ -412,7 +416,7 @@ impl pb::baton_server::Baton for Baton {
         let (caller, request) = self.coordinator.admit_write("FailJob", request)?;
         let queue = Queue::new(request.queue.clone())?;
         let failed = queue.fail(&self.coordinator, &caller, &request);
-        self.once(&caller, failed).await
+        self.deduplicate(&caller, failed).await
     }
 
     async fn return_job(
@@ -427,7 +431,7 @@ impl pb::baton_server::Baton for Baton {
         } = request;
         let queue = Queue::new(queue)?;
         let returned = queue.release(&self.coordinator, &caller, &id, fencing_token);
-        self.once(&caller, returned.map_ok(|()| pb::ReturnJobResponse {}))
+        self.deduplicate(&caller, returned.map_ok(|()| pb::ReturnJobResponse {}))
             .await
     }
 
@@ -480,7 +484,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::CloseBarrierResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("CloseBarrier", request)?;
         let closed = barrier::close(&self.coordinator, &caller, barrier::key(request)?);
-        self.once(&caller, closed.map_ok(|()| pb::CloseBarrierResponse {}))
+        self.deduplicate(&caller, closed.map_ok(|()| pb::CloseBarrierResponse {}))
             .await
     }
 
@@ -490,7 +494,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::OpenBarrierResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("OpenBarrier", request)?;
         let opened = barrier::open(&self.coordinator, &caller, barrier::key(request)?);
-        self.once(&caller, opened.map_ok(|()| pb::OpenBarrierResponse {}))
+        self.deduplicate(&caller, opened.map_ok(|()| pb::OpenBarrierResponse {}))
             .await
     }
 
@@ -500,7 +504,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::AddGuardResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("AddGuard", request)?;
         let added = write_guards::add(&self.coordinator, &caller, request);
-        self.once(&caller, added.map_ok(|()| pb::AddGuardResponse {}))
+        self.deduplicate(&caller, added.map_ok(|()| pb::AddGuardResponse {}))
             .await
     }
 
@@ -510,7 +514,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::RemoveGuardResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("RemoveGuard", request)?;
         let removed = write_guards::remove(&self.coordinator, &caller, request);
-        self.once(&caller, removed.map_ok(|()| pb::RemoveGuardResponse {}))
+        self.deduplicate(&caller, removed.map_ok(|()| pb::RemoveGuardResponse {}))
             .await
     }
 
@@ -529,7 +533,7 @@ impl pb::baton_server::Baton for Baton {
     ) -> Result<Response<pb::KeepHistoryResponse>, Status> {
         let (caller, request) = self.coordinator.admit_write("KeepHistory", request)?;
         let kept = history::keep(&self.coordinator, &caller, request);
-        self.once(&caller, kept.map_ok(|()| pb::KeepHistoryResponse {}))
+        self.deduplicate(&caller, kept.map_ok(|()| pb::KeepHistoryResponse {}))
             .await
     }
 

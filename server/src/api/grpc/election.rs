@@ -74,7 +74,7 @@ impl Election {
     }
 
     async fn first(&self, caller: &Caller, name: &[u8]) -> Result<pb::LeaderResponse, RpcError> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         core.read_barrier().await?;
         let first = wait_queue::first_created(&KeyRange::directory(name));
         let (range, revision) = scan::range(core, caller, &first).await?;
@@ -92,7 +92,7 @@ impl pb::election_server::Election for Election {
         &self,
         request: Request<pb::CampaignRequest>,
     ) -> Result<Response<pb::CampaignResponse>, Status> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let pb::CampaignRequest { name, lease, value } = request.get_ref();
         check_unreserved(name)?;
@@ -119,14 +119,14 @@ impl pb::election_server::Election for Election {
                 lease: held.lease,
             }),
         };
-        Ok(held.answer(response))
+        Ok(held.respond(response))
     }
 
     async fn proclaim(
         &self,
         request: Request<pb::ProclaimRequest>,
     ) -> Result<Response<pb::ProclaimResponse>, Status> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let put = self.put(&caller, request.into_inner()).await;
         let revision = put.map_err(RpcError::beneath)?;
@@ -152,7 +152,7 @@ impl pb::election_server::Election for Election {
         &self,
         request: Request<pb::LeaderRequest>,
     ) -> Result<Response<Leaders>, Status> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let caller = metadata::admit(core, &request, metadata::Call::Stream)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let name = &request.get_ref().name;
@@ -169,7 +169,7 @@ impl pb::election_server::Election for Election {
         &self,
         request: Request<pb::ResignRequest>,
     ) -> Result<Response<pb::ResignResponse>, Status> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let delete = self.delete(&caller, request.into_inner().leader).await;
         let revision = delete.map_err(RpcError::beneath)?;

@@ -7,7 +7,7 @@ use tonic_health::server::{HealthReporter, HealthService};
 use crate::core::Core;
 
 /// The service name that stands for the whole server.
-const WHOLE_MEMBER: &str = "";
+const WHOLE_SERVER: &str = "";
 
 /// Returns a health service backed by `reporter`.
 pub(super) fn server(reporter: &HealthReporter) -> HealthServer<impl Health + use<>> {
@@ -27,7 +27,7 @@ pub(super) async fn follow(core: Core, reporter: HealthReporter) {
         } else {
             ServingStatus::NotServing
         };
-        reporter.set_service_status(WHOLE_MEMBER, status).await;
+        reporter.set_service_status(WHOLE_SERVER, status).await;
         tokio::select! {
             changed = stopping.changed() => if changed.is_err() { return },
             changed = ready.changed() => if changed.is_err() { return },

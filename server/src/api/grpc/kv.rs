@@ -101,12 +101,12 @@ impl Kv {
 
 /// Whether a read-only transaction may take long to start: its comparisons are evaluated in one step.
 fn is_heavy(core: &Core, request: &pb::TxnRequest) -> bool {
-    const KEYS_MANY: usize = 4096;
+    const HEAVY_KEYS: usize = 4096;
     let command = Command {
         op: Some(Op::Txn(request.clone())),
         ..Command::default()
     };
-    core.state().read().keys_visited(&command, KEYS_MANY) >= KEYS_MANY
+    core.state().read().keys_visited(&command, HEAVY_KEYS) >= HEAVY_KEYS
 }
 
 #[tonic::async_trait]

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_that_has_to_end_says_why() {
+    async fn a_terminated_stream_ends_with_the_reason() {
         let end = ready(Status::from(RpcError::NoLeader));
         let all: Vec<_> = end_with(stream::pending::<Result<(), _>>(), end)
             .collect()

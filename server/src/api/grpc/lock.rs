@@ -51,7 +51,7 @@ impl Lock {
         self.coordinator.rpc.admission.backlog()?;
         // Check first, so that the response does not reveal whether the key exists.
         self.coordinator
-            .core
+            .core()
             .state()
             .read()
             .may_write(Some(caller), key)?;
@@ -60,7 +60,7 @@ impl Lock {
         };
         match self.release(caller, key, token).await? {
             Released::Gone(revision) => Ok(revision),
-            Released::Replaced => Ok(self.coordinator.core.state().read().revision()),
+            Released::Replaced => Ok(self.coordinator.core().state().read().revision()),
         }
     }
 
@@ -72,7 +72,7 @@ impl Lock {
         create_revision: i64,
     ) -> Result<Released, RpcError> {
         let txn = txn::delete_if_created(key, create_revision);
-        let committed = self.coordinator.core.propose(caller, txn).await?;
+        let committed = self.coordinator.core().propose(caller, txn).await?;
         let response = committed.response;
         Ok(if response.succeeded || txn::found(&response).is_none() {
             Released::Gone(committed.revision)
@@ -85,7 +85,7 @@ impl Lock {
     ///
     /// The applied state is usually current. If it turns out to be stale, this retries after a read barrier.
     async fn release_current(&self, caller: &Caller, key: &Bytes) -> Result<i64, RpcError> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let created = || core.state().read().create_revision(key);
         if let Some(create_revision) = created()
             && let Released::Gone(revision) = self.release(caller, key, create_revision).await?
@@ -118,7 +118,7 @@ impl pb::lock_server::Lock for Lock {
         &self,
         request: Request<pb::LockRequest>,
     ) -> Result<Response<pb::LockResponse>, Status> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let pb::LockRequest { name, lease } = request.get_ref();
         check_unreserved_lock(name)?;
@@ -131,14 +131,14 @@ impl pb::lock_server::Lock for Lock {
             header: Some(header::at(core, held.since)),
             key: held.waiter.key().clone(),
         };
-        Ok(held.answer(response))
+        Ok(held.respond(response))
     }
 
     async fn unlock(
         &self,
         request: Request<pb::UnlockRequest>,
     ) -> Result<Response<pb::UnlockResponse>, Status> {
-        let core = &self.coordinator.core;
+        let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let token = fencing_token(request.metadata())?;
         let pb::UnlockRequest { key } = request.into_inner();
@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fencing_token_is_a_positive_number_or_not_there() {
+    fn a_fencing_token_is_absent_or_positive() {
         let mut metadata = MetadataMap::new();
         assert_eq!(fencing_token(&metadata), Ok(None));
         for (text, token) in [

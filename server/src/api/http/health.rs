@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use http::{StatusCode, request};
 
-use super::{Answer, Probe, error, no_sniff, query, text};
+use super::{Answer, Probe, error, query, set_nosniff, text};
 
 /// Matches etcd's default request timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(7);
@@ -136,7 +136,7 @@ pub(super) async fn checks(probe: &Probe, checks: &[Check], request: &request::P
         lines.clear();
     }
     lines.push_str("ok\n");
-    no_sniff(text(StatusCode::OK, lines))
+    set_nosniff(text(StatusCode::OK, lines))
 }
 
 fn count_check(check: Check, has_passed: bool, request: &request::Parts) {

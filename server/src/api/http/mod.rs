@@ -37,7 +37,8 @@ pub type Handler =
     Arc<dyn Fn(Paths, Request<RequestBody>) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 /// Handles client requests under a mounted path prefix.
-pub type Pages = Arc<dyn Fn(Request<RequestBody>) -> BoxFuture<'static, Answer> + Send + Sync>;
+pub type MountedHandler =
+    Arc<dyn Fn(Request<RequestBody>) -> BoxFuture<'static, Answer> + Send + Sync>;
 
 /// Callbacks through which the endpoints query the member.
 pub struct Probe {
@@ -81,7 +82,7 @@ pub struct Http {
     metrics: Metrics,
     access: Access,
     /// Handlers mounted by other modules, with their path prefixes.
-    further: Vec<(&'static str, Pages)>,
+    mounts: Vec<(&'static str, MountedHandler)>,
 }
 
 impl Http {
@@ -96,7 +97,7 @@ impl Http {
             probe,
             metrics,
             access: Access::new(cors, host_whitelist),
-            further: Vec::new(),
+            mounts: Vec::new(),
         }
     }
 
@@ -104,9 +105,9 @@ impl Http {
     ///
     /// # Panics
     /// If `prefix` is not in [`MOUNTS`].
-    pub fn add(&mut self, prefix: &'static str, pages: Pages) {
+    pub fn add(&mut self, prefix: &'static str, pages: MountedHandler) {
         assert!(MOUNTS.contains(&prefix), "add {prefix} to http::MOUNTS");
-        self.further.push((prefix, pages));
+        self.mounts.push((prefix, pages));
     }
 
     /// Converts the router into a handler for listeners.
@@ -141,9 +142,9 @@ impl Http {
             return error(StatusCode::FORBIDDEN, refusal);
         }
         let path = request.uri.path();
-        let mut further = self.further.iter();
-        let further = further.find(|(prefix, _)| path.starts_with(prefix));
-        let mut answer = match further {
+        let mut mounts = self.mounts.iter();
+        let mounts = mounts.find(|(prefix, _)| path.starts_with(prefix));
+        let mut answer = match mounts {
             _ if request.method == Method::OPTIONS => text(StatusCode::OK, ""),
             Some((_, pages)) => pages(Request::from_parts(request, body)).await,
             None => self.route(paths, &request).await,
@@ -275,14 +276,17 @@ fn chaos_points(request: &request::Parts) -> Answer {
 
 /// Runs `answer` for a GET, and rejects other methods.
 async fn get(request: &request::Parts, answer: impl Future<Output = Answer>) -> Answer {
-    match refused_method(request, "GET") {
+    match method_not_allowed(request, "GET") {
         Some(refusal) => refusal,
         None => answer.await,
     }
 }
 
 /// Returns a 405 response unless the request's method is in the comma-separated list `allowed`.
-pub(crate) fn refused_method(request: &request::Parts, allowed: &'static str) -> Option<Answer> {
+pub(crate) fn method_not_allowed(
+    request: &request::Parts,
+    allowed: &'static str,
+) -> Option<Answer> {
     if allowed.split(',').any(|method| request.method == method) {
         return None;
     }
@@ -321,10 +325,10 @@ pub(crate) fn not_found() -> Answer {
 
 /// Builds an error response like Go's `http.Error`: one line of text, with `nosniff`.
 pub(crate) fn error(status: StatusCode, line: impl std::fmt::Display) -> Answer {
-    no_sniff(text(status, format!("{line}\n")))
+    set_nosniff(text(status, format!("{line}\n")))
 }
 
-fn no_sniff(mut answer: Answer) -> Answer {
+fn set_nosniff(mut answer: Answer) -> Answer {
     answer
         .headers_mut()
         .insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));

@@ -7,7 +7,7 @@ use crate::base::cluster_version::ClusterVersion;
 use crate::telemetry::metrics::Facts;
 
 /// A fake member. Tests start from a healthy one and inject faults.
-struct Subject {
+struct FakeMember {
     facts: Facts,
     local_read: Result<(), String>,
     linearizable_read: Result<(), String>,
@@ -15,7 +15,7 @@ struct Subject {
     hosts: Vec<String>,
 }
 
-impl Subject {
+impl FakeMember {
     fn healthy() -> Self {
         Self {
             facts: Facts {
@@ -92,8 +92,8 @@ impl Subject {
 }
 
 #[tokio::test]
-async fn a_healthy_member_says_so() {
-    let (parts, body) = Subject::healthy().send(Request::get("/health")).await;
+async fn health_succeeds_on_a_healthy_member() {
+    let (parts, body) = FakeMember::healthy().send(Request::get("/health")).await;
     assert_eq!(parts.status, 200);
     assert_eq!(body, r#"{"health":"true","reason":""}"#);
     assert_eq!(parts.headers["content-type"], "text/plain; charset=utf-8");
@@ -101,13 +101,13 @@ async fn a_healthy_member_says_so() {
 
 #[tokio::test]
 async fn health_fails_with_the_first_reason() {
-    let mut no_leader = Subject::healthy();
+    let mut no_leader = FakeMember::healthy();
     no_leader.facts.leader = 0;
-    let mut no_read = Subject::healthy();
+    let mut no_read = FakeMember::healthy();
     no_read.linearizable_read = Err("etcdserver: leader changed".to_owned());
     for (member, reason) in [
-        (Subject::with_alarm("NOSPACE"), "ALARM NOSPACE"),
-        (Subject::with_alarm("CORRUPT"), "ALARM CORRUPT"),
+        (FakeMember::with_alarm("NOSPACE"), "ALARM NOSPACE"),
+        (FakeMember::with_alarm("CORRUPT"), "ALARM CORRUPT"),
         (no_leader, "RAFT NO LEADER"),
         (no_read, "RANGE ERROR:etcdserver: leader changed"),
     ] {
@@ -121,14 +121,14 @@ async fn health_fails_with_the_first_reason() {
 }
 
 #[tokio::test]
-async fn health_ignores_alarms_it_is_told_to_ignore() {
+async fn health_ignores_excluded_alarms() {
     let path = "/health?exclude=CORRUPT&exclude=NOSPACE";
-    assert_eq!(Subject::with_alarm("NOSPACE").get(path).await.0, 200);
+    assert_eq!(FakeMember::with_alarm("NOSPACE").get(path).await.0, 200);
 }
 
 #[tokio::test]
 async fn serializable_health_needs_no_leader() {
-    let mut member = Subject::healthy();
+    let mut member = FakeMember::healthy();
     member.facts.leader = 0;
     member.linearizable_read = Err("no".to_owned());
     assert_eq!(member.get("/health?serializable=true").await.0, 200);
@@ -136,14 +136,14 @@ async fn serializable_health_needs_no_leader() {
 
 #[tokio::test]
 async fn a_full_store_is_alive_and_ready() {
-    let member = Subject::with_alarm("NOSPACE");
+    let member = FakeMember::with_alarm("NOSPACE");
     assert_eq!(member.get("/livez").await, (200, "ok\n".to_owned()));
     assert_eq!(member.get("/readyz").await, (200, "ok\n".to_owned()));
 }
 
 #[tokio::test]
-async fn verbose_checks_name_each_one() {
-    let (status, body) = Subject::healthy().get("/livez?verbose").await;
+async fn verbose_output_lists_each_check() {
+    let (status, body) = FakeMember::healthy().get("/livez?verbose").await;
     assert_eq!(
         (status, body.as_str()),
         (200, "[+]serializable_read ok\nok\n")
@@ -151,8 +151,8 @@ async fn verbose_checks_name_each_one() {
 }
 
 #[tokio::test]
-async fn a_failed_check_says_why_and_the_others_are_shown_with_it() {
-    let member = Subject::with_alarm("CORRUPT");
+async fn a_failed_check_reports_its_reason_and_lists_the_other_checks() {
+    let member = FakeMember::with_alarm("CORRUPT");
     let (parts, body) = member.send(Request::get("/readyz")).await;
     assert_eq!(parts.status, 503);
     assert_eq!(parts.headers["x-content-type-options"], "nosniff");
@@ -161,8 +161,8 @@ async fn a_failed_check_says_why_and_the_others_are_shown_with_it() {
 }
 
 #[tokio::test]
-async fn a_read_that_fails_is_told_in_its_own_words() {
-    let mut member = Subject::healthy();
+async fn a_failed_read_check_reports_the_read_error() {
+    let mut member = FakeMember::healthy();
     member.linearizable_read = Err("etcdserver: request timed out".to_owned());
     let (status, body) = member.get("/readyz/linearizable_read").await;
     assert_eq!(status, 503);
@@ -171,15 +171,15 @@ async fn a_read_that_fails_is_told_in_its_own_words() {
 }
 
 #[tokio::test]
-async fn excluded_checks_are_not_made() {
-    let member = Subject::with_alarm("CORRUPT");
+async fn excluded_checks_are_skipped() {
+    let member = FakeMember::with_alarm("CORRUPT");
     let path = "/readyz?exclude=data_corruption&exclude=nonsense";
     assert_eq!(member.get(path).await.0, 200);
 }
 
 #[tokio::test]
-async fn each_check_can_be_asked_for_alone() {
-    let mut learner = Subject::healthy();
+async fn each_check_has_its_own_path() {
+    let mut learner = FakeMember::healthy();
     learner.facts.is_learner = true;
     assert_eq!(learner.get("/readyz/non_learner").await.0, 503);
     assert_eq!(learner.get("/readyz/serializable_read").await.0, 200);
@@ -188,8 +188,8 @@ async fn each_check_can_be_asked_for_alone() {
 }
 
 #[tokio::test]
-async fn the_version_is_that_of_the_etcd_it_stands_in_for() {
-    let (parts, body) = Subject::healthy().send(Request::get("/version")).await;
+async fn version_reports_the_emulated_etcd_version() {
+    let (parts, body) = FakeMember::healthy().send(Request::get("/version")).await;
     assert_eq!(parts.headers["content-type"], "application/json");
     assert_eq!(
         body,
@@ -199,14 +199,14 @@ async fn the_version_is_that_of_the_etcd_it_stands_in_for() {
 
 #[tokio::test]
 async fn a_cluster_that_never_had_a_leader_has_no_version() {
-    let mut member = Subject::healthy();
+    let mut member = FakeMember::healthy();
     member.facts.cluster_version = None;
     let (_, body) = member.get("/version").await;
     assert!(body.contains(r#""etcdcluster":"not_decided","storage":"unknown""#));
 }
 
 #[tokio::test]
-async fn other_methods_than_get_are_refused() {
+async fn methods_other_than_get_are_rejected() {
     for path in [
         "/health",
         "/livez",
@@ -216,7 +216,7 @@ async fn other_methods_than_get_are_refused() {
         "/debug/vars",
         "/debug/state-hashes",
     ] {
-        let (parts, body) = Subject::healthy().send(Request::post(path)).await;
+        let (parts, body) = FakeMember::healthy().send(Request::post(path)).await;
         assert_eq!(parts.status, 405, "{path}");
         assert_eq!(parts.headers["allow"], "GET");
         assert_eq!(body, "Method Not Allowed\n");
@@ -225,20 +225,20 @@ async fn other_methods_than_get_are_refused() {
 
 #[tokio::test]
 async fn an_unknown_path_is_not_found() {
-    let (status, body) = Subject::healthy().get("/v2/keys").await;
+    let (status, body) = FakeMember::healthy().get("/v2/keys").await;
     assert_eq!((status, body.as_str()), (404, "404 page not found\n"));
 }
 
 #[tokio::test]
 async fn vars_are_json() {
-    let (_, body) = Subject::healthy().get("/debug/vars").await;
+    let (_, body) = FakeMember::healthy().get("/debug/vars").await;
     let vars: serde_json::Value = serde_json::from_str(&body).unwrap();
     assert_eq!(vars["raft.status"]["raftState"], "StateLeader");
 }
 
 #[tokio::test]
-async fn state_hashes_are_told_from_an_index_on() {
-    let member = Subject::healthy();
+async fn state_hashes_start_at_the_requested_index() {
+    let member = FakeMember::healthy();
     let (_, body) = member.get("/debug/state-hashes").await;
     let all: serde_json::Value = serde_json::from_str(&body).unwrap();
     assert_eq!(all["hashes"].as_array().unwrap().len(), 3);
@@ -250,8 +250,8 @@ async fn state_hashes_are_told_from_an_index_on() {
 
 /// CVE-2018-1098: cross-site request forgery.
 #[tokio::test]
-async fn any_origin_may_ask_unless_some_are_named() {
-    let mut member = Subject::healthy();
+async fn cors_allows_any_origin_unless_origins_are_listed() {
+    let mut member = FakeMember::healthy();
     let from = |origin| Request::options("/version").header("origin", origin);
     let (parts, _) = member.send(from("http://a")).await;
     assert_eq!(parts.status, 200);
@@ -265,8 +265,8 @@ async fn any_origin_may_ask_unless_some_are_named() {
 
 /// CVE-2018-1099: DNS rebinding.
 #[tokio::test]
-async fn a_host_that_is_not_listed_is_turned_away() {
-    let mut member = Subject::healthy();
+async fn an_unlisted_host_is_rejected() {
+    let mut member = FakeMember::healthy();
     member.hosts = vec!["localhost".to_owned()];
     let to = |host| Request::get("/version").header("host", host);
     assert_eq!(member.send(to("localhost:2379")).await.0.status, 200);
@@ -276,8 +276,8 @@ async fn a_host_that_is_not_listed_is_turned_away() {
 }
 
 #[tokio::test]
-async fn only_pages_of_listed_origins_and_its_own_may_open_a_websocket() {
-    let mut member = Subject::healthy();
+async fn websockets_require_a_listed_origin_or_the_same_origin() {
+    let mut member = FakeMember::healthy();
     member.cors = vec!["http://a".to_owned()];
     for (origin, status) in [("http://a", 404), ("http://b", 403), ("http://me:1", 404)] {
         let request = Request::get("/v3/watch").header("upgrade", "websocket");
@@ -287,9 +287,9 @@ async fn only_pages_of_listed_origins_and_its_own_may_open_a_websocket() {
 }
 
 #[tokio::test]
-async fn the_port_for_members_tells_who_they_are_and_nothing_of_clients() {
-    let subject = Subject::healthy();
-    let get = |path| subject.send_to(Paths::Peer, Request::get(path));
+async fn the_peer_port_serves_members_but_not_client_paths() {
+    let member = FakeMember::healthy();
+    let get = |path| member.send_to(Paths::Peer, Request::get(path));
     let (_, body) = get("/members").await;
     assert_eq!(
         body,

@@ -143,7 +143,7 @@ impl ConnectionLimiter {
         let mut table = self.shared.table.lock();
         // Start evicting early, so that idle connections close before the limit is reached.
         let is_near = in_use >= clients_end - clients_end / 8;
-        if table.is_crowded(is_near) {
+        if table.must_evict(is_near) {
             if table.evict_one() {
                 metrics::counter!("baton_idle_connections_closed_total").increment(1);
             }
@@ -174,7 +174,7 @@ impl ConnectionLimiter {
     }
 
     /// Waits until all evicted handshakes have ended, which is normally immediate.
-    pub(super) async fn room(&self) {
+    pub(super) async fn wait_for_evictions(&self) {
         loop {
             let mut has_room = pin!(self.shared.has_room.notified());
             has_room.as_mut().enable();
@@ -232,7 +232,7 @@ impl Table {
 
     /// Whether a new connection must evict another. A low descriptor does not rule this out: it may have been freed by the
     /// previous eviction.
-    fn is_crowded(&mut self, is_near: bool) -> bool {
+    fn must_evict(&mut self, is_near: bool) -> bool {
         let (now, size) = (Instant::now(), self.connections.len());
         if is_near {
             self.crowded = Some((now, size));
@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn near_the_limit_the_connection_that_was_idle_longest_makes_room() {
+    async fn near_the_limit_the_longest_idle_connection_is_evicted() {
         let limiter = limiter();
         let take = |descriptor| limiter.take(descriptor, true).unwrap();
         let busy = take(10);
@@ -389,7 +389,7 @@ mod tests {
         drop(first.begin_call());
         tokio::time::advance(IDLE_MIN).await;
         let _newcomer = take(13);
-        assert!(!is_closing(&second).await, "there is room");
+        assert!(!is_closing(&second).await, "below the limit");
         let _newcomer = take(CLIENTS_END - 1);
         assert!(is_closing(&second).await);
         assert!(!is_closing(&first).await);
@@ -400,7 +400,7 @@ mod tests {
         drop(call);
         tokio::time::advance(IDLE_MIN / 2).await;
         let _newcomer = take(CLIENTS_END - 1);
-        assert!(!is_closing(&busy).await, "it was busy a moment ago");
+        assert!(!is_closing(&busy).await, "not idle for long enough");
     }
 
     #[tokio::test(start_paused = true)]
@@ -446,7 +446,7 @@ mod tests {
     async fn accepting_resumes_once_evicted_handshakes_end() {
         let limiter = limiter();
         let has_room = async || {
-            let room = tokio::time::timeout(Duration::ZERO, limiter.room());
+            let room = tokio::time::timeout(Duration::ZERO, limiter.wait_for_evictions());
             room.await.is_ok()
         };
         let [silent, done] = [10, 11].map(|descriptor| limiter.take(descriptor, true).unwrap());
@@ -476,7 +476,7 @@ mod tests {
         assert!(late.is_monitoring_only());
         assert!(!is_closing(&late).await);
         drop(late.begin_call());
-        assert!(is_closing(&late).await, "it has its page");
+        assert!(is_closing(&late).await, "closed after one request");
         assert!(limiter.take(225, true).is_none());
         assert!(!limiter.take(225, false).unwrap().is_monitoring_only());
         assert!(limiter.take(250, false).is_none());

@@ -95,7 +95,7 @@ where
 }
 
 /// Rewrites tonic's decoding errors to the texts of grpc-go and etcd, which clients recognize.
-fn reword(headers: &mut HeaderMap) {
+fn translate_decode_error(headers: &mut HeaderMap) {
     const OUT_OF_RANGE: &str = "11";
     const INTERNAL: &str = "13";
     let message = header(headers, MESSAGE).map(|message| message.replace("%20", " "));
@@ -243,7 +243,7 @@ impl Counted {
         if !headers.contains_key(STATUS) {
             return;
         }
-        reword(headers);
+        translate_decode_error(headers);
         let code = header(headers, STATUS).and_then(|code| code.parse().ok());
         if let Some(receipt) = self.receipt.take() {
             receipt.delivered();
@@ -323,8 +323,21 @@ impl Body for Counted {
 mod tests {
     use super::*;
 
+    fn counted(body: tonic::body::Body, receipt: Option<Receipt>) -> Counted {
+        Counted {
+            body,
+            is_urgent: false,
+            is_large: false,
+            rest: Bytes::new(),
+            frames: Frames::default(),
+            call: None,
+            slow_call: None,
+            receipt,
+        }
+    }
+
     #[test]
-    fn messages_are_counted_however_they_are_cut() {
+    fn message_counts_are_independent_of_chunking() {
         let mut stream = Vec::new();
         for length in [0_u8, 3, 250] {
             stream.extend_from_slice(&[0, 0, 0, 0, length]);
@@ -339,21 +352,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_large_answer_is_handed_over_in_pieces() {
+    async fn a_large_response_is_sent_in_pieces() {
         use http_body_util::{BodyExt, Full};
 
         let whole: Bytes = (0..100_000_u32).map(|n| n as u8).collect();
         let body = Full::new(whole.clone()).map_err(|never| match never {});
-        let mut counted = Counted {
-            body: tonic::body::Body::new(body),
-            is_urgent: false,
-            is_large: false,
-            rest: Bytes::new(),
-            frames: Frames::default(),
-            call: None,
-            slow_call: None,
-            receipt: None,
-        };
+        let mut counted = counted(tonic::body::Body::new(body), None);
         let mut sent = Vec::new();
         while let Some(frame) = counted.frame().await {
             let piece = frame.unwrap().into_data().unwrap();
@@ -365,7 +369,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_counts_as_delivered_when_its_status_is_handed_over_and_not_before() {
+    async fn a_response_counts_as_delivered_only_once_its_status_is_sent() {
         use std::sync::Arc;
         use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -385,17 +389,11 @@ mod tests {
         };
         for (frames_taken, is_delivered) in [(0, false), (1, false), (2, true)] {
             let delivered = Arc::new(AtomicBool::new(false));
-            let told = Arc::clone(&delivered);
-            let mut body = Counted {
-                body: frames(),
-                is_urgent: false,
-                is_large: false,
-                rest: Bytes::new(),
-                frames: Frames::default(),
-                call: None,
-                slow_call: None,
-                receipt: Some(Receipt::new(move || told.store(true, Ordering::Relaxed))),
-            };
+            let flag = Arc::clone(&delivered);
+            let mut body = counted(
+                frames(),
+                Some(Receipt::new(move || flag.store(true, Ordering::Relaxed))),
+            );
             for _ in 0..frames_taken {
                 body.frame().await.unwrap().unwrap();
             }
@@ -406,10 +404,10 @@ mod tests {
     }
 
     #[test]
-    fn tonics_decoding_errors_become_those_of_etcd_and_others_are_kept() {
+    fn only_decoding_errors_are_translated_to_etcd_errors() {
         let reworded = |status: Status| {
             let mut headers = status.into_http::<()>().headers().clone();
-            reword(&mut headers);
+            translate_decode_error(&mut headers);
             let status = Status::from_header_map(&headers).unwrap();
             format!("{:?}: {}", status.code(), status.message())
         };

@@ -169,9 +169,9 @@ type Registration = Either<tokio::net::TcpStream, tokio::net::UnixStream>;
 pub(super) struct Stream {
     /// `None` if a migration failed.
     socket: Option<Registration>,
-    pub(super) silence: ConnectionAckTimeout,
+    pub(super) ack_timeout: ConnectionAckTimeout,
     /// The `TCP_USER_TIMEOUT` currently set on the socket.
-    silence_millis: u32,
+    ack_timeout_millis: u32,
     placement: Arc<Placement>,
     /// The connection's migration count when the socket was last registered.
     moves: usize,
@@ -196,8 +196,8 @@ impl Socket {
     pub(super) fn into_stream(self, placement: Arc<Placement>) -> io::Result<Stream> {
         Ok(Stream {
             socket: Some(self.register()?),
-            silence: ConnectionAckTimeout::default(),
-            silence_millis: 0,
+            ack_timeout: ConnectionAckTimeout::default(),
+            ack_timeout_millis: 0,
             moves: placement.moves(),
             placement,
         })
@@ -231,8 +231,8 @@ impl Stream {
 
     /// Returns the socket for writing, after applying any change of the ACK timeout.
     fn out(&mut self) -> io::Result<Pin<&mut Registration>> {
-        let millis = self.silence.millis_max();
-        let has_changed = std::mem::replace(&mut self.silence_millis, millis) != millis;
+        let millis = self.ack_timeout.millis_max();
+        let has_changed = std::mem::replace(&mut self.ack_timeout_millis, millis) != millis;
         let socket = self.socket()?;
         if has_changed && let Either::Left(socket) = socket {
             // If the connection is already broken, the write reports the error.

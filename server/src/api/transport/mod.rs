@@ -68,11 +68,11 @@ const HEADER_BYTES_MAX: u32 = 1 << 20;
 /// Grace period for in-flight calls at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time that an idle client has to close its connection after a graceful shutdown has begun.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
+const IDLE_CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Backoff after a failed accept. The usual cause is descriptor exhaustion, and no event signals its end.
-const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 /// Maximum time that accepting waits for evicted handshakes to close. They close immediately unless their thread is busy.
-const ROOM_TIMEOUT: Duration = Duration::from_secs(1);
+const EVICTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The protocols that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +117,7 @@ impl ConnectionLimits {
     }
 
     /// Returns the limits for peers, which open few streams and send their own pings.
-    pub fn of_members() -> Self {
+    pub fn for_peers() -> Self {
         Self {
             streams: u32::MAX,
             // The ack may queue behind a snapshot on a slow link. A peer that is waiting for this member pings more often.
@@ -259,8 +259,8 @@ struct ListenerContext {
 async fn accept(listener: listen::Registered, shared: ListenerContext, runtimes: Runtimes) {
     let mut closing = shared.closing.clone();
     loop {
-        let room = shared.handlers.limiter.room();
-        let _ = tokio::time::timeout(ROOM_TIMEOUT, room).await;
+        let room = shared.handlers.limiter.wait_for_evictions();
+        let _ = tokio::time::timeout(EVICTION_TIMEOUT, room).await;
         let accepted = tokio::select! {
             accepted = listener.accept() => accepted,
             _ = closing.wait_for(|is_closing| *is_closing) => return,
@@ -284,7 +284,7 @@ async fn accept(listener: listen::Registered, shared: ListenerContext, runtimes:
             }
             Err(error) => {
                 shared.handlers.limiter.accept_failed(&error);
-                tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -326,7 +326,7 @@ where
         stream,
         is_encrypted,
         certificate,
-        silence,
+        ack_timeout,
     } = opened;
     let ListenerContext {
         protocols,
@@ -362,7 +362,7 @@ where
             let refusal = h2::Error::from(h2::Reason::REFUSED_STREAM);
             return Either::Left(ready(Err(refusal)));
         }
-        let silence = silence.clone();
+        let ack_timeout = ack_timeout.clone();
         let call = slot.begin_call();
         let answer = match slot.is_monitoring_only() && !is_for_monitoring(&request) {
             true => Either::Left(ready(refuse(is_grpc(&request)))),
@@ -370,7 +370,7 @@ where
         };
         Either::Right(answer.map(move |answer| {
             if let Some(max) = answer.extensions().get::<AckTimeout>() {
-                silence.limit(*max);
+                ack_timeout.limit(*max);
             }
             Ok(answer.map(|content| Body {
                 content,
@@ -391,7 +391,7 @@ where
     connection.as_mut().graceful_shutdown();
     tokio::select! {
         result = connection.as_mut() => result,
-        () = slot.idle_for(LEAVE_TIMEOUT) => Ok(()),
+        () = slot.idle_for(IDLE_CLOSE_TIMEOUT) => Ok(()),
     }
 }
 

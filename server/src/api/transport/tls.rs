@@ -26,7 +26,7 @@ pub(super) struct Opened<S = Either<Stream, Box<TlsStream<Stream>>>> {
     pub(super) is_encrypted: bool,
     /// The client's identity, if its certificate provides one.
     pub(super) certificate: Option<ClientCertificate>,
-    pub(super) silence: ConnectionAckTimeout,
+    pub(super) ack_timeout: ConnectionAckTimeout,
 }
 
 /// Sets up a connection. Logs the reason and returns `None` if it is rejected.
@@ -82,20 +82,20 @@ async fn handshake(
     let tls = shared.handlers.tls.as_ref();
     let tls = tls.ok_or_else(|| io::Error::other("there are no certificates"))?;
     let address = address.map(|address| address.ip());
-    let silence = stream.silence.clone();
+    let ack_timeout = stream.ack_timeout.clone();
     let (stream, name) = Box::pin(tls.accept(stream, address)).await?;
     Ok(Opened {
         stream: Either::Right(Box::new(stream)),
         is_encrypted: true,
         certificate: name.map(|common_name| ClientCertificate { common_name }),
-        silence,
+        ack_timeout,
     })
 }
 
 impl Opened {
     fn plain(stream: Stream) -> Self {
         Self {
-            silence: stream.silence.clone(),
+            ack_timeout: stream.ack_timeout.clone(),
             stream: Either::Left(stream),
             is_encrypted: false,
             certificate: None,

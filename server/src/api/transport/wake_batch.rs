@@ -121,15 +121,15 @@ mod tests {
         let threads = Threads::start(1).unwrap();
         let runtime = threads.runtimes().next();
         let here = runtime.spawn(async { CURRENT.with(|here| here.get().cloned()) });
-        let batch = here.await.unwrap().expect("the thread serves");
+        let batch = here.await.unwrap().expect("batching is installed");
         let (mut sleepers, mut wake) = (Vec::new(), Vec::new());
         let asleep = Arc::new(AtomicUsize::new(0));
         for _ in 0..100 {
-            let (tell, mut told) = oneshot::channel::<()>();
-            wake.push(tell);
+            let (sender, mut receiver) = oneshot::channel::<()>();
+            wake.push(sender);
             let asleep = Arc::clone(&asleep);
             sleepers.push(runtime.spawn(batched(std::future::poll_fn(move |context| {
-                let polled = Pin::new(&mut told).poll(context);
+                let polled = Pin::new(&mut receiver).poll(context);
                 asleep.fetch_add(usize::from(polled.is_pending()), Ordering::Relaxed);
                 polled
             }))));
@@ -140,18 +140,18 @@ mod tests {
         while asleep.load(Ordering::Relaxed) < sleepers.len() {
             tokio::task::yield_now().await;
         }
-        let keeper = runtime.spawn(async move {
+        let blocker = runtime.spawn(async move {
             begun.send(()).unwrap();
             let _ = free.recv();
         });
         has_begun.await.unwrap();
         let scheduled = || runtime.metrics().remote_schedule_count();
         let before = scheduled();
-        wake.into_iter().for_each(|tell| tell.send(()).unwrap());
+        wake.into_iter().for_each(|sender| sender.send(()).unwrap());
         assert_eq!(batch.due.lock().len(), 100);
         assert_eq!(scheduled() - before, 1);
         drop(busy);
-        keeper.await.unwrap();
+        blocker.await.unwrap();
         for woken in join_all(sleepers).await {
             woken.unwrap().unwrap();
         }

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn nothing_is_written_before_others_had_their_turn() {
+    async fn the_writer_yields_before_writing() {
         let (near, mut far) = tokio::io::duplex(64);
         let mut writer = CoalescingWriter::new(near, || 2);
         let other = tokio::spawn(async move {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn pieces_of_any_length_arrive_in_order_however_little_is_taken_at_a_time() {
+    async fn writes_of_any_length_arrive_in_order_despite_partial_writes() {
         let (near, mut far) = tokio::io::duplex(100);
         let mut writer = CoalescingWriter::new(near, || 2);
         let pieces = [

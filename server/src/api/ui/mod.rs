@@ -17,7 +17,7 @@ use http::{HeaderMap, Method, Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::http::{Answer, Pages, RequestBody};
+use super::http::{Answer, MountedHandler, RequestBody};
 
 /// Path prefix of the web UI.
 pub const PREFIX: &str = "/ui";
@@ -78,7 +78,7 @@ fn compress(text: &str) -> Bytes {
 }
 
 /// Returns the UI's handler, to be mounted on the HTTP router.
-pub fn into_pages(members: Members) -> Pages {
+pub fn into_handler(members: Members) -> MountedHandler {
     Arc::new(move |request| {
         let answer = answer(&request, &members);
         Box::pin(async move { answer })
@@ -120,12 +120,12 @@ impl File {
             *answer.status_mut() = StatusCode::NOT_MODIFIED;
             answer
         } else if names(ACCEPT_ENCODING, "gzip") {
-            let mut answer = whole(self.compressed.clone());
+            let mut answer = full_response(self.compressed.clone());
             let gzip = HeaderValue::from_static("gzip");
             answer.headers_mut().insert(CONTENT_ENCODING, gzip);
             answer
         } else {
-            whole(self.text)
+            full_response(self.text)
         };
         let headers = answer.headers_mut();
         for (name, value) in [
@@ -180,7 +180,7 @@ fn content_type(name: &str) -> &'static str {
     }
 }
 
-fn whole(text: impl Into<Bytes>) -> Answer {
+fn full_response(text: impl Into<Bytes>) -> Answer {
     Answer::new(Full::new(text.into()).boxed_unsync())
 }
 

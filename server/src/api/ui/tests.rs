@@ -24,7 +24,7 @@ async fn get(path: &str, headers: &[(HeaderName, &str)]) -> (StatusCode, HeaderM
 }
 
 #[test]
-fn every_file_of_the_page_is_served() {
+fn every_ui_file_is_served() {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/api/ui/page");
     let there: BTreeSet<_> = std::fs::read_dir(directory)
         .unwrap()
@@ -35,7 +35,7 @@ fn every_file_of_the_page_is_served() {
 }
 
 #[tokio::test]
-async fn a_browser_gets_a_file_once() {
+async fn a_matching_etag_returns_not_modified() {
     let (status, headers, text) = get("/ui/", &[]).await;
     assert_eq!(status, 200);
     assert!(text.starts_with(b"<!doctype html>"));
@@ -45,7 +45,7 @@ async fn a_browser_gets_a_file_once() {
 }
 
 #[tokio::test]
-async fn a_file_is_compressed_if_that_is_understood() {
+async fn a_file_is_compressed_if_the_client_accepts_gzip() {
     let (_, _, text) = get("/ui/main.js", &[]).await;
     let (_, headers, compressed) =
         get("/ui/main.js", &[(ACCEPT_ENCODING, "gzip, deflate, br")]).await;
@@ -57,7 +57,7 @@ async fn a_file_is_compressed_if_that_is_understood() {
 }
 
 #[tokio::test]
-async fn the_policy_lets_the_page_ask_members_alone() {
+async fn the_content_security_policy_allows_connections_only_to_members() {
     let (_, headers, _) = get("/ui/", &[]).await;
     let policy = headers[CONTENT_SECURITY_POLICY].to_str().unwrap();
     assert!(policy.starts_with("default-src 'none'; script-src 'self';"));

@@ -13,10 +13,10 @@ use http::{Method, StatusCode, request as head};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::members::{HttpError, JSON, line, refuse, unauthorised};
+use super::members::{HttpError, JSON, line, refuse, unauthorized};
 use super::v3_auth::credentials;
 use super::{V2, error, now};
-use crate::api::http::{Answer, BodyError, answer, refused_method};
+use crate::api::http::{Answer, BodyError, answer, method_not_allowed};
 use crate::auth::{PasswordError, Passwords};
 
 /// Name of the superuser and its role.
@@ -73,22 +73,22 @@ struct UserJson {
 }
 
 /// The key permissions of a request.
-pub(super) struct Rights(Vec<Role>);
+pub(super) struct Access(Vec<Role>);
 
-impl Rights {
+impl Access {
     /// Whether the request has the root role.
-    pub(super) fn are_all(&self) -> bool {
+    pub(super) fn has_full_access(&self) -> bool {
         self.0.iter().any(|role| role.role == ROOT)
     }
 
     /// Whether the request may read or write `path`, including its subtree if `is_recursive`.
-    pub(super) fn reach(&self, path: &[u8], is_write: bool, is_recursive: bool) -> bool {
+    pub(super) fn allows(&self, path: &[u8], is_write: bool, is_recursive: bool) -> bool {
         let patterns = self.0.iter().flat_map(|role| {
             let Patterns { read, write } = &role.permissions.kv;
             items(if is_write { write } else { read })
         });
         let mut patterns = patterns.map(String::as_bytes);
-        self.are_all()
+        self.has_full_access()
             || patterns.any(|pattern| match pattern.strip_suffix(b"*") {
                 Some(start) => path.starts_with(start),
                 None => pattern == path && !is_recursive,
@@ -97,7 +97,7 @@ impl Rights {
 }
 
 impl Role {
-    fn of_everything(name: &str) -> Self {
+    fn with_full_access(name: &str) -> Self {
         let all = Some(vec!["/*".to_owned()]);
         let kv = Patterns {
             read: all.clone(),
@@ -139,7 +139,7 @@ fn changed(
     Ok(Some(now.into_iter().collect()))
 }
 
-fn place(kind: &str, name: &str) -> Bytes {
+fn node_path(kind: &str, name: &str) -> Bytes {
     [USERS, b"/", kind.as_bytes(), b"/", name.as_bytes()]
         .concat()
         .into()
@@ -166,7 +166,7 @@ impl V2 {
             [kind @ ("users" | "roles")] | [kind @ ("users" | "roles"), ""] => (kind, None),
             [kind @ ("users" | "roles"), name] => (kind, Some(name)),
             ["users" | "roles", ..] => {
-                return refuse(StatusCode::BAD_REQUEST, "Invalid path").into_answer();
+                return refuse(StatusCode::BAD_REQUEST, "Invalid path").into_response();
             }
             _ => return crate::api::http::not_found(),
         };
@@ -174,17 +174,17 @@ impl V2 {
             ("users" | "roles", None) => "GET",
             _ => "GET,PUT,DELETE",
         };
-        if let Some(refusal) = refused_method(request, allowed) {
+        if let Some(refusal) = method_not_allowed(request, allowed) {
             return refusal;
         }
         if (kind, &request.method) == ("enable", &Method::GET) {
-            let is_enabled = self.auth.is_enabled() || self.has_users_of_its_own();
+            let is_enabled = self.auth.is_enabled() || self.has_v2_users();
             let text = format!("{{\"enabled\":{is_enabled}}}\n");
             return self.with_cluster_id(answer(StatusCode::OK, JSON, text));
         }
         let caller = match self.root(request).await {
             Ok(caller) => caller,
-            Err(refusal) => return refusal.into_answer(),
+            Err(refusal) => return refusal.into_response(),
         };
         let answered = match (kind, name, &request.method) {
             ("enable", ..) => self.enable(&caller, request.method == Method::PUT).await,
@@ -200,7 +200,7 @@ impl V2 {
             (_, Some(name), &Method::PUT) => self.put_role(&caller, name, body).await,
             (_, Some(name), _) => self.delete_role(&caller, name).await,
         };
-        self.with_cluster_id(answered.unwrap_or_else(HttpError::into_answer))
+        self.with_cluster_id(answered.unwrap_or_else(HttpError::into_response))
     }
 
     /// Authenticates a request that requires root permissions.
@@ -210,20 +210,20 @@ impl V2 {
             let current = self.core.read_barrier().await;
             current.map_err(|_| refuse(StatusCode::SERVICE_UNAVAILABLE, "During election"))?;
         }
-        let caller = self.caller(request).await.ok_or_else(unauthorised)?;
-        let rights = self.rights(request).await.ok_or_else(unauthorised)?;
+        let caller = self.caller(request).await.ok_or_else(unauthorized)?;
+        let access = self.access_of(request).await.ok_or_else(unauthorized)?;
         let is_admitted =
-            rights.are_all() && self.authenticator.recheck_root(&caller).await.is_ok();
-        is_admitted.then_some(caller).ok_or_else(unauthorised)
+            access.has_full_access() && self.authenticator.recheck_root(&caller).await.is_ok();
+        is_admitted.then_some(caller).ok_or_else(unauthorized)
     }
 
     /// Returns the request's permissions under v2 authentication, or `None` if its credentials are invalid.
-    pub(super) async fn rights(&self, request: &head::Parts) -> Option<Rights> {
-        if self.auth.is_enabled() || !self.has_users_of_its_own() {
-            return Some(Rights(vec![Role::of_everything(ROOT)]));
+    pub(super) async fn access_of(&self, request: &head::Parts) -> Option<Access> {
+        if self.auth.is_enabled() || !self.has_v2_users() {
+            return Some(Access(vec![Role::with_full_access(ROOT)]));
         }
         if !request.headers.contains_key(AUTHORIZATION) {
-            return Some(Rights(
+            return Some(Access(
                 self.role(GUEST).map(|(role, _)| role).into_iter().collect(),
             ));
         }
@@ -233,16 +233,16 @@ impl V2 {
         let password = Passwords::significant(password);
         let verified = self.auth.passwords.verify(password, hash).await;
         verified.ok().filter(|is_right| *is_right)?;
-        Some(Rights(self.roles_of(&user?)))
+        Some(Access(self.roles_of(&user?)))
     }
 
-    fn has_users_of_its_own(&self) -> bool {
-        let enabled = self.file::<bool>(&[USERS, b"/enabled"].concat());
+    fn has_v2_users(&self) -> bool {
+        let enabled = self.read_node::<bool>(&[USERS, b"/enabled"].concat());
         enabled.is_some_and(|(is_enabled, _)| is_enabled)
     }
 
     /// Returns the parsed value of the node at `path` and its modified index.
-    fn file<T: DeserializeOwned>(&self, path: &[u8]) -> Option<(T, u64)> {
+    fn read_node<T: DeserializeOwned>(&self, path: &[u8]) -> Option<(T, u64)> {
         let state = self.core.state().read();
         let node = state.v2().get(path)?;
         let content = serde_json::from_slice(node.value.as_deref()?).ok()?;
@@ -250,15 +250,15 @@ impl V2 {
     }
 
     fn user(&self, name: &str) -> Option<(User, u64)> {
-        let (mut user, index) = self.file::<User>(&place("users", name))?;
+        let (mut user, index) = self.read_node::<User>(&node_path("users", name))?;
         add_root_role(&mut user);
         Some((user, index))
     }
 
     fn role(&self, name: &str) -> Option<(Role, u64)> {
         match name {
-            ROOT => Some((Role::of_everything(ROOT), 0)),
-            _ => self.file(&place("roles", name)),
+            ROOT => Some((Role::with_full_access(ROOT), 0)),
+            _ => self.read_node(&node_path("roles", name)),
         }
     }
 
@@ -269,7 +269,7 @@ impl V2 {
 
     /// Returns the sorted names of all users or roles.
     fn names(&self, kind: &str) -> Vec<String> {
-        let directory = place(kind, "");
+        let directory = node_path(kind, "");
         let listed = {
             let state = self.core.state().read();
             state.v2().list(&directory[..directory.len() - 1], false)
@@ -287,7 +287,7 @@ impl V2 {
             users: Option<Vec<UserJson>>,
         }
         let names = self.names("users").into_iter();
-        let users = names.filter_map(|name| Some(self.shown(self.user(&name)?.0)));
+        let users = names.filter_map(|name| Some(self.user_json(self.user(&name)?.0)));
         let users = Some(users.collect::<Vec<_>>()).filter(|users| !users.is_empty());
         line(StatusCode::OK, &All { users })
     }
@@ -309,7 +309,7 @@ impl V2 {
         )
     }
 
-    fn shown(&self, user: User) -> UserJson {
+    fn user_json(&self, user: User) -> UserJson {
         UserJson {
             roles: self.roles_of(&user),
             user: user.user,
@@ -323,7 +323,7 @@ impl V2 {
         if let Some(missing) = roles.find(|role| self.role(role).is_none()) {
             return Err(no_role(missing));
         }
-        Ok(line(StatusCode::OK, &self.shown(user)))
+        Ok(line(StatusCode::OK, &self.user_json(user)))
     }
 
     async fn put_user(
@@ -395,7 +395,7 @@ impl V2 {
                 (user, status, 0)
             }
         };
-        self.write(caller, place("users", name), &user, index)
+        self.write(caller, node_path("users", name), &user, index)
             .await?;
         user.password.clear();
         Ok(line(status, &user))
@@ -455,18 +455,18 @@ impl V2 {
                 )
             }
         };
-        self.write(caller, place("roles", name), &role, index)
+        self.write(caller, node_path("roles", name), &role, index)
             .await?;
         Ok(line(status, &role))
     }
 
     async fn delete_user(&self, caller: &Caller, name: &str) -> Result<Answer, HttpError> {
-        if name == ROOT && self.has_users_of_its_own() {
+        if name == ROOT && self.has_v2_users() {
             let why = "auth: Cannot delete root user while auth is enabled.";
             return Err(refuse(StatusCode::FORBIDDEN, why));
         }
         let missing = format!("auth: User {name} does not exist");
-        self.delete(caller, place("users", name), missing).await
+        self.delete(caller, node_path("users", name), missing).await
     }
 
     async fn delete_role(&self, caller: &Caller, name: &str) -> Result<Answer, HttpError> {
@@ -474,12 +474,12 @@ impl V2 {
             return Err(root_role());
         }
         let missing = format!("auth: Role {name} doesn't exist.");
-        self.delete(caller, place("roles", name), missing).await
+        self.delete(caller, node_path("roles", name), missing).await
     }
 
     async fn enable(&self, caller: &Caller, is_enabled: bool) -> Result<Answer, HttpError> {
         let conflict = |why: &str| Err(refuse(StatusCode::CONFLICT, why));
-        match (is_enabled, self.has_users_of_its_own()) {
+        match (is_enabled, self.has_v2_users()) {
             (true, true) => return conflict("auth: already enabled"),
             (false, false) => return conflict("auth: already disabled"),
             (true, false) if self.user(ROOT).is_none() => {
@@ -488,8 +488,9 @@ impl V2 {
             _ => {}
         }
         if is_enabled && self.role(GUEST).is_none() {
-            let guest = Role::of_everything(GUEST);
-            self.write(caller, place("roles", GUEST), &guest, 0).await?;
+            let guest = Role::with_full_access(GUEST);
+            self.write(caller, node_path("roles", GUEST), &guest, 0)
+                .await?;
         }
         let change = V2Change {
             action: V2Action::Set.into(),
@@ -498,7 +499,7 @@ impl V2 {
             time: now(),
             ..V2Change::default()
         };
-        self.change(caller, change).await.map_err(not_written)?;
+        self.change(caller, change).await.map_err(write_error)?;
         Ok(answer(StatusCode::OK, JSON, ""))
     }
 
@@ -523,7 +524,7 @@ impl V2 {
             ..V2Change::default()
         };
         let written = self.change(caller, change).await;
-        written.map(drop).map_err(not_written)
+        written.map(drop).map_err(write_error)
     }
 
     async fn delete(
@@ -543,7 +544,7 @@ impl V2 {
             Err(refusal) if refusal.code == code::KEY_NOT_FOUND => {
                 Err(refuse(StatusCode::NOT_FOUND, missing))
             }
-            Err(refusal) => Err(not_written(refusal)),
+            Err(refusal) => Err(write_error(refusal)),
         }
     }
 
@@ -585,9 +586,9 @@ fn root_role() -> HttpError {
     refuse(StatusCode::FORBIDDEN, why)
 }
 
-fn not_written(refusal: error::Refusal) -> HttpError {
+fn write_error(refusal: error::Refusal) -> HttpError {
     let why = match refusal.code {
-        error::NOT_DONE => String::from_utf8_lossy(&refusal.cause).into_owned(),
+        error::RAFT_INTERNAL => String::from_utf8_lossy(&refusal.cause).into_owned(),
         _ => "auth: It was changed by somebody else at the same time: try again".to_owned(),
     };
     refuse(error::status(refusal.code), why)

@@ -5,18 +5,18 @@ use http::StatusCode;
 
 pub(super) use baton_state_machine::v2::Refusal;
 
-pub(super) const UNAUTHORISED: u16 = 110;
+pub(super) const UNAUTHORIZED: u16 = 110;
 pub(super) const EMPTY_PREV_VALUE: u16 = 201;
-pub(super) const TTL_IS_NO_NUMBER: u16 = 202;
-pub(super) const INDEX_IS_NO_NUMBER: u16 = 203;
+pub(super) const TTL_NAN: u16 = 202;
+pub(super) const INDEX_NAN: u16 = 203;
 pub(super) const INVALID_FIELD: u16 = 209;
 pub(super) const INVALID_FORM: u16 = 210;
 pub(super) const VALUE_ON_REFRESH: u16 = 211;
 pub(super) const NO_TTL_ON_REFRESH: u16 = 212;
-pub(super) const NOT_DONE: u16 = 300;
+pub(super) const RAFT_INTERNAL: u16 = 300;
 
 /// Builds the error for a request that failed before reaching the key tree.
-pub(super) fn of_request(code: u16, cause: impl Into<String>) -> Refusal {
+pub(super) fn request_error(code: u16, cause: impl Into<String>) -> Refusal {
     Refusal {
         code,
         cause: cause.into().into(),
@@ -33,10 +33,10 @@ pub(super) fn message(code: u16) -> &'static str {
         code::KEY_EXISTS => "Key already exists",
         code::ROOT_IS_READ_ONLY => "Root is read only",
         code::DIRECTORY_NOT_EMPTY => "Directory not empty",
-        UNAUTHORISED => "The request requires user authentication",
+        UNAUTHORIZED => "The request requires user authentication",
         EMPTY_PREV_VALUE => "PrevValue is Required in POST form",
-        TTL_IS_NO_NUMBER => "The given TTL in POST form is not a number",
-        INDEX_IS_NO_NUMBER => "The given index in POST form is not a number",
+        TTL_NAN => "The given TTL in POST form is not a number",
+        INDEX_NAN => "The given index in POST form is not a number",
         INVALID_FIELD => "Invalid field",
         INVALID_FORM => "Invalid POST form",
         VALUE_ON_REFRESH => "Value provided on refresh",
@@ -51,8 +51,8 @@ pub(super) fn status(code: u16) -> StatusCode {
         code::KEY_NOT_FOUND => StatusCode::NOT_FOUND,
         code::NOT_A_FILE | code::DIRECTORY_NOT_EMPTY => StatusCode::FORBIDDEN,
         code::COMPARE_FAILED | code::KEY_EXISTS => StatusCode::PRECONDITION_FAILED,
-        UNAUTHORISED => StatusCode::UNAUTHORIZED,
-        NOT_DONE => StatusCode::INTERNAL_SERVER_ERROR,
+        UNAUTHORIZED => StatusCode::UNAUTHORIZED,
+        RAFT_INTERNAL => StatusCode::INTERNAL_SERVER_ERROR,
         _ => StatusCode::BAD_REQUEST,
     }
 }

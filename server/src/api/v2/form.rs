@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::error::{self, Refusal, of_request};
+use super::error::{self, Refusal, request_error};
 
 /// The recognized parameter names.
 const NAMES: [&str; 14] = [
@@ -32,7 +32,7 @@ impl Form {
         let mut form = Self::default();
         for pair in [body, query].into_iter().flat_map(pairs) {
             form.add(pair)
-                .map_err(|why| of_request(error::INVALID_FORM, why))?;
+                .map_err(|why| request_error(error::INVALID_FORM, why))?;
         }
         Ok(form)
     }
@@ -65,7 +65,7 @@ impl Form {
         let digits = std::str::from_utf8(value).ok();
         let digits = digits.filter(|text| text.bytes().all(|byte| byte.is_ascii_digit()));
         let number = digits.and_then(|digits| digits.parse().ok());
-        number.ok_or_else(|| of_request(code, format!("invalid value for \"{name}\"")))
+        number.ok_or_else(|| request_error(code, format!("invalid value for \"{name}\"")))
     }
 
     /// Parses an optional boolean parameter.
@@ -81,7 +81,7 @@ impl Form {
                     _ => format!("\"{name}\""),
                 };
                 let cause = format!("invalid value for {name}");
-                Err(of_request(error::INVALID_FIELD, cause))
+                Err(request_error(error::INVALID_FIELD, cause))
             }
         }
     }

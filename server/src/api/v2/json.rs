@@ -32,13 +32,13 @@ pub(super) fn listing(nodes: &[(usize, V2Node)], time: u64) -> Vec<u8> {
             field(&mut text, "nodes");
             text.push(b'[');
         } else if *depth > 0 {
-            close_to(*depth, &mut text, &mut opened);
+            close_to_depth(*depth, &mut text, &mut opened);
             text.push(b',');
         }
         open(&mut text, node, time);
         opened.push(node);
     }
-    close_to(0, &mut text, &mut opened);
+    close_to_depth(0, &mut text, &mut opened);
     text.extend(b"}\n");
     text
 }
@@ -54,7 +54,7 @@ pub(super) fn refusal(refusal: &Refusal) -> Vec<u8> {
     text.into_bytes()
 }
 
-fn close_to(depth: usize, text: &mut Vec<u8>, opened: &mut Vec<&V2Node>) {
+fn close_to_depth(depth: usize, text: &mut Vec<u8>, opened: &mut Vec<&V2Node>) {
     while opened.len() > depth
         && let Some(node) = opened.pop()
     {

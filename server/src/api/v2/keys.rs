@@ -14,12 +14,12 @@ use http::{Method, StatusCode, request as head};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 
-use super::error::{self, Refusal, of_request};
+use super::error::{self, Refusal, request_error};
 use super::form::Form;
 use super::request::Request;
-use super::watchers::Interest;
+use super::watchers::WatchSpec;
 use super::{V2, json, key_of, now};
-use crate::api::http::{Answer, BodyError, answer, refused_method};
+use crate::api::http::{Answer, BodyError, answer, method_not_allowed};
 use crate::core::ProposeError;
 use crate::core::admission::pair_cost;
 use crate::core::proposal::Proposal;
@@ -94,7 +94,7 @@ impl V2 {
         body: Result<Bytes, BodyError>,
         path: &[u8],
     ) -> Answer {
-        if let Some(refusal) = refused_method(request, METHODS) {
+        if let Some(refusal) = method_not_allowed(request, METHODS) {
             return refusal;
         }
         let answered = self.try_keys(request, body, path).await;
@@ -123,7 +123,7 @@ impl V2 {
                     StatusCode::PAYLOAD_TOO_LARGE => "http: POST too large".to_owned(),
                     _ => unread.reason,
                 };
-                of_request(error::INVALID_FORM, why)
+                request_error(error::INVALID_FORM, why)
             })?,
             false => Bytes::new(),
         };
@@ -132,12 +132,12 @@ impl V2 {
         let asked = Request::read(&request.method, key.clone(), &form, now())?;
         let mut users = self.auth.revision();
         let caller = self.caller(request).await;
-        let unauthorised = || of_request(error::UNAUTHORISED, "Insufficient credentials");
-        let caller = caller.ok_or_else(unauthorised)?;
-        let rights = self.rights(request).await.ok_or_else(unauthorised)?;
-        let (is_write, is_recursive) = asked.reach();
-        if !rights.reach(path, is_write, is_recursive) {
-            return Err(unauthorised());
+        let unauthorized = || request_error(error::UNAUTHORIZED, "Insufficient credentials");
+        let caller = caller.ok_or_else(unauthorized)?;
+        let access = self.access_of(request).await.ok_or_else(unauthorized)?;
+        let (is_write, is_recursive) = asked.required_access();
+        if !access.allows(path, is_write, is_recursive) {
+            return Err(unauthorized());
         }
         match asked {
             Request::Get {
@@ -145,20 +145,20 @@ impl V2 {
                 is_current,
             } => {
                 if is_current {
-                    self.core.read_barrier().await.map_err(not_done)?;
+                    self.core.read_barrier().await.map_err(raft_error)?;
                 }
                 let listed = self.list(key, is_recursive).await;
                 self.counts.add(V2Action::Get, listed.is_ok());
                 let (nodes, index) = listed?;
                 let text = json::listing(&nodes, now());
-                Ok(self.answer_with(StatusCode::OK, index, whole(text)))
+                Ok(self.with_headers(StatusCode::OK, index, full_response(text)))
             }
             Request::Watch {
                 is_recursive,
                 is_stream,
                 from,
             } => {
-                let interest = Interest {
+                let spec = WatchSpec {
                     key,
                     is_recursive,
                     is_stream,
@@ -166,7 +166,7 @@ impl V2 {
                 };
                 let (events, index) = {
                     let state = self.core.state().read();
-                    let events = self.watchers.watch(state.v2(), &interest)?;
+                    let events = self.watchers.watch(state.v2(), &spec)?;
                     (events, state.v2().index())
                 };
                 let mut stopping = self.core.stopping();
@@ -179,7 +179,7 @@ impl V2 {
                 };
                 let lines = events.map(|event| json::event(&event, false));
                 let lines = lines.take_until(ended);
-                Ok(self.answer_with(StatusCode::OK, index, in_lines(lines)))
+                Ok(self.with_headers(StatusCode::OK, index, streaming_response(lines)))
             }
             Request::Change { change, is_quiet } => {
                 let action = change.action();
@@ -191,7 +191,7 @@ impl V2 {
                     index,
                     text,
                 } = Found::changed(&event, is_quiet);
-                Ok(self.answer_with(status, index, whole(text)))
+                Ok(self.with_headers(status, index, full_response(text)))
             }
         }
     }
@@ -228,18 +228,18 @@ impl V2 {
             let above = slashes.filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
             let above: usize = above.sum();
             if above > self.core.identity().request_bytes_max {
-                return Err(not_done(ProposeError::TooLarge));
+                return Err(raft_error(ProposeError::TooLarge));
             }
             // The event holds a second copy of the key and value.
             let cost = pair_cost(above + 2 * (change.key.len() + change.value.len()));
-            self.admission.space(cost).await.map_err(not_done)?;
+            self.admission.space(cost).await.map_err(raft_error)?;
         }
-        self.admission.backlog().map_err(not_done)?;
+        self.admission.backlog().map_err(raft_error)?;
         let committed = self.core.propose(caller, change).await;
-        committed.map_err(not_done)?.response
+        committed.map_err(raft_error)?.response
     }
 
-    fn answer_with(&self, status: StatusCode, index: u64, mut answer: Answer) -> Answer {
+    fn with_headers(&self, status: StatusCode, index: u64, mut answer: Answer) -> Answer {
         *answer.status_mut() = status;
         let raft = self.core.raft_status();
         let headers = answer.headers_mut();
@@ -260,17 +260,17 @@ fn is_form(request: &head::Parts) -> bool {
         && kind.is_some_and(|kind| kind.trim().eq_ignore_ascii_case(FORM))
 }
 
-fn whole(text: Vec<u8>) -> Answer {
+fn full_response(text: Vec<u8>) -> Answer {
     Answer::new(Full::from(text).boxed_unsync())
 }
 
 /// Streams each line as a single chunk, because C clients treat one read as a complete message.
-fn in_lines(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> Answer {
+fn streaming_response(lines: impl Stream<Item = Vec<u8>> + Send + 'static) -> Answer {
     let frames = lines.map(|line| Ok::<_, Infallible>(Frame::data(line.into())));
     Answer::new(StreamBody::new(frames).boxed_unsync())
 }
 
 /// Builds the error for a request that the cluster did not execute, or whose outcome is unknown.
-fn not_done(error: impl Into<RpcError>) -> Refusal {
-    of_request(error::NOT_DONE, error.into().wire().1)
+fn raft_error(error: impl Into<RpcError>) -> Refusal {
+    request_error(error::RAFT_INTERNAL, error.into().wire().1)
 }

@@ -9,7 +9,7 @@ use http::{Method, StatusCode, request as head};
 use serde::{Deserialize, Serialize};
 
 use super::{V2, json};
-use crate::api::http::{Answer, BodyError, answer, error, refused_method};
+use crate::api::http::{Answer, BodyError, answer, error, method_not_allowed};
 use crate::config::{Url, member_id};
 use crate::core::MembersError;
 
@@ -56,15 +56,15 @@ impl V2 {
         body: Result<Bytes, BodyError>,
         id: &[u8],
     ) -> Answer {
-        if let Some(refusal) = refused_method(request, "GET,POST,DELETE,PUT") {
+        if let Some(refusal) = method_not_allowed(request, "GET,POST,DELETE,PUT") {
             return refusal;
         }
         let caller = match request.method {
-            Method::GET => self.caller(request).await.ok_or_else(unauthorised),
+            Method::GET => self.caller(request).await.ok_or_else(unauthorized),
             _ => self.root(request).await,
         };
         if let Err(refusal) = caller {
-            return self.with_cluster_id(refusal.into_answer());
+            return self.with_cluster_id(refusal.into_response());
         }
         let id = String::from_utf8_lossy(id);
         let answered = match request.method {
@@ -77,7 +77,7 @@ impl V2 {
             Method::PUT => self.update(request, body, &id).await,
             _ => self.remove(&id).await,
         };
-        self.with_cluster_id(answered.unwrap_or_else(HttpError::into_answer))
+        self.with_cluster_id(answered.unwrap_or_else(HttpError::into_response))
     }
 
     fn find(&self, id: &str) -> Result<Answer, HttpError> {
@@ -102,7 +102,7 @@ impl V2 {
         request: &head::Parts,
         body: Result<Bytes, BodyError>,
     ) -> Result<Answer, HttpError> {
-        let peer_ur_ls = wanted(request, body)?;
+        let peer_ur_ls = parse_peer_urls(request, body)?;
         let unique = self.core.unique_number();
         let member = Member {
             id: member_id(&peer_ur_ls, "", Some(unique)),
@@ -121,7 +121,7 @@ impl V2 {
     ) -> Result<Answer, HttpError> {
         let member = Member {
             id: parse(id)?,
-            peer_ur_ls: wanted(request, body)?,
+            peer_ur_ls: parse_peer_urls(request, body)?,
             ..Member::default()
         };
         self.change_members(Kind::Update(member), id).await
@@ -157,11 +157,11 @@ impl V2 {
 
     /// Serves `/v2/machines`: the client URLs of all members.
     pub(super) async fn machines(&self, request: &head::Parts) -> Answer {
-        if let Some(refusal) = refused_method(request, "GET,HEAD") {
+        if let Some(refusal) = method_not_allowed(request, "GET,HEAD") {
             return refusal;
         }
         if self.caller(request).await.is_none() {
-            return unauthorised().into_answer();
+            return unauthorized().into_response();
         }
         let mut urls: Vec<_> = {
             let state = self.core.state().read();
@@ -182,7 +182,10 @@ fn unknown(id: &str) -> HttpError {
 }
 
 /// Parses and validates the peer URLs in the request body.
-fn wanted(request: &head::Parts, body: Result<Bytes, BodyError>) -> Result<Vec<String>, HttpError> {
+fn parse_peer_urls(
+    request: &head::Parts,
+    body: Result<Bytes, BodyError>,
+) -> Result<Vec<String>, HttpError> {
     let kind = request.headers.get(CONTENT_TYPE);
     let kind = kind.map_or("", |kind| kind.to_str().unwrap_or_default());
     if kind.split(';').next() != Some(JSON) {
@@ -207,7 +210,7 @@ pub(super) fn line(status: StatusCode, content: &impl Serialize) -> Answer {
     answer(status, JSON, text + "\n")
 }
 
-pub(super) fn unauthorised() -> HttpError {
+pub(super) fn unauthorized() -> HttpError {
     refuse(StatusCode::UNAUTHORIZED, "Insufficient credentials")
 }
 
@@ -223,7 +226,7 @@ pub(super) struct HttpError {
 }
 
 impl HttpError {
-    pub(super) fn into_answer(self) -> Answer {
+    pub(super) fn into_response(self) -> Answer {
         let mut text = "{\"message\":".to_owned();
         json::quote(self.why.as_bytes(), &mut text);
         answer(self.status, JSON, text + "}")

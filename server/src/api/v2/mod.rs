@@ -26,7 +26,7 @@ use http::Request;
 use http::header::{HeaderName, HeaderValue};
 
 use super::grpc::Authenticator;
-use super::http::{self as pages, Answer, Pages, RequestBody};
+use super::http::{self as pages, Answer, MountedHandler, RequestBody};
 use crate::auth::Auth;
 use crate::core::Core;
 use crate::core::admission::Admission;
@@ -52,7 +52,7 @@ const ROUTES: [(&str, Route); 7] = [
     ("/v2/members", Route::Members),
     ("/v2/auth", Route::Auth),
     ("/v2/machines", Route::Machines),
-    ("/v2/stats/self", Route::Stats(V2::own_stats)),
+    ("/v2/stats/self", Route::Stats(V2::self_stats)),
     ("/v2/stats/leader", Route::Stats(V2::leader_stats)),
     ("/v2/stats/store", Route::Stats(V2::store_stats)),
 ];
@@ -103,7 +103,7 @@ impl V2 {
     }
 
     /// Converts the API into a handler that can be mounted on the HTTP router.
-    pub fn into_pages(self) -> Pages {
+    pub fn into_handler(self) -> MountedHandler {
         let v2 = Arc::new(self);
         Arc::new(move |request| {
             let v2 = Arc::clone(&v2);

@@ -15,18 +15,18 @@ pub(super) fn read(request: &request::Parts) -> Result<Vec<u8>, Box<Answer>> {
         refusal.headers_mut().insert(CONNECTION, close);
         return Err(Box::new(refusal));
     };
-    let shortest = shorten(&path);
-    if shortest == path {
+    let cleaned = clean(&path);
+    if cleaned == path {
         return Ok(path);
     }
-    let mut place = escape(&shortest);
+    let mut location = escape(&cleaned);
     if let Some(query) = request.uri.query() {
-        place = format!("{place}?{query}");
+        location = format!("{location}?{query}");
     }
     let text = match request.method {
         Method::GET => {
-            let place = place.replace('&', "&amp;");
-            format!("<a href=\"{place}\">Moved Permanently</a>.\n\n")
+            let location = location.replace('&', "&amp;");
+            format!("<a href=\"{location}\">Moved Permanently</a>.\n\n")
         }
         _ => String::new(),
     };
@@ -36,8 +36,8 @@ pub(super) fn read(request: &request::Parts) -> Result<Vec<u8>, Box<Answer>> {
         text,
     );
     let headers = moved.headers_mut();
-    if let Ok(place) = HeaderValue::try_from(place) {
-        headers.insert(LOCATION, place);
+    if let Ok(location) = HeaderValue::try_from(location) {
+        headers.insert(LOCATION, location);
     }
     if is_change(&request.method) {
         headers.remove(CONTENT_TYPE);
@@ -50,7 +50,7 @@ fn is_change(method: &Method) -> bool {
 }
 
 /// Resolves `.` and `..` and removes empty segments, keeping a trailing slash.
-fn shorten(path: &[u8]) -> Vec<u8> {
+fn clean(path: &[u8]) -> Vec<u8> {
     let mut parts: Vec<&[u8]> = Vec::new();
     for part in path.split(|byte| *byte == b'/') {
         match part {

@@ -4,7 +4,7 @@ use baton_proto::log::{V2Action, V2Change};
 use bytes::Bytes;
 use http::Method;
 
-use super::error::{self, Refusal, of_request};
+use super::error::{self, Refusal, request_error};
 use super::form::Form;
 
 const NANOS: u64 = 1_000_000_000;
@@ -32,7 +32,7 @@ pub(super) enum Request {
 
 impl Request {
     /// Returns whether the request is a write, and whether it is recursive.
-    pub(super) fn reach(&self) -> (bool, bool) {
+    pub(super) fn required_access(&self) -> (bool, bool) {
         match self {
             Self::Get { is_recursive, .. } | Self::Watch { is_recursive, .. } => {
                 (false, *is_recursive)
@@ -49,8 +49,8 @@ impl Request {
         form: &Form,
         time: u64,
     ) -> Result<Self, Refusal> {
-        let prev_index = form.number("prevIndex", error::INDEX_IS_NO_NUMBER)?;
-        let from = form.number("waitIndex", error::INDEX_IS_NO_NUMBER)?;
+        let prev_index = form.number("prevIndex", error::INDEX_NAN)?;
+        let from = form.number("waitIndex", error::INDEX_NAN)?;
         let is = |name| form.flag(name).map(|flag| flag.unwrap_or(false));
         let is_recursive = is("recursive")?;
         is("sorted")?;
@@ -60,16 +60,16 @@ impl Request {
         let is_stream = is("stream")?;
         if waits && method != Method::GET {
             let cause = "\"wait\" can only be used with GET requests";
-            return Err(of_request(error::INVALID_FIELD, cause));
+            return Err(request_error(error::INVALID_FIELD, cause));
         }
         let prev_value = form.get("prevValue").cloned();
         if prev_value.as_ref().is_some_and(Bytes::is_empty) {
             let cause = "\"prevValue\" cannot be empty";
-            return Err(of_request(error::EMPTY_PREV_VALUE, cause));
+            return Err(request_error(error::EMPTY_PREV_VALUE, cause));
         }
         let is_quiet = is("noValueOnSuccess")?;
         let ttl = match form.get("ttl").filter(|ttl| !ttl.is_empty()) {
-            Some(_) => Some(form.number("ttl", error::TTL_IS_NO_NUMBER)?),
+            Some(_) => Some(form.number("ttl", error::TTL_NAN)?),
             None => None,
         };
         let prev_exist = form.flag("prevExist")?;
@@ -77,10 +77,10 @@ impl Request {
         let value = form.get("value").cloned().unwrap_or_default();
         if refresh && !value.is_empty() {
             let cause = "A value was provided on a refresh";
-            return Err(of_request(error::VALUE_ON_REFRESH, cause));
+            return Err(request_error(error::VALUE_ON_REFRESH, cause));
         }
         if refresh && ttl.is_none() {
-            return Err(of_request(error::NO_TTL_ON_REFRESH, "No TTL value set"));
+            return Err(request_error(error::NO_TTL_ON_REFRESH, "No TTL value set"));
         }
 
         let is_conditional = prev_index > 0 || prev_value.is_some();

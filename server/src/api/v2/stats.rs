@@ -8,9 +8,9 @@ use baton_proto::log::V2Action;
 use http::{StatusCode, request};
 use serde::Serialize;
 
-use super::members::{refuse, unauthorised};
+use super::members::{refuse, unauthorized};
 use super::{V2, json, nanos};
-use crate::api::http::{Answer, answer, refused_method};
+use crate::api::http::{Answer, answer, method_not_allowed};
 use crate::telemetry::logging::since_epoch;
 
 /// The counted actions, in etcd's output order.
@@ -101,16 +101,16 @@ impl V2 {
         request: &request::Parts,
         stats: impl Fn(&Self) -> Answer,
     ) -> Answer {
-        if let Some(refusal) = refused_method(request, "GET") {
+        if let Some(refusal) = method_not_allowed(request, "GET") {
             return refusal;
         }
         match self.caller(request).await {
             Some(_) => stats(self),
-            None => unauthorised().into_answer(),
+            None => unauthorized().into_response(),
         }
     }
 
-    pub(super) fn own_stats(&self) -> Answer {
+    pub(super) fn self_stats(&self) -> Answer {
         let me = self.core.member_id();
         let name = self
             .core
@@ -122,7 +122,7 @@ impl V2 {
         let leadership = *self.core.leadership().borrow();
         let uptime = leadership.since.elapsed();
         let (sent, received) = self.core.shared.peers.appends();
-        shown(&SelfStats {
+        stats_response(&SelfStats {
             name: name.unwrap_or_default(),
             id: format!("{me:x}"),
             state: match leadership.leader == me {
@@ -144,7 +144,7 @@ impl V2 {
     pub(super) fn leader_stats(&self) -> Answer {
         let me = self.core.member_id();
         if !self.core.is_leader() {
-            return refuse(StatusCode::FORBIDDEN, "not current leader").into_answer();
+            return refuse(StatusCode::FORBIDDEN, "not current leader").into_response();
         }
         let answers = self.core.shared.peers.answers();
         let followers = answers.into_iter().map(|(id, answers)| {
@@ -161,7 +161,7 @@ impl V2 {
             };
             (format!("{id:x}"), Follower { latency, counts })
         });
-        shown(&Leader {
+        stats_response(&Leader {
             leader: format!("{me:x}"),
             followers: followers.collect(),
         })
@@ -185,7 +185,7 @@ fn time_text(since_1970: Duration) -> String {
     json::time_text(nanos(since_1970))
 }
 
-fn shown(stats: &impl Serialize) -> Answer {
+fn stats_response(stats: &impl Serialize) -> Answer {
     let text = serde_json::to_string(stats).unwrap_or_default();
     answer(StatusCode::OK, "application/json", text)
 }

@@ -14,21 +14,21 @@ use super::form::Form;
 use super::keys::Found;
 use super::request::Request;
 use super::rows::{Sent, rows};
-use super::watchers::{Interest, Watchers};
+use super::watchers::{WatchSpec, Watchers};
 use super::{json, key_of, paths, under};
 
 const SECOND: u64 = 1_000_000_000;
 
 /// The v2 API without a server, on a manual clock.
 #[derive(Default)]
-struct Subject {
+struct FakeApi {
     state: State,
     watchers: Arc<Watchers>,
     /// Nanoseconds since the Unix epoch.
     time: u64,
 }
 
-impl Subject {
+impl FakeApi {
     fn apply(&mut self, op: Op) -> Response {
         let command = Command {
             op: Some(op),
@@ -36,7 +36,7 @@ impl Subject {
         };
         let applied = self.state.apply(1, &command, None);
         self.watchers.effects(&applied.effects);
-        applied.outcome.expect("nothing refuses it")
+        applied.outcome.expect("the entry is not rejected")
     }
 
     fn answer(&mut self, sent: &Sent, then: &[Sent]) -> Found {
@@ -48,7 +48,7 @@ impl Subject {
         let request = http::Request::builder().uri(&sent.target);
         let request = request.method(sent.method).body(()).expect("a request");
         let (request, ()) = request.into_parts();
-        let path = paths::read(&request).expect("a short path");
+        let path = paths::read(&request).expect("a canonical path");
         let key = key_of(under("/v2/keys", &path).expect("a key"));
         let body = if sent.is_form { sent.body } else { "" };
         let query = request.uri.query().unwrap_or_default();
@@ -64,14 +64,14 @@ impl Subject {
                 is_stream,
                 from,
             } => {
-                let interest = Interest {
+                let spec = WatchSpec {
                     key,
                     is_recursive,
                     is_stream,
                     from,
                 };
                 let index = self.state.v2().index();
-                let events = self.watchers.watch(self.state.v2(), &interest)?;
+                let events = self.watchers.watch(self.state.v2(), &spec)?;
                 for sent in then {
                     self.answer(sent, &[]);
                 }
@@ -98,13 +98,13 @@ impl Subject {
 }
 
 /// Expands the shorthand of `rows.txt` into the expected JSON.
-struct Short<'a> {
+struct Shorthand<'a> {
     rest: &'a str,
     index: &'a str,
     time: u64,
 }
 
-impl<'a> Short<'a> {
+impl<'a> Shorthand<'a> {
     fn take(&mut self, text: &str) -> bool {
         let rest = self.rest.strip_prefix(text);
         self.rest = rest.unwrap_or(self.rest);
@@ -200,27 +200,27 @@ impl<'a> Short<'a> {
 }
 
 #[test]
-fn requests_are_answered_as_by_etcd() {
-    let mut subject = Subject {
+fn responses_match_etcd() {
+    let mut api = FakeApi {
         time: 1_700_000_000 * SECOND + 120_000_000,
-        ..Subject::default()
+        ..FakeApi::default()
     };
     for row in rows() {
         if row.pause > 0 {
-            subject.time += row.pause * SECOND;
-            let time = subject.time;
-            subject.apply(Op::V2Expire(V2Expire { time }));
+            api.time += row.pause * SECOND;
+            let time = api.time;
+            api.apply(Op::V2Expire(V2Expire { time }));
         }
         for _ in 1..row.times {
-            subject.answer(&row.sent, &[]);
+            api.answer(&row.sent, &[]);
         }
-        let found = subject.answer(&row.sent, &row.then);
+        let found = api.answer(&row.sent, &row.then);
         let Some([status, index, body]) = row.answer else {
             continue;
         };
         let lines = body.split("; ").map(|rest| {
-            let time = subject.time;
-            Short { rest, index, time }.line()
+            let time = api.time;
+            Shorthand { rest, index, time }.line()
         });
         let text = String::from_utf8(found.text).expect("UTF-8");
         let what = format!("{} {} {}", row.sent.method, row.sent.target, row.sent.body);
@@ -228,11 +228,11 @@ fn requests_are_answered_as_by_etcd() {
         let found = (found.status.as_str(), found.index.to_string());
         assert_eq!(found, (status, index.to_owned()), "{what}");
     }
-    subject.state.check_invariants().expect("a sound state");
+    api.state.check_invariants().expect("invariants hold");
 }
 
 #[test]
-fn strings_are_quoted_as_by_go() {
+fn string_quoting_matches_go() {
     let mut text = String::new();
     json::quote(b"\x08\x0c\x1f\x7f\xe2\x80\xa8 \xe4\xbd\xff/'", &mut text);
     let expected = "\"\\u0008\\u000c\\u001f\x7f\\u2028 \\ufffd\\ufffd\\ufffd/'\"";
@@ -240,7 +240,7 @@ fn strings_are_quoted_as_by_go() {
 }
 
 #[test]
-fn times_are_as_short_as_they_can_be() {
+fn timestamps_omit_trailing_zeros() {
     for (nanos, text) in [
         (0, "1970-01-01T00:00:00Z"),
         (1_582_979_696_120_000_000, "2020-02-29T12:34:56.12Z"),
@@ -251,14 +251,14 @@ fn times_are_as_short_as_they_can_be() {
 }
 
 #[test]
-fn a_path_that_can_be_shorter_is_somewhere_else() {
-    let place = |uri: &str| {
+fn a_non_canonical_path_is_redirected() {
+    let location = |uri: &str| {
         let request = http::Request::get(uri).body(()).expect("a request");
-        let moved = paths::read(&request.into_parts().0).expect_err("somewhere else");
-        let place = moved.headers().get("location");
+        let moved = paths::read(&request.into_parts().0).expect_err("a redirect");
+        let location = moved.headers().get("location");
         (
             moved.status().as_u16(),
-            place.map(|place| place.to_str().expect("a text").to_owned()),
+            location.map(|location| location.to_str().expect("ASCII").to_owned()),
         )
     };
     for (uri, short) in [
@@ -267,16 +267,16 @@ fn a_path_that_can_be_shorter_is_somewhere_else() {
         ("/v2/keys/../../..", "/"),
         ("/v2/./keys", "/v2/keys"),
     ] {
-        assert_eq!(place(uri), (301, Some(short.to_owned())), "{uri}");
+        assert_eq!(location(uri), (301, Some(short.to_owned())), "{uri}");
     }
-    assert_eq!(place("/v2/keys/%zz"), (400, None));
+    assert_eq!(location("/v2/keys/%zz"), (400, None));
 }
 
 /// Covers a stream that is never read, and one whose history was replaced.
 #[test]
 fn a_stream_that_would_miss_events_ends() {
-    let mut subject = Subject::default();
-    let interest = Interest {
+    let mut api = FakeApi::default();
+    let spec = WatchSpec {
         key: Bytes::new(),
         is_recursive: true,
         is_stream: true,
@@ -288,18 +288,18 @@ fn a_stream_that_would_miss_events_ends() {
         body: "",
         is_form: false,
     };
-    let watch = |subject: &Subject| {
-        let events = subject.watchers.watch(subject.state.v2(), &interest);
+    let watch = |api: &FakeApi| {
+        let events = api.watchers.watch(api.state.v2(), &spec);
         events.expect("events").count()
     };
-    let behind = watch(&subject);
+    let behind = watch(&api);
     for _ in 0..101 {
-        subject.answer(&put, &[]);
+        api.answer(&put, &[]);
     }
     assert_eq!(behind.now_or_never(), Some(100));
-    let replaced = watch(&subject);
-    subject.answer(&put, &[]);
-    subject.watchers.effects(&[Effect::V2Replaced]);
+    let replaced = watch(&api);
+    api.answer(&put, &[]);
+    api.watchers.effects(&[Effect::V2Replaced]);
     assert_eq!(replaced.now_or_never(), Some(1));
-    assert_eq!(subject.watchers.count(), 0);
+    assert_eq!(api.watchers.count(), 0);
 }

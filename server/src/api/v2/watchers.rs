@@ -1,7 +1,7 @@
 //! Watchers of v2 keys.
 //!
-//! etcd matches live events and replayed history by different rules, and clients depend on both: see [`is_told`] and
-//! [`Watchers::tell`].
+//! etcd matches live events and replayed history by different rules, and clients depend on both: see [`matches_watch`] and
+//! [`Watchers::notify`].
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -21,7 +21,7 @@ const EVENTS_MAX: usize = 100;
 
 /// The parameters of a watch.
 #[derive(Clone, Debug)]
-pub(super) struct Interest {
+pub(super) struct WatchSpec {
     pub(super) key: Bytes,
     /// Whether to watch the key's subtree as well.
     pub(super) is_recursive: bool,
@@ -63,7 +63,7 @@ impl Watchers {
                     if event.action() == V2Action::Expire {
                         self.expired.fetch_add(1, Ordering::Relaxed);
                     }
-                    self.tell(event, removed);
+                    self.notify(event, removed);
                 }
                 // End all watches. Clients resume from the last index that they saw.
                 Effect::V2Replaced => self.waiting.lock().by_key.clear(),
@@ -78,7 +78,7 @@ impl Watchers {
         self.changed.notified().await;
     }
 
-    fn tell(&self, event: &Arc<V2Event>, removed: &[Bytes]) {
+    fn notify(&self, event: &Arc<V2Event>, removed: &[Bytes]) {
         let waiting = &mut *self.waiting.lock();
         let node = event.node.as_ref();
         let Some(node) = node.filter(|node| !waiting.by_key.is_empty() && !is_private(&node.key))
@@ -92,7 +92,7 @@ impl Watchers {
             let gone = watched.map(|(key, _)| key);
             let gone = gone.filter(|key| removed.binary_search(key).is_ok());
             for key in gone.cloned().collect::<Vec<_>>() {
-                waiting.tell(&key, event, |_| true);
+                waiting.notify(&key, event, |_| true);
             }
         }
         // A streaming watcher of the key itself receives the deletion a second time here.
@@ -103,7 +103,7 @@ impl Watchers {
             let is_own = end == node.key.len();
             // Skip the watchers of ancestors above a hidden (`_`-prefixed) path segment.
             if hidden.is_none_or(|hidden| hidden < end) {
-                waiting.tell(&node.key[..end], event, |watcher| {
+                waiting.notify(&node.key[..end], event, |watcher| {
                     is_own || watcher.is_recursive
                 });
             }
@@ -115,46 +115,42 @@ impl Watchers {
     pub(super) fn watch(
         self: &Arc<Self>,
         tree: &Tree,
-        interest: &Interest,
+        spec: &WatchSpec,
     ) -> Result<impl Stream<Item = Arc<V2Event>> + Send + use<>, Refusal> {
         let next = tree.index() + 1;
-        let from = if interest.from == 0 {
-            next
-        } else {
-            interest.from
-        };
-        let mut past = tree.since(from)?.filter(|event| is_told(interest, event));
-        let past: Vec<_> = match interest.is_stream {
+        let from = if spec.from == 0 { next } else { spec.from };
+        let mut past = tree.since(from)?.filter(|event| matches_watch(spec, event));
+        let past: Vec<_> = match spec.is_stream {
             true => past.cloned().collect(),
             false => past.next().cloned().into_iter().collect(),
         };
-        let is_complete = !interest.is_stream && !past.is_empty();
+        let is_complete = !spec.is_stream && !past.is_empty();
         let (events, waiting) = mpsc::channel(EVENTS_MAX);
-        let registration = (!is_complete).then(|| self.enter(interest, from.max(next), events));
+        let registration = (!is_complete).then(|| self.register(spec, from.max(next), events));
         let later = stream::unfold(
             (waiting, registration),
             |(mut waiting, registration)| async move {
                 Some((waiting.recv().await?, (waiting, registration)))
             },
         );
-        let most = if interest.is_stream { usize::MAX } else { 1 };
-        Ok(stream::iter(past).chain(later).take(most))
+        let limit = if spec.is_stream { usize::MAX } else { 1 };
+        Ok(stream::iter(past).chain(later).take(limit))
     }
 
-    fn enter(
+    fn register(
         self: &Arc<Self>,
-        interest: &Interest,
+        spec: &WatchSpec,
         from: u64,
         events: mpsc::Sender<Arc<V2Event>>,
     ) -> Registration {
         let Waiting { by_key, last_id } = &mut *self.waiting.lock();
         *last_id += 1;
         let id = *last_id;
-        let key = interest.key.clone();
+        let key = spec.key.clone();
         by_key.entry(key.clone()).or_default().push(Watcher {
             id,
-            is_recursive: interest.is_recursive,
-            is_stream: interest.is_stream,
+            is_recursive: spec.is_recursive,
+            is_stream: spec.is_stream,
             from,
             events,
         });
@@ -174,13 +170,13 @@ impl Watchers {
 }
 
 impl Waiting {
-    fn tell(&mut self, key: &[u8], event: &Arc<V2Event>, is_concerned: impl Fn(&Watcher) -> bool) {
+    fn notify(&mut self, key: &[u8], event: &Arc<V2Event>, is_match: impl Fn(&Watcher) -> bool) {
         let Some(watchers) = self.by_key.get_mut(key) else {
             return;
         };
         let index = event.node.as_ref().map_or(0, |node| node.modified_index);
         watchers.retain(|watcher| {
-            if index < watcher.from || !is_concerned(watcher) {
+            if index < watcher.from || !is_match(watcher) {
                 return true;
             }
             let is_sent = watcher.events.try_send(Arc::clone(event)).is_ok();
@@ -193,15 +189,15 @@ impl Waiting {
 }
 
 /// Whether a historical event matches a watch.
-fn is_told(interest: &Interest, event: &V2Event) -> bool {
+fn matches_watch(spec: &WatchSpec, event: &V2Event) -> bool {
     let node = event.node.as_ref();
     let Some(node) = node.filter(|node| !event.refresh && !is_private(&node.key)) else {
         return false;
     };
-    let watched = &interest.key[..];
+    let watched = &spec.key[..];
     let is_below = || {
         let below = node.key.strip_prefix(watched);
-        interest.is_recursive && below.is_some_and(|below| below.starts_with(b"/"))
+        spec.is_recursive && below.is_some_and(|below| below.starts_with(b"/"))
     };
     // As in etcd, this is a plain prefix match, so `/dirty` counts as being inside `/dir`.
     let is_gone = || {

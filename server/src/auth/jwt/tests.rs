@@ -27,7 +27,7 @@ impl Files {
     fn write(&self, name: &str, text: impl AsRef<[u8]>) -> String {
         let path = self.0.path().join(name);
         std::fs::write(&path, text).expect("a file");
-        path.to_str().expect("a path of text").to_owned()
+        path.to_str().expect("a UTF-8 path").to_owned()
     }
 }
 
@@ -73,7 +73,7 @@ fn is_accepted(jwt: &Jwt, header: &Value, claims: &Value) -> bool {
 }
 
 #[test]
-fn whoever_has_the_public_key_can_verify_and_not_sign() {
+fn a_public_key_verifies_but_cannot_sign() {
     let files = Files::new();
     for method in PAIR_METHODS {
         let key = key_pair(method);
@@ -93,7 +93,7 @@ fn whoever_has_the_public_key_can_verify_and_not_sign() {
 }
 
 #[test]
-fn every_form_of_a_key_is_read() {
+fn every_key_format_is_parsed() {
     let files = Files::new();
     let check = |method: &str, private: &[Pem], public: &Pem| {
         let private = files.write("private", pem::encode_many(private));
@@ -113,7 +113,7 @@ fn every_form_of_a_key_is_read() {
     check("RS256", &pkcs1, &public);
     check("PS256", &pkcs1, &certificate(&rsa));
 
-    // openssl puts the name of the curve into the key, and before it.
+    // OpenSSL writes the curve OID both inside the key and in a preceding block.
     let ec = key_pair("ES256");
     let curve = b"\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07";
     let mut sec1 = inner_key(&ec).to_vec();
@@ -132,7 +132,7 @@ fn every_form_of_a_key_is_read() {
 }
 
 #[test]
-fn keys_that_cannot_be_used_are_refused_by_the_names_of_their_files() {
+fn an_unusable_key_is_rejected_with_its_file_name() {
     let files = Files::new();
     let [ec, other, rsa] = ["ES256", "ES256", "RS256"].map(key_pair);
     let private = files.write("private", ec.serialize_pem());
@@ -145,7 +145,7 @@ fn keys_that_cannot_be_used_are_refused_by_the_names_of_their_files() {
         pem::encode(&Pem::new("ENCRYPTED PRIVATE KEY", [0])),
     );
     let missing = files.0.path().join("missing");
-    let missing = missing.to_str().expect("a path of text");
+    let missing = missing.to_str().expect("a UTF-8 path");
     for (method, private_key, public_key, path, why) in [
         (
             "ES256",
@@ -198,7 +198,7 @@ fn keys_that_cannot_be_used_are_refused_by_the_names_of_their_files() {
 }
 
 #[test]
-fn a_token_ends() {
+fn a_token_expires_after_its_ttl() {
     let jwt = with_secret("secret");
     let token = jwt.sign("alice", 1, NOW).expect("a token");
     let second = Duration::from_secs(1);
@@ -207,7 +207,7 @@ fn a_token_ends() {
 }
 
 #[test]
-fn a_token_does_not_choose_how_it_is_verified() {
+fn the_token_header_cannot_choose_the_algorithm() {
     let files = Files::new();
     let key = key_pair("RS256");
     let public = files.write("public", key.public_key_pem());
@@ -232,7 +232,7 @@ fn a_token_does_not_choose_how_it_is_verified() {
 
 /// Correctly signed claims of every JSON type are accepted only if they are valid.
 #[test]
-fn whatever_the_claims_are_only_whole_ones_are_accepted() {
+fn only_valid_claims_are_accepted() {
     let jwt = with_secret("secret");
     let now = NOW.as_secs();
     let values = [
@@ -260,20 +260,20 @@ fn whatever_the_claims_are_only_whole_ones_are_accepted() {
             }
         }
         let time = |name, missing| claims.get(name).map_or(Some(missing), Value::as_f64);
-        let is_whole = claims.get("username").is_some_and(Value::is_string)
+        let is_valid = claims.get("username").is_some_and(Value::is_string)
             && claims.get("revision").is_some_and(Value::is_number)
             && time("exp", f64::MAX).is_some_and(|exp| exp > now as f64)
             && time("nbf", 0.0).is_some_and(|nbf| nbf <= now as f64);
         let header = json!({ "alg": "HS256" });
         let claims = Value::Object(claims);
-        assert_eq!(is_accepted(&jwt, &header, &claims), is_whole, "{claims}");
-        accepted += u32::from(is_whole);
+        assert_eq!(is_accepted(&jwt, &header, &claims), is_valid, "{claims}");
+        accepted += u32::from(is_valid);
     }
     assert!(accepted > 100);
 }
 
 #[test]
-fn whatever_has_a_good_signature_or_stands_in_a_key_is_read_or_refused() {
+fn arbitrary_claims_and_keys_are_parsed_or_rejected() {
     let whole = br#"{"username":"\u00e9","revision":7.0,"exp":1e300,"nbf":-1,"a":[{}]}"#;
     for claims in inputs(&[whole], 10_000) {
         fuzz::claims(&claims);
@@ -288,7 +288,7 @@ fn whatever_has_a_good_signature_or_stands_in_a_key_is_read_or_refused() {
 }
 
 #[test]
-fn no_token_is_accepted_that_was_changed() {
+fn a_tampered_token_is_rejected() {
     let files = Files::new();
     let mut random = SmallRng::seed_from_u64(2);
     let letters = b"ABab09-_.=+/ \"{}\0\xc3\xa9";
@@ -317,7 +317,7 @@ fn no_token_is_accepted_that_was_changed() {
 }
 
 #[test]
-fn a_key_that_is_broken_anywhere_is_refused_or_harmless() {
+fn a_corrupt_key_never_causes_a_panic() {
     let files = Files::new();
     let key = key_pair("ES256");
     let params = CertificateParams::new(["a.test".to_owned()]).expect("a name");

@@ -176,7 +176,7 @@ fn check_unknown_key(settings: &Settings, entry: &Entry) -> Result<(), String> {
     if let Some(flag) = lost {
         return Err(format!(
             "unknown key {key} looks like the security setting {}, which would be ignored: correct the key or remove it",
-            place_in_file(flag)
+            file_key_path(flag)
         ));
     }
     // etcd accepts the SAN key for clients too, and ignoring it relaxes nothing.
@@ -205,7 +205,7 @@ fn section_of(name: &str) -> Option<&'static str> {
 }
 
 /// Returns the key that sets `flag` in etcd's file layout.
-fn place_in_file(flag: &Flag) -> String {
+fn file_key_path(flag: &Flag) -> String {
     match flag.name {
         "trusted-ca-file" | "client-cert-auth" => format!("{CLIENT_SECTION}.{}", flag.name),
         "peer-trusted-ca-file" | "peer-client-cert-auth" => {
@@ -216,7 +216,11 @@ fn place_in_file(flag: &Flag) -> String {
 }
 
 /// Returns the protection that is lost by ignoring an environment variable.
-fn lost_with_variable(settings: &Settings, name: &str, text: &str) -> Option<&'static Flag> {
+fn protection_lost_with_variable(
+    settings: &Settings,
+    name: &str,
+    text: &str,
+) -> Option<&'static Flag> {
     let name = name.to_ascii_uppercase();
     let name = PREFIXES.iter().find_map(|it| name.strip_prefix(it))?;
     intended(name).filter(|flag| !text.is_empty() && settings.is_weakened_without(flag, text))
@@ -228,7 +232,7 @@ pub(super) fn check_unknown_variable(
     name: &str,
     text: &str,
 ) -> Result<(), ConfigError> {
-    let Some(flag) = lost_with_variable(settings, name, text) else {
+    let Some(flag) = protection_lost_with_variable(settings, name, text) else {
         return Ok(());
     };
     let meant = variable(if flag.is_own() { "BATON_" } else { "ETCD_" }, flag);
@@ -251,14 +255,17 @@ pub(super) fn check_overridden(
         is_lost.then(|| (format!("--{name}"), flag))
     });
     let of_env = env.iter().filter_map(|(name, text)| {
-        Some((name.clone(), lost_with_variable(from_file, name, text)?))
+        Some((
+            name.clone(),
+            protection_lost_with_variable(from_file, name, text)?,
+        ))
     });
     match of_args.chain(of_env).next() {
         None => Ok(()),
         Some((name, flag)) => Err(ConfigError::fatal(format!(
             "the security setting {name} would be ignored, because the config file {path} replaces all flags and \
              environment variables: set {} in the file, or remove {name}",
-            place_in_file(flag)
+            file_key_path(flag)
         ))),
     }
 }

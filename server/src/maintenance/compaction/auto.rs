@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn the_periodic_schedule_keeps_the_retention_and_rests_between_compactions() {
+    async fn the_periodic_schedule_compacts_once_per_retention_period() {
         let retention = Duration::from_secs(600);
         let mut schedule = Schedule::new(AutoCompaction::Periodic(retention)).unwrap();
         let start = Instant::now();
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_follower_asks_for_no_compaction() {
+    async fn a_follower_proposes_no_compaction() {
         for mode in [
             AutoCompaction::Periodic(Duration::from_secs(10)),
             AutoCompaction::Revisions(5),

@@ -16,7 +16,7 @@ const UNUSED_BYTES_MIN: u64 = 64 << 20;
 const MERGED_BYTES_MAX: u64 = 4 << 30;
 /// Stagger between members. A merge takes a CPU core and much disk bandwidth, so the other members should keep serving at full
 /// speed.
-const TURN: Duration = Duration::from_secs(30);
+const STAGGER: Duration = Duration::from_secs(30);
 
 /// Defragments after each compaction if that is worthwhile. Runs until dropped.
 pub async fn run(core: &Core, compactor: &Compactor) {
@@ -24,7 +24,7 @@ pub async fn run(core: &Core, compactor: &Compactor) {
     // Old files remain while a backup reads them, so another attempt would only add new files.
     let mut left_last_time = 0;
     while removed.changed().await.is_ok() {
-        tokio::time::sleep(TURN * members_before(core)).await;
+        tokio::time::sleep(STAGGER * members_before(core)).await;
         let in_use = core.state().read().size_bytes();
         let before = core.disk_bytes();
         left_last_time = left_last_time.min(before);
@@ -71,10 +71,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_store_is_mostly_unused_when_less_than_half_of_it_is_of_use() {
+    fn a_store_is_mostly_unused_when_less_than_half_is_live() {
         const MB: u64 = 1 << 20;
         assert!(is_mostly_unused(1000 * MB, 6 * MB));
         assert!(!is_mostly_unused(1000 * MB, 600 * MB));
-        assert!(!is_mostly_unused(60 * MB, 0), "a small one never is");
+        assert!(!is_mostly_unused(60 * MB, 0), "small stores are exempt");
     }
 }

@@ -14,15 +14,15 @@ use crate::storage::LiveRows;
 use crate::storage::compactor::Compactor;
 
 /// Maximum size of the surviving rows, because a copy takes about 10 s per gigabyte. Above it, rows are deleted individually.
-const LEFT_BYTES_MAX: u64 = 1 << 30;
+const LIVE_BYTES_MAX: u64 = 1 << 30;
 /// Maximum number of surviving rows, because their keys are listed in memory.
-const LEFT_ROWS_MAX: usize = 2_000_000;
+const LIVE_ROWS_MAX: usize = 2_000_000;
 /// Stagger per preceding member. A rewrite slows down WAL syncs, so the other members should keep serving at full speed.
-const TURN: Duration = Duration::from_secs(2);
-/// The stagger grows by one [`TURN`] for each this many surviving bytes.
-const TURN_BYTES: u64 = 64 << 20;
+const STAGGER: Duration = Duration::from_secs(2);
+/// The stagger grows by one [`STAGGER`] for each this many surviving bytes.
+const STAGGER_BYTES: u64 = 64 << 20;
 /// Number of keys visited per acquisition of the state's lock.
-const KEYS_AT_A_TIME: usize = 1000;
+const KEY_BATCH: usize = 1000;
 
 /// Rewrites the state store with only the rows that survive a compaction at `revision`, if they are few. Must run before the
 /// compaction removes anything from the state. Returns the generation of the state whose store needs no row deletions any more.
@@ -39,19 +39,19 @@ pub async fn rewrite_store(
     let _one = core.rewriting()?;
     let generation = core.history().ring().generation();
     let before = core.disk_bytes();
-    let left = guess_left(core, revision);
-    if !is_mostly_unused(before, left) {
+    let live_bytes = estimate_live_bytes(core, revision);
+    if !is_mostly_unused(before, live_bytes) {
         return None;
     }
-    for _ in 0..members_before(core) * (1 + (left / TURN_BYTES) as u32) {
-        if compactor.rest(TURN).await {
+    for _ in 0..members_before(core) * (1 + (live_bytes / STAGGER_BYTES) as u32) {
+        if compactor.rest(STAGGER).await {
             break;
         }
         if admission.is_nearly_full() {
             return None;
         }
     }
-    let needed = find_left(core, revision).await?;
+    let needed = find_live_rows(core, revision).await?;
     match core.keep_rows(needed, generation).await {
         Ok(()) => {
             tracing::info!(before, after = core.disk_bytes(), "gave disk space back");
@@ -73,13 +73,13 @@ pub fn remove(core: &Core, rows: Vec<RowChange>, rewritten: Option<u64>) {
 }
 
 /// Estimates the bytes that survive a compaction at `revision`, from the mean row size.
-fn guess_left(core: &Core, revision: i64) -> u64 {
+fn estimate_live_bytes(core: &Core, revision: i64) -> u64 {
     let state = core.state().read();
-    left_besides(&state, revision) + mean_row(&state) * state.key_count() as u64
+    estimate_recent_bytes(&state, revision) + mean_row(&state) * state.key_count() as u64
 }
 
-/// Like [`guess_left`], but excludes the surviving rows below `revision`.
-fn left_besides(state: &State, revision: i64) -> u64 {
+/// Like [`estimate_live_bytes`], but excludes the surviving rows below `revision`.
+fn estimate_recent_bytes(state: &State, revision: i64) -> u64 {
     let later = u64::try_from(state.revision() - revision).unwrap_or(0);
     state.size_bytes() - state.changes_size().bytes + mean_row(state) * later
 }
@@ -91,18 +91,18 @@ fn mean_row(state: &State) -> u64 {
 
 /// Lists the rows that survive a compaction at `revision`. Returns `None` if there are too many, or too little space would be
 /// freed.
-async fn find_left(core: &Core, revision: i64) -> Option<LiveRows> {
+async fn find_live_rows(core: &Core, revision: i64) -> Option<LiveRows> {
     let (occupied, free) = (core.disk_bytes(), core.free_disk_bytes().ok()?);
-    let mut left = left_besides(&core.state().read(), revision);
+    let mut live_bytes = estimate_recent_bytes(&core.state().read(), revision);
     let (mut cursor, mut keys) = (CompactCursor::new(), Vec::new());
     while !cursor.is_done() {
-        left += core
+        live_bytes += core
             .state()
             .read()
-            .left_step(&mut cursor, KEYS_AT_A_TIME, revision, &mut keys);
-        let is_little = is_mostly_unused(occupied, left)
-            && left <= LEFT_BYTES_MAX.min(free / 2)
-            && keys.len() <= LEFT_ROWS_MAX;
+            .left_step(&mut cursor, KEY_BATCH, revision, &mut keys);
+        let is_little = is_mostly_unused(occupied, live_bytes)
+            && live_bytes <= LIVE_BYTES_MAX.min(free / 2)
+            && keys.len() <= LIVE_ROWS_MAX;
         if !is_little {
             return None;
         }

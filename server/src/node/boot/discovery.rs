@@ -4,7 +4,7 @@ use baton_client::Domain;
 
 use super::BootError;
 use super::registry;
-use crate::config::{Bootstrap, Config, Discovery, Url, is_same_place};
+use crate::config::{Bootstrap, Config, Discovery, Url, is_same_address};
 
 /// Resolves the cluster that a member without data bootstraps or joins, from flags, DNS or a discovery registry.
 pub(super) async fn bootstrap(config: &Config) -> Result<Bootstrap, BootError> {
@@ -41,7 +41,7 @@ async fn by_dns(config: &Config, domain: &Domain) -> Result<Bootstrap, String> {
         check_host(config, domain, &url)?;
         let mut is_own = false;
         for own in own {
-            is_own |= is_same_place(&url, own).await;
+            is_own |= is_same_address(&url, own).await;
         }
         if is_own {
             own_records.push(url.clone());

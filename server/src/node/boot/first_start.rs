@@ -21,7 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Retries of the membership query to peers that know this member. A peer that has just started responds by then; one on an
 /// older release never does.
-const KNOWN_MAX: u32 = 3;
+const KNOWN_PEER_RETRIES_MAX: u32 = 3;
 
 /// A member's identity and its view of the cluster at startup.
 pub(super) struct Membership {
@@ -72,14 +72,14 @@ async fn find_membership(
     listener: &mut Option<JoinListener>,
 ) -> Result<Membership, BootError> {
     let joins = config.first_start.cluster_state == InitialClusterState::Existing;
-    let is_alone = others(bootstrap).next().is_none() && !config.force_new_cluster;
+    let is_alone = other_members(bootstrap).next().is_none() && !config.force_new_cluster;
     let own = config.advertised_peer_urls();
     // If all URLs changed since bootstrap, no ID can be derived from the flags.
     let is_its_own = |running: &MembersResponse| {
         let mut members = running.members.iter();
-        is_of_flags(running, bootstrap) || members.any(|member| is_reached_at(member, &own))
+        matches_bootstrap(running, bootstrap) || members.any(|member| is_reached_at(member, &own))
     };
-    let mut told = "";
+    let mut last_logged = "";
     let mut known = 0;
     loop {
         let mut running = running_cluster(net, bootstrap).await;
@@ -114,13 +114,15 @@ async fn find_membership(
             None if !is_known && !is_known_to_peers(net, bootstrap).await => {
                 return Ok(of_new_cluster(bootstrap));
             }
-            None if known == KNOWN_MAX => return Err(data_lost(config, bootstrap.member_id)),
+            None if known == KNOWN_PEER_RETRIES_MAX => {
+                return Err(data_lost(config, bootstrap.member_id));
+            }
             None => {
                 known += 1;
                 "another member knows this one, and does not say who the members are; asking again"
             }
         };
-        if std::mem::replace(&mut told, waits_for) != waits_for {
+        if std::mem::replace(&mut last_logged, waits_for) != waits_for {
             tracing::warn!("{waits_for}");
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
@@ -129,7 +131,7 @@ async fn find_membership(
 
 /// Whether a running cluster is the one that the flags describe. A restore changes the cluster ID and members come and go, but
 /// each remaining founder keeps the ID derived from its URLs and the token.
-fn is_of_flags(running: &MembersResponse, bootstrap: &Bootstrap) -> bool {
+fn matches_bootstrap(running: &MembersResponse, bootstrap: &Bootstrap) -> bool {
     let is_first = |id: u64| bootstrap.members.iter().any(|first| first.id == id);
     running.cluster_id == bootstrap.cluster_id || running.members.iter().any(|it| is_first(it.id))
 }
@@ -194,7 +196,7 @@ fn data_lost(config: &Config, member: u64) -> BootError {
     }
 }
 
-fn others(bootstrap: &Bootstrap) -> impl Iterator<Item = &BootstrapMember> {
+fn other_members(bootstrap: &Bootstrap) -> impl Iterator<Item = &BootstrapMember> {
     let members = bootstrap.members.iter();
     members.filter(|member| member.id != bootstrap.member_id)
 }
@@ -202,7 +204,7 @@ fn others(bootstrap: &Bootstrap) -> impl Iterator<Item = &BootstrapMember> {
 /// Queries the peers for the membership, which is empty while the cluster is forming. Returns `None` if no peer responds or
 /// supports the query.
 async fn running_cluster(net: &GrpcNet, bootstrap: &Bootstrap) -> Option<MembersResponse> {
-    let asked = others(bootstrap).map(|member| async {
+    let asked = other_members(bootstrap).map(|member| async {
         let answer = async {
             let opened = net.open(member.peer_urls.clone(), anonymous_hello()).await;
             ask_for_members(opened.ok()?).await
@@ -215,7 +217,7 @@ async fn running_cluster(net: &GrpcNet, bootstrap: &Bootstrap) -> Option<Members
 
 /// Whether a peer remembers this member taking part in the cluster.
 async fn is_known_to_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> bool {
-    let asked = others(bootstrap).map(|member| async {
+    let asked = other_members(bootstrap).map(|member| async {
         let hello = Hello {
             cluster_id: bootstrap.cluster_id,
             from: bootstrap.member_id,

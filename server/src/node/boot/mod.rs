@@ -37,7 +37,7 @@ use crate::tls::Tls;
 use first_start::Membership;
 
 /// Base request timeout, to which the time for an election is added.
-const REQUEST_TIME: Duration = Duration::from_secs(5);
+const BASE_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A startup failure. Each message includes the remedy.
 #[derive(Debug, thiserror::Error)]
@@ -166,7 +166,7 @@ pub async fn start(
     background: &Handle,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 ) -> Result<Member, BootError> {
-    let load = |settings| Tls::load_for_members(settings, background.clone());
+    let load = |settings| Tls::load_for_peers(settings, background.clone());
     let peer_tls = config.peer_tls.as_ref().map(load).transpose();
     let peer_tls = peer_tls.map_err(BootError::Tls)?;
     let net = GrpcNet::new(config.election_timeout, peer_tls.clone());
@@ -238,7 +238,7 @@ pub async fn start(
     }
     let can_rebuild = members.len() > 1 || log.state().purged.is_none();
     let state = state.unwrap_or_else(|| Ok((data_dir.open_state()?, None)));
-    let (store, loaded) = usable(state, &data_dir, can_rebuild)?;
+    let (store, loaded) = quarantine_if_damaged(state, &data_dir, can_rebuild)?;
     let store = Arc::new(store);
     if found.is_none() && log.state().purged.is_some() {
         let (applied, _) =
@@ -256,7 +256,7 @@ pub async fn start(
         members.retain(|id, _| *id == identity.member_id);
     }
     if found.is_none() && !config.force_new_cluster {
-        refuse_data_of_another(&*store, identity.member_id).map_err(BootError::Start)?;
+        check_stored_membership(&*store, identity.member_id).map_err(BootError::Start)?;
     }
     // Claim the directory only after the WAL exists, so that a claimed directory without a WAL implies data loss.
     match has_joined {
@@ -303,7 +303,7 @@ pub async fn start(
 
 /// Fails if the data directory lost its identity and the flags yield an ID that is not in the stored membership. Such a
 /// member would wait for its peers forever.
-fn refuse_data_of_another(store: &dyn StateStore, member: u64) -> io::Result<()> {
+fn check_stored_membership(store: &dyn StateStore, member: u64) -> io::Result<()> {
     let (_, stored) = storage::read_position(|key| store.get(Table::Meta, key))?;
     let nodes = stored.membership.unwrap_or_default().nodes;
     if nodes.is_empty() || nodes.contains_key(&member) {
@@ -332,7 +332,7 @@ pub fn options(
         identity: Identity {
             member_id: identity.member_id,
             cluster_id: identity.cluster_id,
-            request_timeout: REQUEST_TIME + 2 * config.election_timeout,
+            request_timeout: BASE_REQUEST_TIMEOUT + 2 * config.election_timeout,
             election_timeout: config.election_timeout,
             request_bytes_max: config.max_request_bytes,
             member_rules: config.member_rules,
@@ -412,7 +412,7 @@ fn read_state(
 
 /// Quarantines a damaged state store if it can be rebuilt from the WAL or a peer. Otherwise leaves it untouched, because it
 /// may be the last copy.
-fn usable(
+fn quarantine_if_damaged(
     opened: Result<Opened, StateError>,
     data_dir: &DataDir,
     can_rebuild: bool,

@@ -39,7 +39,7 @@ pub(super) fn start(
     Server::start(
         listeners,
         &handlers,
-        &ConnectionLimits::of_members(),
+        &ConnectionLimits::for_peers(),
         &runtimes,
     )
 }

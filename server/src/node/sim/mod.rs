@@ -38,11 +38,11 @@ const STALL_MAX: Duration = Duration::from_secs(3);
 const RETRANSMISSION: (Duration, Duration) =
     (Duration::from_millis(200), Duration::from_millis(800));
 /// Maximum extra delay of a reordered frame.
-const LATE_MAX: Duration = Duration::from_secs(2);
+const LATE_DELIVERY_MAX: Duration = Duration::from_secs(2);
 /// Number of requests kept per pair of members for replay.
-const REMEMBERED: usize = 64;
+const REPLAY_BUFFER_LEN: usize = 64;
 /// Flag in the ID of a replayed request, so that its reply matches no pending call.
-const ASKED_AGAIN: u64 = 1 << 63;
+const REPLAY_ID_FLAG: u64 = 1 << 63;
 
 /// The network all members of a simulated cluster share.
 #[derive(Clone)]
@@ -344,7 +344,7 @@ impl SimNet {
             inner.counts.slowed += 1;
         }
         let lost = inner.mishaps.lost;
-        if inner.happens(lost) {
+        if inner.roll(lost) {
             inner.counts.lost += 1;
             at += inner.rng.random_range(RETRANSMISSION.0..=RETRANSMISSION.1);
         }
@@ -352,13 +352,13 @@ impl SimNet {
     }
 
     /// Speeds up in-flight frames after their link's bandwidth limit is lifted.
-    fn hasten(&self, from: u64, to: u64, under_way: &mut VecDeque<(Instant, Frame)>) {
+    fn reschedule_in_flight(&self, from: u64, to: u64, in_flight: &mut VecDeque<(Instant, Frame)>) {
         let inner = self.inner.lock();
         if [from, to].iter().any(|m| inner.rates.contains_key(m)) {
             return;
         }
         let latest = Instant::now() + inner.delay.1;
-        for (at, _) in under_way {
+        for (at, _) in in_flight {
             *at = latest.min(*at);
         }
     }
@@ -378,15 +378,15 @@ impl SimNet {
             Some(frame::Kind::Reply(_)) => true,
             _ => false,
         };
-        if inner.happens(mishaps.broken) {
+        if inner.roll(mishaps.broken) {
             inner.counts.broken += 1;
             return Delivery::Breaks;
         }
-        if paired && inner.happens(mishaps.late) {
+        if paired && inner.roll(mishaps.late) {
             inner.counts.late += 1;
-            return Delivery::Late(inner.rng.random_range(Duration::ZERO..=LATE_MAX));
+            return Delivery::Late(inner.rng.random_range(Duration::ZERO..=LATE_DELIVERY_MAX));
         }
-        if repeatable && inner.happens(mishaps.twice) {
+        if repeatable && inner.roll(mishaps.twice) {
             inner.counts.twice += 1;
             return Delivery::Twice;
         }
@@ -398,15 +398,15 @@ impl SimNet {
             let is_renewal = matches!(call.question, Some(call::Question::LeaseRenew(_)));
             if is_repeatable(call) && !is_renewal {
                 asked.push_back(call.clone());
-                if asked.len() > REMEMBERED {
+                if asked.len() > REPLAY_BUFFER_LEN {
                     asked.pop_front();
                 }
             }
             let remembered = asked.len();
-            if remembered > 0 && inner.happens(mishaps.replayed) {
+            if remembered > 0 && inner.roll(mishaps.replayed) {
                 let which = inner.rng.random_range(0..remembered);
                 let mut call = inner.asked[&(from, to)][which].clone();
-                call.id |= ASKED_AGAIN;
+                call.id |= REPLAY_ID_FLAG;
                 inner.counts.replayed += 1;
                 return Delivery::Behind(call);
             }
@@ -415,7 +415,7 @@ impl SimNet {
     }
 
     /// The machines between which a stream runs.
-    fn ends(&self, hello: &Hello) -> (u64, u64) {
+    fn machines_of(&self, hello: &Hello) -> (u64, u64) {
         let (from, to) = peer::ends(hello);
         (self.machine(from), self.machine(to))
     }
@@ -476,7 +476,7 @@ impl SimNet {
     }
 
     /// Waits for the link to heal. Returns false after [`STALL_MAX`].
-    async fn whole(&self, from: u64, to: u64, acceptor: u64) -> bool {
+    async fn wait_until_healed(&self, from: u64, to: u64, acceptor: u64) -> bool {
         let mut changed = self.changed.subscribe();
         if !self.is_cut(from, to, acceptor) {
             return true;
@@ -504,7 +504,7 @@ impl SimNet {
             tokio::select! {
                 biased;
                 () = net.broken(from, to) => {}
-                () = net.carry(from, to, hello, input, &tx) => {}
+                () = net.forward_frames(from, to, hello, input, &tx) => {}
             }
             if net.is_silent(from, to) {
                 tokio::time::sleep(STALL_MAX).await;
@@ -514,7 +514,7 @@ impl SimNet {
         ReceiverStream::new(output).boxed()
     }
 
-    async fn carry(
+    async fn forward_frames(
         &self,
         from: Incarnation,
         to: Incarnation,
@@ -523,16 +523,16 @@ impl SimNet {
         output: &mpsc::Sender<Frame>,
     ) {
         let (from, to) = (from.member, to.member);
-        let (_, acceptor) = self.ends(&hello);
+        let (_, acceptor) = self.machines_of(&hello);
         // Frames are pipelined: each has its own latency, but none overtakes its predecessor.
-        let mut under_way = VecDeque::<(Instant, Frame)>::new();
+        let mut in_flight = VecDeque::<(Instant, Frame)>::new();
         let mut last = Instant::now();
         let mut snapshot = Vec::new();
         let mut open = true;
         let mut changed = self.changed.subscribe();
         let mut rates_set = self.inner.lock().rates_set;
         loop {
-            let due = under_way.front().map(|(at, _)| *at);
+            let due = in_flight.front().map(|(at, _)| *at);
             let arrives = async {
                 match due {
                     Some(at) => tokio::time::sleep_until(at).await,
@@ -541,14 +541,14 @@ impl SimNet {
             };
             let sent = tokio::select! {
                 biased;
-                sent = input.recv(), if open && under_way.len() < FRAMES_BUFFERED => Some(sent),
+                sent = input.recv(), if open && in_flight.len() < FRAMES_BUFFERED => Some(sent),
                 // Cannot fail: `self` owns the sender.
                 _ = changed.changed() => {
                     let set = self.inner.lock().rates_set;
                     if set != rates_set {
                         rates_set = set;
-                        self.hasten(from, to, &mut under_way);
-                        last = under_way.back().map_or_else(Instant::now, |(at, _)| *at);
+                        self.reschedule_in_flight(from, to, &mut in_flight);
+                        last = in_flight.back().map_or_else(Instant::now, |(at, _)| *at);
                     }
                     continue;
                 }
@@ -557,20 +557,20 @@ impl SimNet {
             match sent {
                 Some(Some(frame)) => {
                     last = self.arrival(from, to, &frame, last);
-                    under_way.push_back((last, frame));
+                    in_flight.push_back((last, frame));
                     continue;
                 }
                 Some(None) => open = false,
                 None => {}
             }
-            if !open && under_way.is_empty() {
+            if !open && in_flight.is_empty() {
                 return;
             }
             let is_due = due.is_some_and(|at| at <= Instant::now());
-            let Some((_, frame)) = under_way.pop_front_if(|_| is_due) else {
+            let Some((_, frame)) = in_flight.pop_front_if(|_| is_due) else {
                 continue;
             };
-            if !self.whole(from, to, acceptor).await {
+            if !self.wait_until_healed(from, to, acceptor).await {
                 return;
             }
             if hello.purpose() == Purpose::Snapshot && self.machine(hello.from) == from {
@@ -643,7 +643,7 @@ impl SimNet {
 
     async fn connect(self, hello: Hello) -> io::Result<PeerStream> {
         let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-        let (from, to) = self.ends(&hello);
+        let (from, to) = self.machines_of(&hello);
         let start = self.start_of(from).ok_or_else(refused)?;
         tokio::time::sleep(self.delay()).await;
         if self.is_cut(from, to, to) || self.is_cut(to, from, to) {
@@ -679,7 +679,7 @@ impl SimNet {
 }
 
 impl Inner {
-    fn happens(&mut self, chance: f64) -> bool {
+    fn roll(&mut self, chance: f64) -> bool {
         chance > 0.0 && self.rng.random_bool(chance)
     }
 }

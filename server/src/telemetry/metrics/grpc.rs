@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_call_is_of_the_kind_that_its_definition_says() {
+    fn each_method_type_matches_its_proto_definition() {
         let pool = DescriptorPool::decode(baton_proto::DESCRIPTORS).expect("descriptors");
         for service in pool.services() {
             for method in service.methods() {

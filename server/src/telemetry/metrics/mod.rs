@@ -160,7 +160,7 @@ impl Metrics {
 }
 
 /// Returns `count` bucket bounds that start at `start` and double.
-fn doubling(start: f64, count: usize) -> Vec<f64> {
+fn exponential_buckets(start: f64, count: usize) -> Vec<f64> {
     std::iter::successors(Some(start), |bound| Some(bound * 2.0))
         .take(count)
         .collect()
@@ -503,7 +503,10 @@ fn recorder() -> PrometheusRecorder {
     let mut builder = PrometheusBuilder::new();
     for (name, start, count, _) in HISTOGRAMS {
         builder = builder
-            .set_buckets_for_metric(Matcher::Full((*name).to_owned()), &doubling(*start, *count))
+            .set_buckets_for_metric(
+                Matcher::Full((*name).to_owned()),
+                &exponential_buckets(*start, *count),
+            )
             .expect("there are bounds");
     }
     builder
@@ -665,7 +668,7 @@ mod tests {
     }
 
     #[test]
-    fn facts_appear_as_etcds_lines() {
+    fn facts_render_as_etcd_series() {
         let text = render(&Facts {
             member_id: 0x1f,
             leader: 0x1f,
@@ -693,7 +696,7 @@ mod tests {
     }
 
     #[test]
-    fn a_version_that_the_cluster_no_longer_has_is_0() {
+    fn a_previous_cluster_version_is_reported_as_0() {
         let (recorder, metrics) = Metrics::local();
         let text = metrics::with_local_recorder(&recorder, || {
             let facts = |version| Facts {
@@ -747,7 +750,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_counted_by_the_version_of_their_client() {
+    fn calls_are_counted_by_client_version() {
         let text = render(&Facts::default());
         let line = "etcd_server_client_requests_total{client_api_version=\"3.5\",type=\"unary\"} 1";
         assert!(lines(&text).contains(&line));
@@ -755,7 +758,7 @@ mod tests {
 
     /// CVE-2023-47108: client-controlled labels caused unbounded memory growth.
     #[test]
-    fn clients_that_invent_versions_share_a_series() {
+    fn client_version_cardinality_is_bounded() {
         let (recorder, metrics) = Metrics::local();
         metrics::with_local_recorder(&recorder, || {
             let calls = Calls::new(false);
@@ -769,7 +772,7 @@ mod tests {
     }
 
     #[test]
-    fn an_overlong_version_does_not_get_into_the_page() {
+    fn an_overlong_client_version_counts_as_unknown() {
         let (recorder, metrics) = Metrics::local();
         metrics::with_local_recorder(&recorder, || {
             let version = "3".repeat(1000);
@@ -782,7 +785,7 @@ mod tests {
     }
 
     #[test]
-    fn the_process_describes_itself() {
+    fn process_metrics_are_reported() {
         let text = render(&Facts::default());
         let memory = lines(&text)
             .into_iter()

@@ -102,7 +102,7 @@ mod tests {
     use crate::watch::ring::encode_event;
 
     #[test]
-    fn a_frame_decodes_as_the_response_it_stands_for() {
+    fn a_frame_decodes_as_the_equivalent_response() {
         let kv = KeyValue {
             key: "k".into(),
             value: "v".into(),
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn fragments_stay_below_the_limit_and_all_but_the_last_say_that_there_is_more() {
+    fn fragments_respect_the_limit_and_all_but_the_last_set_the_flag() {
         let events: Vec<Bytes> = (0..100_u8).map(|n| vec![n; 50].into()).collect();
         let frames = fragments(&WatchResponse::default(), events.clone(), 120);
         assert_eq!(frames.len(), 50);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn an_event_over_the_limit_is_a_fragment_of_its_own() {
+    fn an_oversized_event_gets_its_own_fragment() {
         let events: Vec<Bytes> = vec![vec![0; 500].into(), vec![1; 5].into()];
         assert_eq!(fragments(&WatchResponse::default(), events, 120).len(), 2);
     }

@@ -8,31 +8,31 @@ use super::{Repairer, repair_authority};
 
 /// Checks that the repair is idempotent and independent of how the input is chunked.
 pub fn connection(input: &[u8]) {
-    let output = mended(input, || usize::MAX);
-    assert_eq!(mended(input, || 1), output);
-    assert_eq!(mended(&output, || 100), output);
+    let output = repaired(input, || usize::MAX);
+    assert_eq!(repaired(input, || 1), output);
+    assert_eq!(repaired(&output, || 100), output);
     // The shortest Huffman codes have five bits, and a decoded value may need an extra frame.
     assert!(output.len() <= 2 * input.len());
 }
 
 /// Checks that a replacement is a valid authority of the same length as the original.
 pub fn authority(given: &[u8]) {
-    if let Some(mended) = repair_authority(given) {
-        assert_eq!(mended.len(), given.len());
-        assert!(Authority::try_from(&mended[..]).is_ok(), "{mended:?}");
+    if let Some(repaired) = repair_authority(given) {
+        assert_eq!(repaired.len(), given.len());
+        assert!(Authority::try_from(&repaired[..]).is_ok(), "{repaired:?}");
     }
 }
 
 /// Feeds `input` to a repairer in chunks of the sizes that `size` returns, then flushes it.
-pub(super) fn mended(input: &[u8], mut size: impl FnMut() -> usize) -> Vec<u8> {
-    let mut mender = Repairer::default();
+pub(super) fn repaired(input: &[u8], mut size: impl FnMut() -> usize) -> Vec<u8> {
+    let mut repairer = Repairer::default();
     let mut output = BytesMut::new();
     let mut rest = input;
     while !rest.is_empty() {
         let (piece, after) = rest.split_at(size().min(rest.len()));
-        mender.pass(piece, &mut output);
+        repairer.pass(piece, &mut output);
         rest = after;
     }
-    mender.give_up(&mut output);
+    repairer.pass_through(&mut output);
     output.to_vec()
 }

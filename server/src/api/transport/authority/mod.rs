@@ -42,7 +42,7 @@ const AUTHORITY_INDEX: usize = 1;
 /// A stream that repairs `:authority` in the requests read from it.
 pub(super) struct Repaired<S> {
     stream: S,
-    mender: Repairer,
+    repairer: Repairer,
     /// Repairer output that has not been read yet.
     passed: BytesMut,
 }
@@ -51,7 +51,7 @@ impl<S> Repaired<S> {
     pub(super) fn new(stream: S) -> Self {
         Self {
             stream,
-            mender: Repairer::default(),
+            repairer: Repairer::default(),
             passed: BytesMut::new(),
         }
     }
@@ -73,14 +73,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for Repaired<S> {
             }
             let before = buffer.filled().len();
             ready!(Pin::new(&mut this.stream).poll_read(context, buffer))?;
-            if matches!(this.mender.stage, Stage::Copy) {
+            if matches!(this.repairer.stage, Stage::Copy) {
                 return Poll::Ready(Ok(()));
             }
             let read = &buffer.filled()[before..];
             if read.is_empty() {
-                this.mender.give_up(&mut this.passed);
+                this.repairer.pass_through(&mut this.passed);
             } else {
-                this.mender.pass(read, &mut this.passed);
+                this.repairer.pass(read, &mut this.passed);
             }
             buffer.set_filled(before);
         }
@@ -111,7 +111,7 @@ struct Repairer {
     stage: Stage,
     /// The start of a frame, buffered until it can be examined. Bounded by the maximum frame size.
     held: Vec<u8>,
-    has_mended: bool,
+    has_repaired: bool,
 }
 
 enum Stage {
@@ -175,24 +175,24 @@ impl Repairer {
             self.held.clear();
             self.stage = Stage::Frames(payload_bytes);
         } else if payload_bytes == 0 || payload_bytes > FRAME_PAYLOAD_BYTES_MAX {
-            self.give_up(output);
+            self.pass_through(output);
         } else if self.held.len() > FRAME_HEADER_BYTES {
-            match mend_frame(&self.held) {
-                Some(mended) => {
-                    output.extend_from_slice(&mended);
+            match repair_frame(&self.held) {
+                Some(repaired) => {
+                    output.extend_from_slice(&repaired);
                     self.held.clear();
-                    self.has_mended = true;
+                    self.has_repaired = true;
                 }
-                None if self.has_mended => {
+                None if self.has_repaired => {
                     output.extend_from_slice(&self.held);
                     self.held.clear();
                 }
-                None => self.give_up(output),
+                None => self.pass_through(output),
             }
         }
     }
 
-    fn give_up(&mut self, output: &mut BytesMut) {
+    fn pass_through(&mut self, output: &mut BytesMut) {
         output.extend_from_slice(&std::mem::take(&mut self.held));
         self.stage = Stage::Copy;
     }
@@ -208,7 +208,7 @@ fn frame_bytes(held: &[u8]) -> usize {
 }
 
 /// Returns the frames that replace a HEADERS frame, or `None` to leave it unchanged.
-fn mend_frame(frame: &[u8]) -> Option<Vec<u8>> {
+fn repair_frame(frame: &[u8]) -> Option<Vec<u8>> {
     let (header, mut payload) = frame.split_at_checked(FRAME_HEADER_BYTES)?;
     let (flags, stream) = (header[4], &header[5..]);
     if flags & PADDED != 0 {
@@ -221,14 +221,14 @@ fn mend_frame(frame: &[u8]) -> Option<Vec<u8>> {
         PRIORITY_BYTES
     };
     let (priority, fields) = payload.split_at_checked(priority_bytes)?;
-    let payload = [priority, &mend_fields(fields)?].concat();
+    let payload = [priority, &repair_fields(fields)?].concat();
     let flags = flags & !PADDED;
-    let mut mended = Vec::with_capacity(payload.len() + 2 * FRAME_HEADER_BYTES);
+    let mut repaired = Vec::with_capacity(payload.len() + 2 * FRAME_HEADER_BYTES);
     let mut put = |kind: u8, flags: u8, payload: &[u8]| {
-        mended.extend_from_slice(&(payload.len() as u32).to_be_bytes()[1..]);
-        mended.extend_from_slice(&[kind, flags]);
-        mended.extend_from_slice(stream);
-        mended.extend_from_slice(payload);
+        repaired.extend_from_slice(&(payload.len() as u32).to_be_bytes()[1..]);
+        repaired.extend_from_slice(&[kind, flags]);
+        repaired.extend_from_slice(stream);
+        repaired.extend_from_slice(payload);
     };
     match payload.split_at_checked(FRAME_PAYLOAD_BYTES_MAX) {
         Some((first, rest)) if !rest.is_empty() => {
@@ -237,11 +237,11 @@ fn mend_frame(frame: &[u8]) -> Option<Vec<u8>> {
         }
         _ => put(HEADERS, flags, &payload),
     }
-    Some(mended)
+    Some(repaired)
 }
 
 /// Returns the header block fragment with its authority repaired, or `None` to leave it unchanged.
-fn mend_fields(fields: &[u8]) -> Option<Vec<u8>> {
+fn repair_fields(fields: &[u8]) -> Option<Vec<u8>> {
     let mut rest = fields;
     loop {
         let name_bits = match *rest.first()? {
@@ -266,11 +266,11 @@ fn mend_fields(fields: &[u8]) -> Option<Vec<u8>> {
         let value = string(&mut rest)?;
         if is_authority {
             let value = repair_authority(&value.text()?)?;
-            let mut mended = fields[..value_at].to_vec();
-            put_length(value.len(), &mut mended);
-            mended.extend_from_slice(&value);
-            mended.extend_from_slice(rest);
-            return Some(mended);
+            let mut repaired = fields[..value_at].to_vec();
+            put_length(value.len(), &mut repaired);
+            repaired.extend_from_slice(&value);
+            repaired.extend_from_slice(rest);
+            return Some(repaired);
         }
     }
 }
@@ -288,11 +288,11 @@ fn repair_authority(given: &[u8]) -> Option<Vec<u8>> {
         .map_or(0, |at| at + 3);
     let host = given[scheme_end..].split(|byte| *byte == b'/').next()?;
     let host = host.rsplit(|byte| *byte == b'@').next()?;
-    let mut mended = vec![b'-'; given.len()];
+    let mut repaired = vec![b'-'; given.len()];
     let host_at = given.len() - host.len();
     if host_at > 1 && is_good(host) {
-        mended[host_at - 1] = b'@';
-        mended[host_at..].copy_from_slice(host);
+        repaired[host_at - 1] = b'@';
+        repaired[host_at..].copy_from_slice(host);
     }
-    Some(mended)
+    Some(repaired)
 }

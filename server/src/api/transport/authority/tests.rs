@@ -3,7 +3,7 @@
 use baton_test_cluster::inputs::inputs;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::fuzz::{self, mended};
+use super::fuzz::{self, repaired};
 use super::hpack::Text;
 use super::*;
 
@@ -36,8 +36,8 @@ fn literal(value: &[u8]) -> Vec<u8> {
     field
 }
 
-fn mended_at_once(input: &[u8]) -> Vec<u8> {
-    mended(input, || usize::MAX)
+fn repaired_at_once(input: &[u8]) -> Vec<u8> {
+    repaired(input, || usize::MAX)
 }
 
 fn authority(given: &str) -> Option<String> {
@@ -64,7 +64,7 @@ fn a_url_becomes_its_host_and_port_at_the_same_length() {
 }
 
 #[test]
-fn what_names_no_host_becomes_some_authority_of_the_same_length() {
+fn a_value_without_a_host_becomes_a_valid_authority_of_the_same_length() {
     for given in [
         "unix:///run/b.sock",
         "/run/b.sock",
@@ -81,14 +81,14 @@ fn what_names_no_host_becomes_some_authority_of_the_same_length() {
 }
 
 #[test]
-fn authorities_stay_as_they_are() {
+fn valid_authorities_are_unchanged() {
     for given in ["127.0.0.1:2379", "localhost", "[::1]:2379", "me@host:1", ""] {
         assert_eq!(authority(given), None);
     }
 }
 
 #[test]
-fn the_huffman_code_is_read() {
+fn huffman_strings_are_decoded() {
     let text = Text {
         is_huffman: true,
         bytes: &STATUS_OF_URL[29..45],
@@ -102,7 +102,7 @@ fn the_huffman_code_is_read() {
 }
 
 #[test]
-fn a_captured_request_is_mended_wherever_its_bytes_are_cut() {
+fn a_captured_request_is_repaired_at_any_chunk_boundary() {
     let frames = [
         frame(HEADERS, END_HEADERS, STATUS_OF_URL),
         frame(0, 1, &[0; 5]),
@@ -116,12 +116,12 @@ fn a_captured_request_is_mended_wherever_its_bytes_are_cut() {
     ];
     let first = frame(HEADERS, END_HEADERS, &fields.concat());
     let expected = connection(&[first, frames[1].clone(), frames[2].clone()]);
-    assert_eq!(mended_at_once(&input), expected);
+    assert_eq!(repaired_at_once(&input), expected);
     for size in 1..input.len() {
-        assert_eq!(mended(&input, || size), expected, "pieces of {size}");
+        assert_eq!(repaired(&input, || size), expected, "pieces of {size}");
         let mut sizes = [size, usize::MAX].into_iter();
         assert_eq!(
-            mended(&input, || sizes.next().unwrap()),
+            repaired(&input, || sizes.next().unwrap()),
             expected,
             "cut at {size}"
         );
@@ -129,61 +129,61 @@ fn a_captured_request_is_mended_wherever_its_bytes_are_cut() {
 }
 
 #[test]
-fn later_requests_of_a_mended_connection_are_mended_too() {
+fn later_requests_of_a_repaired_connection_are_repaired_too() {
     let url = frame(HEADERS, END_HEADERS, &literal(b"http://h:1"));
     let good = frame(HEADERS, END_HEADERS, &literal(b"h:1"));
-    let output = mended_at_once(&connection(&[url.clone(), good.clone(), url]));
-    let mended = frame(HEADERS, END_HEADERS, &literal(b"------@h:1"));
-    assert_eq!(output, connection(&[mended.clone(), good, mended]));
+    let output = repaired_at_once(&connection(&[url.clone(), good.clone(), url]));
+    let repaired = frame(HEADERS, END_HEADERS, &literal(b"------@h:1"));
+    assert_eq!(output, connection(&[repaired.clone(), good, repaired]));
 }
 
 #[test]
-fn a_connection_that_begins_well_passes_unchanged() {
+fn a_connection_with_a_valid_first_request_passes_unchanged() {
     let good = frame(HEADERS, END_HEADERS, GET_OF_ADDRESS);
     let url = frame(HEADERS, END_HEADERS, STATUS_OF_URL);
     let input = connection(&[good, url, vec![7; 300]]);
     for size in 1..100 {
-        assert_eq!(mended(&input, || size), input);
+        assert_eq!(repaired(&input, || size), input);
     }
 }
 
 #[test]
-fn other_protocols_and_connections_cut_short_pass_unchanged() {
+fn other_protocols_and_truncated_connections_pass_unchanged() {
     let http1 = b"PRINT /health HTTP/1.1\r\n\r\n";
-    assert_eq!(mended_at_once(http1), http1);
+    assert_eq!(repaired_at_once(http1), http1);
     let input = connection(&[frame(HEADERS, END_HEADERS, STATUS_OF_URL)]);
     for end in 0..input.len() {
-        assert_eq!(mended(&input[..end], || 7), &input[..end]);
+        assert_eq!(repaired(&input[..end], || 7), &input[..end]);
     }
 }
 
 #[test]
-fn names_spelled_out_and_fields_of_every_kind_are_understood() {
+fn literal_names_and_all_field_representations_are_parsed() {
     let mut fields = vec![
         0x3f, 0xe1, 0x1f, 0x82, 0x44, 1, b'/', 0x0f, 0x2f, 1, b'a', 0x10, 1, b'n', 1, b'v',
     ];
     fields.extend_from_slice(b"\x00\x0a:authority\x0ahttp://h:1\x84");
-    let output = mend_fields(&fields).unwrap();
+    let output = repair_fields(&fields).unwrap();
     let at = fields.len() - 12;
     assert_eq!(output[..at], fields[..at]);
     assert_eq!(&output[at..], b"\x0a------@h:1\x84");
 }
 
 #[test]
-fn priority_stays_and_padding_goes() {
+fn repair_keeps_priority_and_strips_padding() {
     let fields = literal(b"http://h:1");
     let payload = [&[3, 0x80, 0, 0, 0, 9], fields.as_slice(), &[0; 3]].concat();
     let flags = END_HEADERS | PADDED | PRIORITY | 1;
     let expected = [&[0x80, 0, 0, 0, 9], literal(b"------@h:1").as_slice()].concat();
     let expected = frame(HEADERS, END_HEADERS | PRIORITY | 1, &expected);
     assert_eq!(
-        mend_frame(&frame(HEADERS, flags, &payload)).unwrap(),
+        repair_frame(&frame(HEADERS, flags, &payload)).unwrap(),
         expected
     );
 }
 
 #[test]
-fn malformed_padding_and_fields_are_left_to_the_library() {
+fn malformed_padding_and_fields_pass_unchanged() {
     let url = literal(b"http://h:1");
     let padded = [&[200], url.as_slice()].concat();
     let cases = [
@@ -201,17 +201,17 @@ fn malformed_padding_and_fields_are_left_to_the_library() {
     ];
     for case in cases {
         let input = connection(&[case, frame(HEADERS, END_HEADERS, &url)]);
-        assert_eq!(mended_at_once(&input), input);
+        assert_eq!(repaired_at_once(&input), input);
     }
 }
 
 #[test]
-fn what_outgrows_its_frame_is_continued_in_another() {
+fn an_oversized_header_block_gets_a_continuation_frame() {
     // The value takes 16 bytes Huffman-encoded and 22 decoded.
     let url = &STATUS_OF_URL[27..45];
     let filler = FRAME_PAYLOAD_BYTES_MAX - url.len();
     let fields = [url, &vec![0x82; filler]].concat();
-    let output = mend_frame(&frame(HEADERS, END_HEADERS | 1, &fields)).unwrap();
+    let output = repair_frame(&frame(HEADERS, END_HEADERS | 1, &fields)).unwrap();
     let (first, second) = output.split_at(frame_bytes(&output));
     assert_eq!(first.len(), FRAME_HEADER_BYTES + FRAME_PAYLOAD_BYTES_MAX);
     assert_eq!(first[3..5], [HEADERS, 1]);
@@ -219,7 +219,7 @@ fn what_outgrows_its_frame_is_continued_in_another() {
 }
 
 #[test]
-fn any_connection_is_mended_alike_however_it_is_cut() {
+fn repair_of_arbitrary_input_is_independent_of_chunking() {
     let url = literal(b"http://h:1");
     let padded = [&[3, 0x80, 0, 0, 0, 9], STATUS_OF_URL, &[0; 3]].concat();
     let padded = frame(HEADERS, END_HEADERS | PADDED | PRIORITY, &padded);
@@ -239,7 +239,7 @@ fn any_connection_is_mended_alike_however_it_is_cut() {
 }
 
 #[tokio::test]
-async fn a_reader_gets_all_of_it_through_a_buffer_of_any_size() {
+async fn the_repaired_stream_is_complete_at_any_buffer_size() {
     let input = connection(&[
         frame(HEADERS, END_HEADERS, &literal(b"http://h:1")),
         vec![0; 900],

@@ -23,27 +23,27 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
 }
 
 /// Sends all `frames` at once. Returns the server's GOAWAY error code, if any, and whether any request reached the handler.
-async fn say(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
+async fn send_frames(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
     let limiter = ConnectionLimiter::within(u64::MAX);
     let (mut handlers, _) = handlers(limiter.clone()).await;
-    let is_heard = Arc::new(AtomicBool::new(false));
-    let heard = Arc::clone(&is_heard);
+    let is_handled = Arc::new(AtomicBool::new(false));
+    let handled = Arc::clone(&is_handled);
     handlers.http = Arc::new(move |_, _| {
-        heard.store(true, Ordering::Relaxed);
+        handled.store(true, Ordering::Relaxed);
         Box::pin(async { Response::new(UnsyncBoxBody::new(Empty::new())) })
     });
     let (_stop, closing) = watch::channel(false);
-    let door = door(handlers, closing);
+    let context = context(handlers, closing);
     let begin = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
-    let said = [&begin[..], &frames.concat()].concat();
-    let (mut client, stream) = tokio::io::duplex(said.len());
-    client.write_all(&said).await.unwrap();
+    let input = [&begin[..], &frames.concat()].concat();
+    let (mut client, stream) = tokio::io::duplex(input.len());
+    client.write_all(&input).await.unwrap();
     let mut answer = Vec::new();
     // A connection that survives the frames is eventually closed by the keepalive timeout.
     let (_, read) = tokio::join!(
         serve(
             opened(stream),
-            door,
+            context,
             limiter.take(10, true).unwrap(),
             placement()
         ),
@@ -59,12 +59,12 @@ async fn say(frames: &[Vec<u8>]) -> (Option<u8>, bool) {
         }
         rest = &payload[length..];
     }
-    (error, is_heard.load(Ordering::Relaxed))
+    (error, is_handled.load(Ordering::Relaxed))
 }
 
 /// CVE-2023-44487, "rapid reset": requests that are canceled immediately cost the sender nothing.
 #[tokio::test(start_paused = true)]
-async fn a_client_that_takes_back_thousands_of_requests_is_sent_away() {
+async fn a_rapid_reset_flood_closes_the_connection() {
     let requests = |count: u32| {
         let request = |number| {
             let get = frame(HEADERS, END_STREAM | END_HEADERS, 2 * number + 1, GET);
@@ -72,42 +72,45 @@ async fn a_client_that_takes_back_thousands_of_requests_is_sent_away() {
         };
         (0..count).map(request).collect::<Vec<_>>()
     };
-    let (error, _) = say(&requests(5_000)).await;
+    let (error, _) = send_frames(&requests(5_000)).await;
     assert_eq!(error, Some(ENHANCE_YOUR_CALM));
     // A legitimate client may cancel many calls at once.
-    let (error, _) = say(&requests(4_000)).await;
+    let (error, _) = send_frames(&requests(4_000)).await;
     assert_ne!(error, Some(ENHANCE_YOUR_CALM));
 }
 
 /// CVE-2023-45288: CONTINUATION flood.
 #[tokio::test(start_paused = true)]
-async fn a_request_that_goes_on_in_ever_more_frames_ends_its_connection() {
+async fn a_continuation_flood_closes_the_connection() {
     let mut frames = vec![frame(HEADERS, END_STREAM, 1, GET)];
     frames.resize(100, frame(CONTINUATION, 0, 1, b""));
-    assert_eq!(say(&frames).await, (Some(ENHANCE_YOUR_CALM), false));
+    assert_eq!(send_frames(&frames).await, (Some(ENHANCE_YOUR_CALM), false));
 }
 
 /// CVE-2022-41723 and similar: HPACK bombs.
 #[tokio::test(start_paused = true)]
-async fn a_request_whose_fields_unpack_to_megabytes_is_not_heard() {
+async fn an_hpack_bomb_does_not_reach_the_handler() {
     let with_field = |times| {
         // Adds header `a` with a 4000-byte value to the dynamic table at index 62, then references it repeatedly.
         let field = [&b"\x40\x01a\x7f\xa1\x1e"[..], &[b'x'; 4_000]].concat();
         let fields = [GET, &field, &vec![0x80 | 62; times]].concat();
         [frame(HEADERS, END_STREAM | END_HEADERS, 1, &fields)]
     };
-    assert!(say(&with_field(10)).await.1, "it is well-formed");
-    assert!(!say(&with_field(10_000)).await.1);
+    assert!(
+        send_frames(&with_field(10)).await.1,
+        "the small request is well-formed"
+    );
+    assert!(!send_frames(&with_field(10_000)).await.1);
 }
 
 /// CVE-2026-33186: in another server, a path without a leading slash reached the handler but bypassed its authorization rule.
 #[tokio::test(start_paused = true)]
-async fn a_path_begins_with_a_slash() {
-    for (fields, is_heard) in [
+async fn a_path_without_a_leading_slash_does_not_reach_the_handler() {
+    for (fields, is_handled) in [
         (b"\x82\x86\x04\x04/a/b", true),
         (b"\x82\x86\x04\x04aa/b", false),
     ] {
         let request = frame(HEADERS, END_STREAM | END_HEADERS, 1, fields);
-        assert_eq!(say(&[request]).await.1, is_heard);
+        assert_eq!(send_frames(&[request]).await.1, is_handled);
     }
 }

@@ -60,11 +60,11 @@ async fn connect(handler: Handler) -> DuplexStream {
     let (mut handlers, _) = handlers(limiter.clone()).await;
     handlers.http = handler;
     let (stop, closing) = watch::channel(false);
-    let door = door(handlers, closing);
+    let context = context(handlers, closing);
     let slot = limiter.take(10, true).unwrap();
     let (client, stream) = tokio::io::duplex(4096);
     tokio::spawn(async move {
-        let _ = serve(opened(stream), door, slot, placement()).await;
+        let _ = serve(opened(stream), context, slot, placement()).await;
         drop(stop);
     });
     client
@@ -115,7 +115,7 @@ async fn a_body_over_the_limit_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_sends_all_of_a_refused_body_still_reads_the_answer() {
+async fn a_client_that_sends_all_of_a_rejected_body_still_gets_the_response() {
     let mut client = connect(echo()).await;
     let length = 1 << 20;
     let request = format!("POST / HTTP/1.1\r\nContent-Length: {length}\r\n\r\n");
@@ -127,7 +127,7 @@ async fn a_client_that_sends_all_of_a_refused_body_still_reads_the_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_body_that_does_not_come_is_waited_for_until_a_deadline() {
+async fn a_stalled_body_times_out() {
     for mut client in Client::both(echo()).await {
         let begun = stream::iter([Ok(Frame::data(Bytes::from_static(b"x")))]);
         let stuck = StreamBody::new(begun.chain(stream::pending()));
@@ -139,7 +139,7 @@ async fn a_body_that_does_not_come_is_waited_for_until_a_deadline() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_waits_to_be_asked_for_its_body_is_asked_unless_it_is_refused() {
+async fn expect_100_continue_is_honored_unless_the_body_is_too_long() {
     let head = |length| {
         format!("POST / HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: {length}\r\n\r\n")
     };
@@ -159,7 +159,7 @@ async fn a_client_that_waits_to_be_asked_for_its_body_is_asked_unless_it_is_refu
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stream_goes_on_until_the_client_leaves() {
+async fn a_streaming_response_lasts_until_the_client_disconnects() {
     let (begin, mut begun) = mpsc::channel(1);
     let handler: Handler = Arc::new(move |_, _| {
         let begin = begin.clone();
@@ -185,7 +185,7 @@ async fn a_stream_goes_on_until_the_client_leaves() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handler_is_dropped_when_the_client_leaves_without_an_answer() {
+async fn a_pending_handler_is_dropped_when_the_client_disconnects() {
     let (begin, mut begun) = mpsc::channel(1);
     let handler: Handler = Arc::new(move |_, _| {
         let begin = begin.clone();

@@ -62,14 +62,14 @@ async fn handlers(limiter: ConnectionLimiter) -> (Handlers, Metrics) {
 }
 
 /// Returns a context for serving a connection without a listener.
-fn door(handlers: Handlers, closing: watch::Receiver<bool>) -> ListenerContext {
+fn context(handlers: Handlers, closing: watch::Receiver<bool>) -> ListenerContext {
     let (alive, _) = mpsc::channel(1);
     ListenerContext {
         protocols: Protocols::All(Paths::Client),
         is_plain: true,
         is_encrypted: false,
         handlers,
-        limits: ConnectionLimits::of_members(),
+        limits: ConnectionLimits::for_peers(),
         closing,
         alive,
     }
@@ -85,7 +85,7 @@ fn opened<S>(stream: S) -> Opened<S> {
         stream,
         is_encrypted: false,
         certificate: None,
-        silence: ConnectionAckTimeout::default(),
+        ack_timeout: ConnectionAckTimeout::default(),
     }
 }
 
@@ -102,7 +102,7 @@ fn start_with(urls: &str, protocols: Protocols, handlers: Handlers, metrics: Met
     let server = Server::start(
         listeners,
         &handlers,
-        &ConnectionLimits::of_members(),
+        &ConnectionLimits::for_peers(),
         threads.runtimes(),
     )
     .unwrap();
@@ -154,16 +154,21 @@ async fn exchange(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), path: &str
     answer
 }
 
-fn question(service: &str) -> HealthCheckRequest {
+fn health_request(service: &str) -> HealthCheckRequest {
     HealthCheckRequest {
         service: service.to_owned(),
     }
 }
 
 #[tokio::test]
-async fn one_port_answers_grpc_and_plain_http() {
+async fn one_port_serves_grpc_and_plain_http() {
     let running = start_local(Protocols::All(Paths::Client)).await;
-    let answer = running.grpc().await.check(question("")).await.unwrap();
+    let answer = running
+        .grpc()
+        .await
+        .check(health_request(""))
+        .await
+        .unwrap();
     assert_eq!(answer.into_inner().status, 1);
     let answer = running.http1("/health").await;
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
@@ -171,23 +176,35 @@ async fn one_port_answers_grpc_and_plain_http() {
 }
 
 #[tokio::test]
-async fn a_port_for_grpc_alone_has_no_pages() {
+async fn a_grpc_only_port_serves_no_plain_http() {
     let running = start_local(Protocols::Grpc).await;
-    running.grpc().await.check(question("")).await.unwrap();
+    running
+        .grpc()
+        .await
+        .check(health_request(""))
+        .await
+        .unwrap();
     let answer = running.http1("/health").await;
     assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
 }
 
 #[tokio::test]
-async fn a_port_for_http_alone_serves_no_calls() {
+async fn an_http_only_port_serves_no_grpc() {
     let running = start_local(Protocols::Http(Paths::Monitoring)).await;
-    assert!(running.grpc().await.check(question("")).await.is_err());
+    assert!(
+        running
+            .grpc()
+            .await
+            .check(health_request(""))
+            .await
+            .is_err()
+    );
     let answer = running.http1("/version").await;
     assert!(answer.starts_with("HTTP/1.1 404 "), "{answer}");
 }
 
 #[tokio::test]
-async fn a_socket_in_the_file_system_is_served_and_removed_at_the_end() {
+async fn a_unix_socket_is_served_and_removed_at_shutdown() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("b.sock");
     // A stale socket, as left by a killed process.
@@ -210,8 +227,8 @@ async fn a_socket_in_the_file_system_is_served_and_removed_at_the_end() {
 async fn calls_are_counted_by_their_outcome() {
     let running = start_local(Protocols::All(Paths::Client)).await;
     let mut client = running.grpc().await;
-    client.check(question("")).await.unwrap();
-    client.check(question("nobody")).await.unwrap_err();
+    client.check(health_request("")).await.unwrap();
+    client.check(health_request("nobody")).await.unwrap_err();
     drop(client);
     let handled = |code: &str| {
         format!(
@@ -227,10 +244,10 @@ async fn calls_are_counted_by_their_outcome() {
 }
 
 #[tokio::test]
-async fn a_stream_its_caller_left_counts_as_canceled() {
+async fn a_stream_dropped_by_the_client_counts_as_canceled() {
     let running = start_local(Protocols::All(Paths::Client)).await;
     let mut client = running.grpc().await;
-    let mut stream = client.watch(question("")).await.unwrap().into_inner();
+    let mut stream = client.watch(health_request("")).await.unwrap().into_inner();
     assert!(stream.message().await.unwrap().is_some());
     drop(stream);
     drop(client);
@@ -245,7 +262,7 @@ async fn a_message_over_the_limit_is_refused_and_the_next_one_is_served() {
     let running = start_local(Protocols::All(Paths::Client)).await;
     let mut client = running.grpc().await;
     let refusal = client
-        .check(question(&"x".repeat(5 << 20)))
+        .check(health_request(&"x".repeat(5 << 20)))
         .await
         .unwrap_err();
     assert_eq!(refusal.code(), Code::ResourceExhausted);
@@ -253,11 +270,11 @@ async fn a_message_over_the_limit_is_refused_and_the_next_one_is_served() {
         refusal.message(),
         "grpc: received message larger than max (5242885 vs. 4194304)"
     );
-    client.check(question("")).await.unwrap();
+    client.check(health_request("")).await.unwrap();
 }
 
 #[tokio::test]
-async fn bytes_that_are_no_protocol_end_only_their_own_connection() {
+async fn garbage_input_closes_only_its_own_connection() {
     let running = start_local(Protocols::All(Paths::Client)).await;
     let mut stream = tokio::net::TcpStream::connect(&running.address)
         .await
@@ -266,29 +283,38 @@ async fn bytes_that_are_no_protocol_end_only_their_own_connection() {
     let mut answer = Vec::new();
     // The kernel may deliver either an error response or a reset.
     let _ = stream.read_to_end(&mut answer).await;
-    running.grpc().await.check(question("")).await.unwrap();
+    running
+        .grpc()
+        .await
+        .check(health_request(""))
+        .await
+        .unwrap();
 }
 
 #[tokio::test]
-async fn a_stopped_server_accepts_nobody_and_lets_go_of_idle_clients() {
+async fn shutdown_closes_the_listener_and_idle_connections() {
     // Other tests bind to 127.0.0.1, where they could reuse the port as soon as this server releases it.
     let mut running = start("http://127.0.0.77:0", Protocols::All(Paths::Client)).await;
     let mut client = running.grpc().await;
-    client.check(question("")).await.unwrap();
+    client.check(health_request("")).await.unwrap();
     running.drain().await;
     running.threads.stop();
     assert!(TcpStream::connect(&running.address).is_err());
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_client_makes_room_when_descriptors_run_short() {
+async fn an_idle_client_is_evicted_when_descriptors_run_short() {
     let limiter = ConnectionLimiter::within(400);
     let (handlers, _) = handlers(limiter.clone()).await;
     let (_stop, closing) = watch::channel(false);
-    let door = door(handlers, closing);
+    let context = context(handlers, closing);
     let (mut client, stream) = tokio::io::duplex(1024);
     let slot = limiter.take(10, true).unwrap();
-    tokio::spawn(async move { serve(opened(stream), door, slot, placement()).await.is_ok() });
+    tokio::spawn(async move {
+        serve(opened(stream), context, slot, placement())
+            .await
+            .is_ok()
+    });
     let minute = Duration::from_secs(60);
     tokio::time::sleep(minute).await;
     let _newcomer = limiter.take(199, true).unwrap();
@@ -297,13 +323,13 @@ async fn an_idle_client_makes_room_when_descriptors_run_short() {
 }
 
 #[test]
-fn a_taken_port_is_refused_in_the_words_of_go() {
+fn binding_a_used_port_fails_with_the_go_error_text() {
     let taken = bind(&Url::parse_list("http://127.0.0.1:0").unwrap(), false).unwrap();
     let address = taken[0].address().unwrap();
     let urls = Url::parse_list(&format!("http://{address}")).unwrap();
     let refusal = bind(&urls, false).unwrap_err();
-    let words = format!("listen tcp {address}: bind: address already in use");
-    assert!(refusal.to_string().starts_with(&words), "{refusal}");
+    let expected = format!("listen tcp {address}: bind: address already in use");
+    assert!(refusal.to_string().starts_with(&expected), "{refusal}");
 }
 
 /// Returns the payload of the next frame of type `kind`.
@@ -321,7 +347,7 @@ async fn next_frame(stream: &mut tokio::net::TcpStream, kind: u8) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_call_that_crossed_the_word_to_go_elsewhere_is_refused_undone() {
+async fn a_call_that_races_with_goaway_gets_refused_stream() {
     const RST_STREAM: u8 = 3;
     const GOAWAY: u8 = 7;
     let running = start_local(Protocols::All(Paths::Client)).await;

@@ -10,7 +10,7 @@ use crate::api::transport::tls::open;
 use crate::tls::tests::{caller, server};
 
 /// Returns a handler that reports whether the request used TLS, and its client certificate.
-fn tell_origin() -> Handler {
+fn report_origin() -> Handler {
     Arc::new(|_, request| {
         let is_encrypted = request.extensions().get::<Encrypted>().is_some();
         let certificate = request.extensions().get::<ClientCertificate>();
@@ -20,13 +20,13 @@ fn tell_origin() -> Handler {
 }
 
 #[tokio::test]
-async fn one_address_takes_plain_and_encrypted_connections() {
+async fn one_address_accepts_plaintext_and_tls() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
     let alice = authority.certify("alice", &[]).unwrap();
     let alice = caller(&authority, &alice);
     let (mut handlers, metrics) = handlers(ConnectionLimiter::within(u64::MAX)).await;
-    handlers.http = tell_origin();
+    handlers.http = report_origin();
     handlers.tls = Some(server(&authority, &identity, &[]));
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("b.sock");
@@ -53,13 +53,13 @@ async fn one_address_takes_plain_and_encrypted_connections() {
         exchange(&mut over_tcp, "/").await,
         exchange(&mut over_unix, "/").await,
     ] {
-        let whose = "true Some(ClientCertificate { common_name: \"alice\" })";
-        assert!(answer.ends_with(whose), "{answer}");
+        let expected = "true Some(ClientCertificate { common_name: \"alice\" })";
+        assert!(answer.ends_with(expected), "{answer}");
     }
 }
 
 /// Returns the context of a TLS-only listener.
-async fn encrypted_door(
+async fn tls_context(
     limiter: ConnectionLimiter,
     closing: watch::Receiver<bool>,
 ) -> ListenerContext {
@@ -70,15 +70,15 @@ async fn encrypted_door(
     ListenerContext {
         is_plain: false,
         is_encrypted: true,
-        ..door(handlers, closing)
+        ..context(handlers, closing)
     }
 }
 
-/// Returns the client and server ends of a connection on which the client has written `said`.
-fn connection(said: &[u8]) -> (UnixStream, Socket) {
+/// Returns the client and server ends of a connection on which the client has written `input`.
+fn connection(input: &[u8]) -> (UnixStream, Socket) {
     let (mut client, socket) = UnixStream::pair().unwrap();
     socket.set_nonblocking(true).unwrap();
-    std::io::Write::write_all(&mut client, said).unwrap();
+    std::io::Write::write_all(&mut client, input).unwrap();
     (client, Socket::Unix(socket))
 }
 
@@ -86,30 +86,30 @@ fn connection(said: &[u8]) -> (UnixStream, Socket) {
 #[tokio::test(start_paused = true)]
 async fn a_connection_without_a_handshake_is_closed() {
     let (_stop, closing) = watch::channel(false);
-    let door = encrypted_door(ConnectionLimiter::within(u64::MAX), closing).await;
+    let context = tls_context(ConnectionLimiter::within(u64::MAX), closing).await;
     // A missing or partial handshake times out; another protocol is rejected immediately.
-    for (said, seconds) in [
+    for (input, seconds) in [
         (&b""[..], 10),
         (&[0x16, 0x03, 0x01, 0x02], 10),
         (b"GET / HTTP/1.1\r\n\r\n", 0),
     ] {
         let begun = tokio::time::Instant::now();
-        let (_client, socket) = connection(said);
-        assert!(open(socket, &door, &placement()).await.is_none());
+        let (_client, socket) = connection(input);
+        assert!(open(socket, &context, &placement()).await.is_none());
         assert_eq!(begun.elapsed().as_secs(), seconds);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_connection_makes_room_at_once_when_descriptors_run_short() {
+async fn a_pending_handshake_is_evicted_immediately_when_descriptors_run_short() {
     let limiter = ConnectionLimiter::within(400);
     let (_stop, closing) = watch::channel(false);
-    let door = encrypted_door(limiter.clone(), closing).await;
+    let context = tls_context(limiter.clone(), closing).await;
     let slot = limiter.take(10, true).unwrap();
     slot.begin_handshake();
     let (_client, socket) = connection(b"");
     let begun = tokio::time::Instant::now();
     let _newcomer = limiter.take(199, true).unwrap();
-    handle_connection(socket, door, slot, placement()).await;
+    handle_connection(socket, context, slot, placement()).await;
     assert!(begun.elapsed().is_zero());
 }

@@ -23,8 +23,8 @@ use crate::base::core_thread::{self, Thread};
 /// Consecutive brief calls after which a connection may run on the core thread.
 const BRIEF_CALLS: isize = 4;
 /// Maximum duration of a single poll on the core thread.
-const BRIEF_TIME: Duration = Duration::from_millis(10);
-/// Additional brief calls required after a poll exceeded [`BRIEF_TIME`].
+const BRIEF_POLL_MAX: Duration = Duration::from_millis(10);
+/// Additional brief calls required after a poll exceeded [`BRIEF_POLL_MAX`].
 const PENALTY: isize = 1000;
 /// Maximum number of connections and calls on the core thread. All may be runnable at once, which delays Raft.
 const CORE_TASKS_MAX: usize = 256;
@@ -39,7 +39,7 @@ const WINDOW: Duration = Duration::from_millis(50);
 /// Number of polls between clock reads.
 const POLLS_PER_SAMPLE: u32 = 64;
 /// Cooldown after a saturation before scaling down.
-const SPREAD_TIME: Duration = Duration::from_secs(1);
+const SCALE_DOWN_COOLDOWN: Duration = Duration::from_secs(1);
 
 /// Runtimes that serve connections. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -52,10 +52,10 @@ struct Inner {
     threads: Vec<Handle>,
     next: AtomicUsize,
     /// Number of RPC threads in use. 0 means that eligible connections run on the core thread.
-    spread: AtomicUsize,
-    began: Instant,
-    /// Time of the last saturation, in milliseconds since `began`.
-    full_at: AtomicU64,
+    active_threads: AtomicUsize,
+    started_at: Instant,
+    /// Time of the last saturation, in milliseconds since `started_at`.
+    saturated_at: AtomicU64,
     /// Connections and calls on the core's thread.
     core_tasks: AtomicUsize,
 }
@@ -73,12 +73,12 @@ impl Runtimes {
 
     fn with(core: Option<Handle>, threads: Vec<Handle>) -> Self {
         Self(Arc::new(Inner {
-            spread: AtomicUsize::new(usize::from(core.is_none())),
+            active_threads: AtomicUsize::new(usize::from(core.is_none())),
             core,
             threads,
             next: AtomicUsize::new(0),
-            began: Instant::now(),
-            full_at: AtomicU64::new(0),
+            started_at: Instant::now(),
+            saturated_at: AtomicU64::new(0),
             core_tasks: AtomicUsize::new(0),
         }))
     }
@@ -104,38 +104,40 @@ impl Runtimes {
         &self.0.threads[turn % self.0.threads.len()]
     }
 
-    fn at(&self, ThreadId(place): ThreadId) -> &Handle {
-        match place.checked_sub(1) {
+    fn at(&self, ThreadId(thread_id): ThreadId) -> &Handle {
+        match thread_id.checked_sub(1) {
             Some(thread) => &self.0.threads[thread],
-            None => self.0.core.as_ref().expect("nothing is there without it"),
+            None => self.0.core.as_ref().expect("CORE requires a core runtime"),
         }
     }
 
-    /// Adjusts the number of threads in use, given whether thread `place` is saturated and the process's CPU utilization.
-    fn rescale(&self, place: ThreadId, is_full: bool, process: u64) {
+    /// Adjusts the number of threads in use, given whether thread `thread_id` is saturated and the process's CPU utilization.
+    fn rescale(&self, thread_id: ThreadId, is_saturated: bool, process: u64) {
         let Inner { core, threads, .. } = &*self.0;
-        let before = self.0.spread.load(Ordering::Relaxed);
-        let now = self.0.began.elapsed().as_millis() as u64;
+        let before = self.0.active_threads.load(Ordering::Relaxed);
+        let now = self.0.started_at.elapsed().as_millis() as u64;
         let fewer = (before / 2).max(usize::from(core.is_none()));
-        let wanted = if is_full {
-            self.0.full_at.store(now, Ordering::Relaxed);
-            match place {
+        let wanted = if is_saturated {
+            self.0.saturated_at.store(now, Ordering::Relaxed);
+            match thread_id {
                 CORE => before.max(1),
                 ThreadId(_) if threads.len() > before.max(1) => {
                     threads.len().min(before.max(1) * 2)
                 }
                 ThreadId(_) => return,
             }
-        } else if now >= self.0.full_at.load(Ordering::Relaxed) + SPREAD_TIME.as_millis() as u64
+        } else if now
+            >= self.0.saturated_at.load(Ordering::Relaxed) + SCALE_DOWN_COOLDOWN.as_millis() as u64
             && process < SCALE_DOWN_BELOW * fewer.max(1) as u64
         {
             fewer
         } else {
             return;
         };
-        let spread = &self.0.spread;
+        let active_threads = &self.0.active_threads;
         // Losing the race is fine: the winner's sample is as recent.
-        let _ = spread.compare_exchange(before, wanted, Ordering::Relaxed, Ordering::Relaxed);
+        let _ =
+            active_threads.compare_exchange(before, wanted, Ordering::Relaxed, Ordering::Relaxed);
     }
 }
 
@@ -161,34 +163,34 @@ impl Usage {
 }
 
 thread_local! {
-    static POLLED: Cell<u32> = const { Cell::new(0) };
-    static SINCE: Cell<Option<Usage>> = const { Cell::new(None) };
+    static POLL_COUNT: Cell<u32> = const { Cell::new(0) };
+    static LAST_SAMPLE: Cell<Option<Usage>> = const { Cell::new(None) };
 }
 
 /// Counts a poll, and periodically samples this thread's load to rescale.
-fn sample_load(runtimes: &Runtimes, place: ThreadId) {
+fn sample_load(runtimes: &Runtimes, thread_id: ThreadId) {
     // Peer connections cannot migrate, and would consume the samples of client connections on the same thread.
     if runtimes.is_one() {
         return;
     }
-    POLLED.set(POLLED.get() + 1);
-    if POLLED.get() < POLLS_PER_SAMPLE {
+    POLL_COUNT.set(POLL_COUNT.get() + 1);
+    if POLL_COUNT.get() < POLLS_PER_SAMPLE {
         return;
     }
-    POLLED.set(0);
-    let since = SINCE.get();
+    POLL_COUNT.set(0);
+    let since = LAST_SAMPLE.get();
     if since.is_some_and(|since| since.at.elapsed() < WINDOW) {
         return;
     }
-    let now = Usage::now(runtimes.at(place));
-    SINCE.set(Some(now));
+    let now = Usage::now(runtimes.at(thread_id));
+    LAST_SAMPLE.set(Some(now));
     if let Some(since) = since {
         let window = (now.at - since.at).as_micros();
         let share =
             |now: Duration, since| (now.saturating_sub(since).as_micros() * 1000 / window) as u64;
-        let is_full = share(now.thread, since.thread) > CPU_SATURATED
+        let is_saturated = share(now.thread, since.thread) > CPU_SATURATED
             || share(now.busy, since.busy) > BUSY_SATURATED;
-        runtimes.rescale(place, is_full, share(now.process, since.process));
+        runtimes.rescale(thread_id, is_saturated, share(now.process, since.process));
     }
 }
 
@@ -234,19 +236,21 @@ impl Placement {
     }
 
     /// Returns the thread for a task that currently runs on `from`.
-    fn place(&self, from: Option<ThreadId>, is_brief: bool) -> ThreadId {
+    fn choose_thread(&self, from: Option<ThreadId>, is_brief: bool) -> ThreadId {
         let Inner {
-            spread, core_tasks, ..
+            active_threads,
+            core_tasks,
+            ..
         } = &*self.runtimes.0;
-        let spread = spread.load(Ordering::Relaxed);
-        let is_for_core = spread == 0
+        let active_threads = active_threads.load(Ordering::Relaxed);
+        let is_for_core = active_threads == 0
             && is_brief
             && (from == Some(CORE) || core_tasks.load(Ordering::Relaxed) < CORE_TASKS_MAX)
             && self.brief_calls.load(Ordering::Relaxed) >= BRIEF_CALLS
             && self.long_calls.load(Ordering::Relaxed) == 0;
         match is_for_core {
             true => CORE,
-            false => ThreadId(1 + self.number % spread.max(1)),
+            false => ThreadId(1 + self.number % active_threads.max(1)),
         }
     }
 
@@ -266,15 +270,15 @@ impl Placement {
         is_connection: bool,
         is_brief: bool,
     ) {
-        let place = self.place(None, is_brief);
-        if place != CORE {
+        let thread_id = self.choose_thread(None, is_brief);
+        if thread_id != CORE {
             // If the core thread is full for its calls, the connection leaves too.
             self.brief_calls
                 .fetch_min(BRIEF_CALLS - 1, Ordering::Relaxed);
         }
         let long = (!is_brief).then(|| LongCall::new(self));
-        let task = PlacedTask::new(Box::pin(work), self, place, is_connection, long);
-        self.runtimes.at(place).spawn(batched(task));
+        let task = PlacedTask::new(Box::pin(work), self, thread_id, is_connection, long);
+        self.runtimes.at(thread_id).spawn(batched(task));
     }
 }
 
@@ -301,7 +305,7 @@ struct PlacedTask {
     /// `None` after the future has migrated.
     work: Option<Work>,
     placement: Arc<Placement>,
-    place: ThreadId,
+    thread_id: ThreadId,
     is_connection: bool,
     long: Option<LongCall>,
 }
@@ -310,11 +314,11 @@ impl PlacedTask {
     fn new(
         work: Work,
         placement: &Arc<Placement>,
-        place: ThreadId,
+        thread_id: ThreadId,
         is_connection: bool,
         long: Option<LongCall>,
     ) -> Self {
-        if place == CORE {
+        if thread_id == CORE {
             placement
                 .runtimes
                 .0
@@ -324,7 +328,7 @@ impl PlacedTask {
         Self {
             work: Some(work),
             placement: Arc::clone(placement),
-            place,
+            thread_id,
             is_connection,
             long,
         }
@@ -332,8 +336,10 @@ impl PlacedTask {
 
     /// Respawns the future on another thread if its placement has changed, and returns whether it did.
     fn try_migrate(&mut self) -> bool {
-        let place = self.placement.place(Some(self.place), self.long.is_none());
-        if place == self.place {
+        let thread_id = self
+            .placement
+            .choose_thread(Some(self.thread_id), self.long.is_none());
+        if thread_id == self.thread_id {
             return false;
         }
         if let Some(work) = self.work.take() {
@@ -341,8 +347,8 @@ impl PlacedTask {
                 self.placement.moves.fetch_add(1, Ordering::Relaxed);
             }
             let long = self.long.take();
-            let task = Self::new(work, &self.placement, place, self.is_connection, long);
-            self.placement.runtimes.at(place).spawn(batched(task));
+            let task = Self::new(work, &self.placement, thread_id, self.is_connection, long);
+            self.placement.runtimes.at(thread_id).spawn(batched(task));
         }
         true
     }
@@ -353,13 +359,13 @@ impl PlacedTask {
             return;
         };
         let (placement, long) = (Arc::clone(&self.placement), self.long.take());
-        let (place, is_connection) = (self.place, self.is_connection);
+        let (thread_id, is_connection) = (self.thread_id, self.is_connection);
         tokio::spawn(async move {
             if let Some(work) = offload::poll_once(work).await {
                 tokio::spawn(batched(Self::new(
                     work,
                     &placement,
-                    place,
+                    thread_id,
                     is_connection,
                     long,
                 )));
@@ -370,7 +376,7 @@ impl PlacedTask {
 
 impl Drop for PlacedTask {
     fn drop(&mut self) {
-        if self.place == CORE {
+        if self.thread_id == CORE {
             self.placement
                 .runtimes
                 .0
@@ -385,21 +391,21 @@ impl Future for PlacedTask {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
-        sample_load(&this.placement.runtimes, this.place);
+        sample_load(&this.placement.runtimes, this.thread_id);
         if this.try_migrate() {
             return Poll::Ready(());
         }
         let Some(work) = &mut this.work else {
             return Poll::Ready(());
         };
-        let is_on_core = this.place == CORE;
+        let is_on_core = this.thread_id == CORE;
         let thread = match is_on_core {
             true => Thread::Core,
             false => Thread::Rpc,
         };
         let begun = is_on_core.then(Instant::now);
         let (done, requests) = core_thread::visit(thread, || work.as_mut().poll(context));
-        if begun.is_some_and(|begun| begun.elapsed() > BRIEF_TIME) {
+        if begun.is_some_and(|begun| begun.elapsed() > BRIEF_POLL_MAX) {
             this.placement
                 .brief_calls
                 .store(-PENALTY, Ordering::Relaxed);
@@ -432,14 +438,14 @@ mod tests {
     use crate::api::transport::Threads;
     use crate::api::transport::listen::Socket;
 
-    fn here() -> String {
+    fn thread_name() -> String {
         let thread = std::thread::current();
         thread.name().unwrap_or_default().to_owned()
     }
 
     impl Runtimes {
-        fn spread_over(&self, threads: usize) {
-            self.0.spread.store(threads, Ordering::Relaxed);
+        fn set_active_threads(&self, threads: usize) {
+            self.0.active_threads.store(threads, Ordering::Relaxed);
         }
     }
 
@@ -451,33 +457,33 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_goes_on_with_its_socket_on_whichever_thread_it_moves_to() {
+    async fn a_connection_keeps_its_socket_across_migrations() {
         let (threads, runtimes) = runtimes();
-        let core = here();
+        let core = thread_name();
         let placement = Placement::new(&runtimes);
         let (client, socket) = UnixStream::pair().unwrap();
         client.set_nonblocking(true).unwrap();
         socket.set_nonblocking(true).unwrap();
         let (sender, mut receiver) = mpsc::unbounded_channel();
-        let its = Arc::clone(&placement);
+        let stream_placement = Arc::clone(&placement);
         placement.serve(async move {
-            let mut stream = Socket::Unix(socket).into_stream(its).unwrap();
+            let mut stream = Socket::Unix(socket).into_stream(stream_placement).unwrap();
             while let Ok(byte) = stream.read_u8().await {
-                sender.send(here()).unwrap();
+                sender.send(thread_name()).unwrap();
                 stream.write_u8(byte).await.unwrap();
             }
         });
         let mut client = tokio::net::UnixStream::from_std(client).unwrap();
-        for (spread, expected) in [(1, "rpc-0"), (0, &core), (2, "rpc-0"), (0, &core)] {
+        for (active_threads, expected) in [(1, "rpc-0"), (0, &core), (2, "rpc-0"), (0, &core)] {
             // The task migrates at its next wakeup, and may serve a request on its old thread until then.
-            let mut place = None;
-            while place.as_deref() != Some(expected) {
+            let mut thread_id = None;
+            while thread_id.as_deref() != Some(expected) {
                 // Set on every round: on a loaded machine, a slow poll incurs the penalty and a load sample rescales.
-                runtimes.spread_over(spread);
+                runtimes.set_active_threads(active_threads);
                 placement.brief_calls.store(BRIEF_CALLS, Ordering::Relaxed);
-                client.write_u8(spread as u8).await.unwrap();
-                assert_eq!(client.read_u8().await.unwrap(), spread as u8);
-                place = receiver.recv().await;
+                client.write_u8(active_threads as u8).await.unwrap();
+                assert_eq!(client.read_u8().await.unwrap(), active_threads as u8);
+                thread_id = receiver.recv().await;
             }
         }
         drop(client);
@@ -488,23 +494,27 @@ mod tests {
     #[tokio::test]
     async fn a_call_that_turns_out_long_moves_off_the_core_thread_with_its_connection() {
         let (threads, runtimes) = runtimes();
-        runtimes.spread_over(0);
-        let core = here();
+        runtimes.set_active_threads(0);
+        let core = thread_name();
         let placement = Placement::new(&runtimes);
         (0..BRIEF_CALLS).for_each(|_| placement.expect(true));
-        assert_eq!(placement.place(None, true), CORE);
+        assert_eq!(placement.choose_thread(None, true), CORE);
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let (end, ended) = tokio::sync::oneshot::channel::<()>();
         placement.begin(async move {
-            sender.send(here()).unwrap();
+            sender.send(thread_name()).unwrap();
             core_thread::leave().await;
-            sender.send(here()).unwrap();
+            sender.send(thread_name()).unwrap();
             let _ = ended.await;
         });
         assert_eq!(receiver.recv().await.unwrap(), core);
         assert_eq!(receiver.recv().await.unwrap(), "rpc-0");
         (0..BRIEF_CALLS).for_each(|_| placement.expect(true));
-        assert_ne!(placement.place(None, true), CORE, "it has a long call");
+        assert_ne!(
+            placement.choose_thread(None, true),
+            CORE,
+            "a long call is in progress"
+        );
         end.send(()).unwrap();
         assert_eq!(receiver.recv().await, None);
         threads.stop();
@@ -518,10 +528,10 @@ mod tests {
         let (unblock, blocked) = std::sync::mpsc::channel::<()>();
         placement.begin(async move {
             core_thread::offload().await;
-            sender.send(here()).unwrap();
+            sender.send(thread_name()).unwrap();
             let _ = blocked.recv();
             tokio::task::yield_now().await;
-            sender.send(here()).unwrap();
+            sender.send(thread_name()).unwrap();
         });
         assert_ne!(receiver.recv().await.unwrap(), "rpc-0");
         core_thread::drain().await;
@@ -531,7 +541,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_pause_holds_back_only_patient_work_on_an_rpc_thread() {
+    async fn a_pause_delays_only_pausable_work_on_an_rpc_thread() {
         let threads = Threads::start(1).unwrap();
         let runtime = threads.runtimes().next();
         let paused = core_thread::pause_readers().await;
@@ -547,27 +557,27 @@ mod tests {
     async fn the_thread_count_follows_the_load() {
         let threads: Vec<_> = (0..8).map(|_| Handle::current()).collect();
         let runtimes = Runtimes::new(threads).and_core(Handle::current());
-        let spread = |place, is_full, process| {
-            runtimes.rescale(ThreadId(place), is_full, process);
-            runtimes.0.spread.load(Ordering::Relaxed)
+        let active_threads = |thread_id, is_saturated, process| {
+            runtimes.rescale(ThreadId(thread_id), is_saturated, process);
+            runtimes.0.active_threads.load(Ordering::Relaxed)
         };
-        assert_eq!(spread(0, false, 900), 0);
-        assert_eq!(spread(0, true, 900), 1, "the core has no time");
-        assert_eq!(spread(1, true, 1800), 2);
-        assert_eq!(spread(2, true, 2800), 4);
-        assert_eq!(spread(2, true, 5000), 8);
-        assert_eq!(spread(2, true, 8000), 8, "there are no more");
-        assert_eq!(spread(2, false, 1000), 8, "one was full a moment ago");
-        tokio::time::advance(SPREAD_TIME).await;
-        assert_eq!(spread(2, false, 1000), 4);
-        assert_eq!(spread(2, false, 1300), 4);
-        assert_eq!(spread(2, false, 1000), 2);
-        assert_eq!(spread(2, false, 500), 1);
-        assert_eq!(spread(1, false, 500), 0);
+        assert_eq!(active_threads(0, false, 900), 0);
+        assert_eq!(active_threads(0, true, 900), 1, "core saturated");
+        assert_eq!(active_threads(1, true, 1800), 2);
+        assert_eq!(active_threads(2, true, 2800), 4);
+        assert_eq!(active_threads(2, true, 5000), 8);
+        assert_eq!(active_threads(2, true, 8000), 8, "all threads in use");
+        assert_eq!(active_threads(2, false, 1000), 8, "in cooldown");
+        tokio::time::advance(SCALE_DOWN_COOLDOWN).await;
+        assert_eq!(active_threads(2, false, 1000), 4);
+        assert_eq!(active_threads(2, false, 1300), 4);
+        assert_eq!(active_threads(2, false, 1000), 2);
+        assert_eq!(active_threads(2, false, 500), 1);
+        assert_eq!(active_threads(1, false, 500), 0);
         let alone = Runtimes::one(Handle::current());
         alone.rescale(ThreadId(1), true, 900);
         alone.rescale(ThreadId(1), false, 100);
-        assert_eq!(alone.0.spread.load(Ordering::Relaxed), 1);
+        assert_eq!(alone.0.active_threads.load(Ordering::Relaxed), 1);
     }
 
     /// The clock is paused so that neither a slow poll nor a load sample moves the connection off the core thread.
@@ -583,14 +593,14 @@ mod tests {
                 end
             })
             .collect();
-        assert_ne!(placement.place(None, true), CORE);
+        assert_ne!(placement.choose_thread(None, true), CORE);
         assert_eq!(
-            placement.place(Some(CORE), true),
+            placement.choose_thread(Some(CORE), true),
             CORE,
-            "who is there stays"
+            "a task on the core thread stays"
         );
         drop(ends);
-        while placement.place(None, true) != CORE {
+        while placement.choose_thread(None, true) != CORE {
             tokio::task::yield_now().await;
         }
         threads.stop();
