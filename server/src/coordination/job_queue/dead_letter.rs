@@ -93,7 +93,7 @@ impl Queue {
                     .await?;
                 Ok(u32::from(response.succeeded))
             };
-            count += coordinator.once::<u32>(&caller, one).await?;
+            count += coordinator.deduplicate::<u32>(&caller, one).await?;
         }
         Ok(count)
     }

@@ -32,7 +32,7 @@ impl Queue {
         for (number, jobs) in jobs.chunks(BATCH_MAX).enumerate() {
             let caller = part(caller, number);
             let batch = self.acknowledge_batch(coordinator, &caller, jobs);
-            lost.extend(coordinator.once(&caller, batch).await?.lost);
+            lost.extend(coordinator.deduplicate(&caller, batch).await?.lost);
         }
         Ok(lost)
     }
