@@ -67,7 +67,7 @@ pub fn missing(server: &Path) -> Option<String> {
         return Some("libfaketime is not installed".into());
     }
     let program = fs::read(server).unwrap_or_default();
-    // Both kinds of executable bypass the C library, so libfaketime cannot intercept them.
+    // Go programs and static executables bypass the C library, so libfaketime cannot intercept them.
     if memmem::find(&program, b"Go buildinf:").is_some() {
         return Some(
             "a server written in Go asks the kernel for the time, past libfaketime".into(),
