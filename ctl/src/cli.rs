@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::error::{BAD_ARGUMENTS, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::help;
-use crate::output::{self, complain};
+use crate::output::{self, print_stderr};
 
 /// Command-line client for Baton: locks, leader election, job queues and every etcdctl command.
 #[derive(Debug, Parser)]
@@ -125,7 +125,7 @@ pub async fn run() -> Result<()> {
     }
     if flags.debug {
         log_to_standard_error();
-        complain(format_args!("{:#?}", flags.without_secrets()));
+        print_stderr(format_args!("{:#?}", flags.without_secrets()));
     }
     let flags = flags.with_discovered_endpoints().await?;
     let context = Context {
@@ -187,7 +187,7 @@ pub fn print_usage_hint(failure: &Failure) {
     if failure.code == BAD_ARGUMENTS && std::io::stderr().is_terminal() {
         let arguments: Vec<OsString> = std::env::args_os().collect();
         let path = path(&command_tree(), &arguments);
-        complain(format_args!("Run '{path} --help' for usage."));
+        print_stderr(format_args!("Run '{path} --help' for usage."));
     }
 }
 
@@ -204,7 +204,7 @@ fn parse(arguments: Vec<OsString>) -> Result<Option<Cli>> {
         Err(error) => return explain(&error, &command, &arguments),
     };
     for variable in flags::unknown_variables(&command) {
-        complain(format_args!(
+        print_stderr(format_args!(
             "Warning: unrecognized environment variable {variable}"
         ));
     }

@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_falls_into_plain_and_quoted_words() {
+    fn a_line_is_split_into_plain_and_quoted_words() {
         let words = |line| words(line).expect("words");
         assert_eq!(words(r#"put key1 "a b\n""#), ["put", "key1", "a b\n"]);
         assert_eq!(
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn quoted_words_are_read_as_they_were() {
+    fn quoted_words_round_trip() {
         let samples: [&[u8]; 3] = [b"put 'a  b' \"c\\\"\" -- d", b"\xff\0\\", b" \"' "];
         for input in inputs(&samples, 5_000) {
             let given: Vec<_> = input.split(|byte| *byte == b' ').collect();
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn an_escape_that_is_none_is_refused() {
+    fn an_invalid_escape_is_rejected() {
         assert!(words(r#"put k "\q""#).is_err());
     }
 }

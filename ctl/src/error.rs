@@ -30,7 +30,7 @@ pub struct Failure {
     /// The message after `Error: `. Nothing is printed if it is empty.
     pub text: String,
     /// Whether the error is transient: the cluster was unavailable or the session expired.
-    pub is_passing: bool,
+    pub is_transient: bool,
 }
 
 impl Failure {
@@ -38,7 +38,7 @@ impl Failure {
         Self {
             code,
             text: text.into(),
-            is_passing: false,
+            is_transient: false,
         }
     }
 
@@ -68,8 +68,8 @@ impl Failure {
 
     /// Marks the error as transient.
     #[must_use]
-    pub fn passing(mut self) -> Self {
-        self.is_passing = true;
+    pub fn transient(mut self) -> Self {
+        self.is_transient = true;
         self
     }
 
@@ -99,41 +99,41 @@ impl From<baton_client::Error> for Failure {
                 failure.with_code(if is_login { BAD_CONNECTION } else { ERROR })
             }
             Unavailable { waited, last } if waited.is_zero() => {
-                Self::error(format!("{last}\n{ASK_AGAIN}")).passing()
+                Self::error(format!("{last}\n{RETRY_HINT}")).transient()
             }
             Unavailable { waited, last } => Self::error(format!(
                 "context deadline exceeded: no endpoint could be reached within {}: {last}\n{}",
                 crate::go::duration(crate::go::rounded(waited)),
                 if last.contains("etcdserver: no leader") {
-                    START_MAJORITY
+                    QUORUM_HINT
                 } else if last.contains("client certificate") {
-                    SHOW_CERTIFICATE
+                    CERTIFICATE_HINT
                 } else if last.starts_with("https://") {
-                    NAME_SCHEME
+                    SCHEME_HINT
                 } else {
-                    NAME_ENDPOINTS
+                    ENDPOINTS_HINT
                 }
             ))
-            .passing(),
+            .transient(),
             Unknown { reason } => Self::error(format!(
                 "{reason} (no answer came back: it is not known whether this was carried out)"
             ))
-            .passing(),
+            .transient(),
             error => Self::error(error.to_string()),
         }
     }
 }
 
-const ASK_AGAIN: &str = "The member may have stopped or be cut off: try again, or name another one with --endpoints=HOST:PORT.";
+const RETRY_HINT: &str = "The member may have stopped or be cut off: try again, or name another one with --endpoints=HOST:PORT.";
 
-const NAME_ENDPOINTS: &str = "Is the server running? Name its endpoints with --endpoints=HOST:PORT,... or in BATONCTL_ENDPOINTS.";
+const ENDPOINTS_HINT: &str = "Is the server running? Name its endpoints with --endpoints=HOST:PORT,... or in BATONCTL_ENDPOINTS.";
 
-const START_MAJORITY: &str = "A member answers, but has no majority: start the others. If too many are lost for good, one can go on alone: start it once with --force-new-cluster.";
+const QUORUM_HINT: &str = "A member answers, but has no majority: start the others. If too many are lost for good, one can go on alone: start it once with --force-new-cluster.";
 
-const NAME_SCHEME: &str =
+const SCHEME_HINT: &str =
     "Is the server running, and with TLS? If it has no TLS, use http://HOST:PORT.";
 
-const SHOW_CERTIFICATE: &str =
+const CERTIFICATE_HINT: &str =
     "Give your client certificate and its private key with --cert=FILE and --key=FILE.";
 
 impl From<baton_recipes::Error> for Failure {
@@ -142,7 +142,7 @@ impl From<baton_recipes::Error> for Failure {
             baton_recipes::Error::Client(error) => error.into(),
             error @ baton_recipes::Error::Invalid(_) => Self::arguments(error.to_string()),
             error @ (baton_recipes::Error::Lost(_) | baton_recipes::Error::Stale { .. }) => {
-                Self::new(LOST, error.to_string()).passing()
+                Self::new(LOST, error.to_string()).transient()
             }
             error => Self::error(error.to_string()),
         }

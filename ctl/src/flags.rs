@@ -164,7 +164,7 @@ impl Flags {
     }
 
     /// Returns a client for another cluster, with the same TLS and timeout settings but its own credentials.
-    pub fn client_elsewhere(
+    pub fn client_for(
         &self,
         endpoint: &str,
         user: Option<&str>,
@@ -211,7 +211,7 @@ impl Flags {
         let options = Options {
             connect_timeout: self.dial_timeout,
             request_timeout: self.command_timeout,
-            keep_alive: self.keepalive_time.max(LEAST_KEEP_ALIVE),
+            keep_alive: self.keepalive_time.max(KEEP_ALIVE_MIN),
             keep_alive_timeout: self.keepalive_timeout,
             credentials: self.credentials()?,
             ..Default::default()
@@ -252,8 +252,9 @@ impl Flags {
 
     /// Returns whether endpoints without a scheme use TLS.
     fn is_encrypted(&self) -> bool {
-        let asks = self.cacert.is_some() || self.cert.is_some() || self.insecure_skip_tls_verify;
-        !self.insecure_transport.unwrap_or(!asks)
+        let has_tls_flags =
+            self.cacert.is_some() || self.cert.is_some() || self.insecure_skip_tls_verify;
+        !self.insecure_transport.unwrap_or(!has_tls_flags)
     }
 
     fn tls(&self) -> Result<Tls> {
@@ -303,7 +304,7 @@ impl Flags {
         let or = |limit: usize, default: usize| if limit == 0 { default } else { limit };
         Limits {
             request: or(self.max_request_bytes, 2 << 20),
-            answer: or(self.max_recv_bytes, usize::MAX),
+            response: or(self.max_recv_bytes, usize::MAX),
         }
     }
 }
@@ -312,7 +313,7 @@ impl Flags {
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     request: usize,
-    answer: usize,
+    response: usize,
 }
 
 impl Limits {
@@ -322,8 +323,8 @@ impl Limits {
     }
 
     /// Rejects an oversized response.
-    pub fn check_answer(&self, answer: &impl Message) -> Result<()> {
-        check("received", answer.encoded_len(), self.answer)
+    pub fn check_response(&self, response: &impl Message) -> Result<()> {
+        check("received", response.encoded_len(), self.response)
     }
 }
 
@@ -341,7 +342,7 @@ fn has_scheme(endpoint: &str) -> bool {
 
 /// Minimum keepalive interval: servers may disconnect clients that ping more often. etcdctl's default is lower, and its client
 /// library raises it too.
-const LEAST_KEEP_ALIVE: Duration = Duration::from_secs(10);
+const KEEP_ALIVE_MIN: Duration = Duration::from_secs(10);
 
 /// Prefixes of the environment variables that set flags, in order of precedence.
 const PREFIXES: [&str; 2] = ["BATONCTL_", "ETCDCTL_"];

@@ -243,7 +243,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_read_is_written_so_that_it_is_read_again() {
+    fn parsed_values_round_trip() {
         let samples: [&[u8]; 7] = [
             br#""a\"\x00\377\u00e9\U0001F600" b"#,
             "\u{301}\u{a0}\u{1f600}\u{fffe}".as_bytes(),
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_that_are_none_are_refused_in_gos_words() {
+    fn invalid_durations_produce_gos_errors() {
         let refusal = |text| parse_duration(text).expect_err("no duration");
         assert_eq!(refusal("foo"), r#"time: invalid duration "foo""#);
         assert_eq!(refusal(""), r#"time: invalid duration """#);
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_are_none_are_refused_in_gos_words() {
+    fn invalid_numbers_produce_gos_errors() {
         let refusal = |text| parse_int(text, 16).expect_err("no number");
         assert_eq!(
             refusal("zz"),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn quoted_bytes_read_back_as_they_were() {
+    fn quoted_bytes_round_trip() {
         let all: Vec<u8> = (0..=255).collect();
         for bytes in [
             &all[..],

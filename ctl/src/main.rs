@@ -25,7 +25,7 @@ fn main() -> ExitCode {
         report(panic);
         std::process::abort();
     }));
-    if let Some(code) = supervisor::run_if_asked() {
+    if let Some(code) = supervisor::run_if_invoked() {
         return ExitCode::from(code);
     }
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -45,7 +45,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => {
             if !failure.text.is_empty() {
-                output::complain(format_args!("Error: {}", failure.text));
+                output::print_stderr(format_args!("Error: {}", failure.text));
                 cli::print_usage_hint(&failure);
             }
             ExitCode::from(failure.code)

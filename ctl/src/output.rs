@@ -137,14 +137,14 @@ impl Output {
     }
 
     /// Prints and flushes a result.
-    pub fn print(&self, answer: &Reply<'_>) -> Result<()> {
+    pub fn print(&self, reply: &Reply<'_>) -> Result<()> {
         let mut out = Vec::new();
         match self.format {
-            Format::Simple => simple::write(&mut out, answer, self.hex, self.value_only),
-            Format::Json => json::write(&mut out, answer, self.hex),
-            Format::Fields => fields::write(&mut out, answer, self.hex),
-            Format::Table => table::write(&mut out, answer)?,
-            Format::Protobuf => protobuf(&mut out, answer)?,
+            Format::Simple => simple::write(&mut out, reply, self.hex, self.value_only),
+            Format::Json => json::write(&mut out, reply, self.hex),
+            Format::Fields => fields::write(&mut out, reply, self.hex),
+            Format::Table => table::write(&mut out, reply)?,
+            Format::Protobuf => protobuf(&mut out, reply)?,
         }
         print(&out)
     }
@@ -230,7 +230,7 @@ pub fn print(bytes: impl AsRef<[u8]>) -> Result<()> {
 }
 
 /// Writes a line to standard error, ignoring errors.
-pub fn complain(text: impl std::fmt::Display) {
+pub fn print_stderr(text: impl std::fmt::Display) {
     let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
 
@@ -246,7 +246,7 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Queues a line for standard error without blocking. Holders and supervisors must keep running even if a pipe is full or the
 /// terminal is paused with Ctrl-S.
 #[allow(clippy::disallowed_methods)] // Writing blocks when the reader does; no one waits for it.
-pub fn tell(text: impl std::fmt::Display) {
+pub fn queue_stderr(text: impl std::fmt::Display) {
     let writes = WRITES.get_or_init(|| {
         let (writes, waiting) = mpsc::sync_channel::<Box<dyn FnOnce() + Send>>(LINES_MAX);
         // If the thread cannot start, the lines are dropped.
@@ -258,7 +258,7 @@ pub fn tell(text: impl std::fmt::Display) {
         writes
     });
     let text = text.to_string();
-    let _ = writes.try_send(Box::new(move || complain(text)));
+    let _ = writes.try_send(Box::new(move || print_stderr(text)));
 }
 
 /// Waits briefly for the queued lines to be written.
@@ -278,32 +278,32 @@ fn unsupported(format: &str) -> Failure {
     )
 }
 
-fn protobuf(out: &mut Vec<u8>, answer: &Reply<'_>) -> Result<()> {
-    *out = match answer {
+fn protobuf(out: &mut Vec<u8>, reply: &Reply<'_>) -> Result<()> {
+    *out = match reply {
         // Any message type whose only field is the header gives the same encoding.
         Reply::Done(header, _) => pb::LeaseRevokeResponse {
             header: header.copied(),
         }
         .encode_to_vec(),
-        Reply::Get(answer) => answer.encode_to_vec(),
-        Reply::Put(answer) => answer.encode_to_vec(),
-        Reply::Delete(answer) => answer.encode_to_vec(),
-        Reply::Txn(answer) => answer.encode_to_vec(),
-        Reply::Watch(answer) => answer.encode_to_vec(),
-        Reply::Grant(answer) => answer.encode_to_vec(),
-        Reply::KeepAlive(answer) => answer.encode_to_vec(),
-        Reply::TimeToLive(answer, _) => answer.encode_to_vec(),
-        Reply::Leases(answer) => answer.encode_to_vec(),
-        Reply::MemberAdd(answer, _) => answer.encode_to_vec(),
-        Reply::MembersChanged(answer, _) => answer.encode_to_vec(),
-        Reply::MemberList(answer) => answer.encode_to_vec(),
-        Reply::Alarm(answer) => answer.encode_to_vec(),
-        Reply::Downgrade(_, answer) => answer.encode_to_vec(),
-        Reply::Role(_, answer) => answer.encode_to_vec(),
-        Reply::RoleList(answer) => answer.encode_to_vec(),
-        Reply::User(_, answer) => answer.encode_to_vec(),
-        Reply::UserList(answer) => answer.encode_to_vec(),
-        Reply::AuthStatus(answer) => answer.encode_to_vec(),
+        Reply::Get(reply) => reply.encode_to_vec(),
+        Reply::Put(reply) => reply.encode_to_vec(),
+        Reply::Delete(reply) => reply.encode_to_vec(),
+        Reply::Txn(reply) => reply.encode_to_vec(),
+        Reply::Watch(reply) => reply.encode_to_vec(),
+        Reply::Grant(reply) => reply.encode_to_vec(),
+        Reply::KeepAlive(reply) => reply.encode_to_vec(),
+        Reply::TimeToLive(reply, _) => reply.encode_to_vec(),
+        Reply::Leases(reply) => reply.encode_to_vec(),
+        Reply::MemberAdd(reply, _) => reply.encode_to_vec(),
+        Reply::MembersChanged(reply, _) => reply.encode_to_vec(),
+        Reply::MemberList(reply) => reply.encode_to_vec(),
+        Reply::Alarm(reply) => reply.encode_to_vec(),
+        Reply::Downgrade(_, reply) => reply.encode_to_vec(),
+        Reply::Role(_, reply) => reply.encode_to_vec(),
+        Reply::RoleList(reply) => reply.encode_to_vec(),
+        Reply::User(_, reply) => reply.encode_to_vec(),
+        Reply::UserList(reply) => reply.encode_to_vec(),
+        Reply::AuthStatus(reply) => reply.encode_to_vec(),
         Reply::Health(_) | Reply::Status(_) | Reply::HashKv(_) | Reply::Snapshot(_) => {
             return Err(unsupported("protobuf"));
         }

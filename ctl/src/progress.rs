@@ -74,14 +74,14 @@ impl Progress {
 }
 
 /// Awaits a request that may legitimately take long, and shows the elapsed time.
-pub async fn waiting<T>(what: &str, answer: impl Future<Output = T>) -> T {
+pub async fn waiting<T>(what: &str, request: impl Future<Output = T>) -> T {
     let started = Instant::now();
     let mut line = Line::new();
-    let mut answer = std::pin::pin!(answer);
+    let mut request = std::pin::pin!(request);
     loop {
         tokio::select! {
             biased;
-            answer = &mut answer => return answer,
+            request = &mut request => return request,
             () = tokio::time::sleep(INTERVAL) => {
                 line.show(|| format!("{what}: {} s", started.elapsed().as_secs()));
             }

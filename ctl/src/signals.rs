@@ -16,7 +16,7 @@ const ALL: [Signal; 7] = [
 ];
 
 /// Signals that users and scripts send to terminate a process.
-const ENDS: [Signal; 2] = [Signal::INT, Signal::TERM];
+const TERMINATIONS: [Signal; 2] = [Signal::INT, Signal::TERM];
 
 /// A stream of received signals, whose default actions no longer apply.
 pub struct Signals {
@@ -30,16 +30,20 @@ impl Signals {
     /// ignored for the sake of the command. Without a command, SIGINT and SIGTERM always terminate, as in etcdctl.
     pub fn new(has_command: bool) -> std::io::Result<Self> {
         let ignored = ignored();
-        let always_ends = |kind| !has_command && ENDS.contains(&kind);
+        let always_terminates = |kind| !has_command && TERMINATIONS.contains(&kind);
         Self::of(
             ALL.into_iter()
-                .filter(|kind| always_ends(*kind) || !ignored.contains(kind)),
+                .filter(|kind| always_terminates(*kind) || !ignored.contains(kind)),
         )
     }
 
     /// Handles SIGINT and SIGTERM only if they are ignored; otherwise their default action suffices.
-    pub fn ignored_ends() -> std::io::Result<Self> {
-        Self::of(ignored().into_iter().filter(|kind| ENDS.contains(kind)))
+    pub fn for_ignored_terminations() -> std::io::Result<Self> {
+        Self::of(
+            ignored()
+                .into_iter()
+                .filter(|kind| TERMINATIONS.contains(kind)),
+        )
     }
 
     fn of(kinds: impl Iterator<Item = Signal>) -> std::io::Result<Self> {
@@ -62,14 +66,14 @@ impl Signals {
         let Some(signal) = self.received.recv().await else {
             return std::future::pending().await;
         };
-        if is_end(signal) {
+        if is_termination(signal) {
             self.end = Some(signal);
         }
         signal
     }
 
     /// Returns the last termination signal, even if it was forwarded to a command.
-    pub fn asked_to_end(&self) -> Option<Signal> {
+    pub fn last_termination(&self) -> Option<Signal> {
         self.end
     }
 
@@ -77,7 +81,7 @@ impl Signals {
     pub async fn end(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
-            if is_end(signal) {
+            if is_termination(signal) {
                 return signal;
             }
         }
@@ -85,11 +89,11 @@ impl Signals {
 }
 
 /// The exit code of a process that ended because of a signal.
-pub fn code_of(signal: Signal) -> u8 {
+pub fn exit_code_for(signal: Signal) -> u8 {
     u8::try_from(128 + signal.as_raw()).unwrap_or(255)
 }
 
-fn is_end(signal: Signal) -> bool {
+fn is_termination(signal: Signal) -> bool {
     matches!(
         signal,
         Signal::INT | Signal::TERM | Signal::HUP | Signal::QUIT

@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::error::{Failure, Result};
 use crate::go::{self, rounded};
-use crate::output::tell;
+use crate::output::queue_stderr;
 use crate::signals::Signals;
 use crate::supervisor::{
     Cause, Deadline, Directive, HoldKind, Report, Supervisor, SupervisorOptions, now,
@@ -29,9 +29,9 @@ pub struct Reporter {
 
 impl Reporter {
     /// Prints one message without blocking.
-    pub fn tell(self, text: impl std::fmt::Display) {
+    pub fn report(self, text: impl std::fmt::Display) {
         if !self.quiet {
-            tell(format_args!("batonctl: {text}"));
+            queue_stderr(format_args!("batonctl: {text}"));
         }
     }
 }
@@ -40,7 +40,7 @@ impl Reporter {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// It exited while the hold was valid, with this code (128 plus the number for a signal).
-    ByItself(u8),
+    Completed(u8),
     /// It was stopped because the hold was lost, was about to be, or was requested by another client.
     Stopped(Option<LossReason>),
 }
@@ -64,9 +64,9 @@ pub struct Task<'a> {
     pub stdout: Option<OwnedFd>,
     /// Description of the hold, for messages.
     pub what: String,
-    pub under: HoldKind,
+    pub kind: HoldKind,
     /// Resolves when another client requests the hold.
-    pub asked: BoxFuture<'a, ()>,
+    pub requested: BoxFuture<'a, ()>,
 }
 
 /// A timeout after which the hold ends even if the session is renewed.
@@ -101,7 +101,7 @@ pub async fn run(
         quiet: reporter.quiet,
         foreground: task.foreground,
         leave: task.leave,
-        under: task.under,
+        kind: task.kind,
     };
     let mut environment = task.environment;
     // Do not inherit the keys of an outer `batonctl lock`.
@@ -121,14 +121,14 @@ pub async fn run(
     let mut command = None;
     let mut in_jeopardy = false;
     let mut reason = None;
-    let mut asked = task.asked;
+    let mut requested = task.requested;
     let mut is_yielding = false;
     loop {
         tokio::select! {
             biased;
             report = supervisor.report() => match report {
                 Some(Report::Started(pid)) => command = Some(pid),
-                Some(Report::Suspended) if !task.foreground => reporter.tell(
+                Some(Report::Suspended) if !task.foreground => reporter.report(
                     "the command was stopped (SIGCONT lets it go on); one that reads from the terminal needs --foreground"
                 ),
                 Some(Report::Suspended) => {}
@@ -138,14 +138,14 @@ pub async fn run(
                         None if stopped_for == Some(Cause::TimeLimit) => Exit::Stopped(Some(LossReason::TimeLimit)),
                         reason if stopped_for.is_some() => Exit::Stopped(reason),
                         Some(reason @ (LossReason::Removed | LossReason::Revoked)) => Exit::Stopped(Some(reason)),
-                        _ => Exit::ByItself(code),
+                        _ => Exit::Completed(code),
                     });
                 }
                 None => return Ok(supervisor_died(supervisor, command, task.foreground).await),
             },
             why = &mut lost, if reason.is_none() => {
                 reason = Some(why);
-                supervisor.order(Directive::Kill);
+                supervisor.send(Directive::Kill);
                 // The supervisor may be stopped.
                 kill_group(command, task.foreground);
                 supervisor.wake();
@@ -154,22 +154,22 @@ pub async fn run(
                 let state = *state.borrow_and_update();
                 let until = self::until(state, task.grace, limit);
                 if let Some(until) = until.filter(|_| !is_yielding) {
-                    supervisor.order(Directive::Until(until));
+                    supervisor.send(Directive::Until(until));
                 }
                 report_renewals(reporter, state, &task.what, &mut in_jeopardy);
             }
-            () = &mut asked, if !is_yielding && reason.is_none() => {
+            () = &mut requested, if !is_yielding && reason.is_none() => {
                 is_yielding = true;
                 if let Some(until) = self::until(*state.borrow(), task.grace, limit) {
                     let kill = until.kill.min(now() + task.grace);
-                    supervisor.order(Directive::Until(deadline(kill, task.grace, Cause::Asked)));
+                    supervisor.send(Directive::Until(deadline(kill, task.grace, Cause::Requested)));
                 }
             }
             signal = signals.next() => {
                 // The terminal sends these to the whole foreground group.
                 let is_shared = matches!(signal, Signal::INT | Signal::QUIT) && task.foreground;
                 if !is_shared {
-                    supervisor.order(Directive::Signal(signal.as_raw()));
+                    supervisor.send(Directive::Signal(signal.as_raw()));
                 }
             }
         }
@@ -177,7 +177,7 @@ pub async fn run(
 }
 
 /// Describes why a command was stopped.
-pub fn why(reason: Option<LossReason>) -> String {
+pub fn describe_loss(reason: Option<LossReason>) -> String {
     reason.map_or_else(
         || "no renewal was answered in time".to_owned(),
         |reason| reason.to_string(),
@@ -195,13 +195,13 @@ pub fn report_renewals(
         SessionState::Jeopardy { until } if !*in_jeopardy => {
             *in_jeopardy = true;
             let left = go::duration(rounded(until.remaining()));
-            reporter.tell(format_args!(
+            reporter.report(format_args!(
                 "a renewal has no answer; {what} is certainly held for another {left}"
             ));
         }
         SessionState::Safe { .. } if *in_jeopardy => {
             *in_jeopardy = false;
-            reporter.tell("renewals are answered again");
+            reporter.report("renewals are answered again");
         }
         _ => {}
     }
@@ -242,6 +242,6 @@ fn kill_group(command: Option<Pid>, foreground: bool) {
 async fn supervisor_died(supervisor: Supervisor, command: Option<Pid>, foreground: bool) -> Exit {
     kill_group(command, foreground);
     supervisor.wait().await;
-    tell("batonctl: the guard of the command was killed: the command was killed with it");
+    queue_stderr("batonctl: the guard of the command was killed: the command was killed with it");
     Exit::Stopped(None)
 }

@@ -41,7 +41,7 @@ use tokio::net::unix::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::process::{Child, Command};
 
 use crate::go::rounded;
-use crate::output::{complain, flush_stderr, tell};
+use crate::output::{flush_stderr, print_stderr, queue_stderr};
 use crate::signals::Signals;
 
 /// First argument of a supervisor process. Its options and the command follow.
@@ -87,17 +87,17 @@ pub enum Cause {
     /// The command timed out.
     TimeLimit,
     /// Another client has requested the hold.
-    Asked,
+    Requested,
 }
 
 impl Cause {
-    const ALL: [Self; 3] = [Self::Loss, Self::TimeLimit, Self::Asked];
+    const ALL: [Self; 3] = [Self::Loss, Self::TimeLimit, Self::Requested];
 
     fn letter(self) -> u8 {
         match self {
             Self::Loss => b'u',
             Self::TimeLimit => b't',
-            Self::Asked => b'a',
+            Self::Requested => b'a',
         }
     }
 
@@ -243,7 +243,7 @@ impl Report {
 /// `batonctl`'s handle to a supervisor process.
 pub struct Supervisor {
     child: Child,
-    orders: OwnedWriteHalf,
+    directives: OwnedWriteHalf,
     /// The unsent tail of a partly written frame.
     rest: Vec<u8>,
     reports: Frames,
@@ -258,7 +258,7 @@ pub struct SupervisorOptions {
     pub foreground: bool,
     /// Processes that outlive the command keep running.
     pub leave: bool,
-    pub under: HoldKind,
+    pub kind: HoldKind,
 }
 
 impl SupervisorOptions {
@@ -272,7 +272,7 @@ impl SupervisorOptions {
             .iter()
             .filter_map(|(is_given, word)| is_given.then_some(*word));
         given
-            .chain([self.under.name()])
+            .chain([self.kind.name()])
             .collect::<Vec<_>>()
             .join(",")
     }
@@ -280,12 +280,12 @@ impl SupervisorOptions {
     fn parse(argument: &OsStr) -> Self {
         let argument = argument.to_string_lossy();
         let has = |word| argument.split(',').any(|given| given == word);
-        let under = HoldKind::ALL.into_iter().find(|under| has(under.name()));
+        let kind = HoldKind::ALL.into_iter().find(|kind| has(kind.name()));
         Self {
             quiet: has("quiet"),
             foreground: has("foreground"),
             leave: has("leave"),
-            under: under.unwrap_or(HoldKind::Lock),
+            kind: kind.unwrap_or(HoldKind::Lock),
         }
     }
 }
@@ -344,10 +344,10 @@ impl Supervisor {
         let stdin = stdin.as_ref().map_or_else(|| own.as_fd(), OwnedFd::as_fd);
         send_with_standard_input(&ours, stdin, &Directive::Until(until).encode())?;
         ours.set_nonblocking(true)?;
-        let (reports, orders) = UnixStream::from_std(ours)?.into_split();
+        let (reports, directives) = UnixStream::from_std(ours)?.into_split();
         Ok(Self {
             child,
-            orders,
+            directives,
             rest: Vec::new(),
             reports: Frames::new(reports),
         })
@@ -355,9 +355,9 @@ impl Supervisor {
 
     /// Sends without blocking, and drops the message if the socket is full. A supervisor that was stopped for that long is past
     /// its deadline and kills the command when it resumes.
-    pub fn order(&mut self, order: Directive) {
-        self.rest.extend(order.encode());
-        let socket: &UnixStream = self.orders.as_ref();
+    pub fn send(&mut self, directive: Directive) {
+        self.rest.extend(directive.encode());
+        let socket: &UnixStream = self.directives.as_ref();
         // A supervisor that has exited needs no more messages.
         let taken = send(socket, &self.rest, SendFlags::empty()).unwrap_or(0);
         self.rest.drain(..taken);
@@ -430,7 +430,7 @@ fn receive_with_standard_input(
 }
 
 /// Runs the hidden `__guard` or `__exec` role if the first argument names one, and returns its exit code.
-pub fn run_if_asked() -> Option<u8> {
+pub fn run_if_invoked() -> Option<u8> {
     let mut arguments = std::env::args_os().skip(1);
     let role = arguments.next()?;
     if role == GUARD {
@@ -439,14 +439,14 @@ pub fn run_if_asked() -> Option<u8> {
         Some(supervise(&command, options))
     } else if role == EXEC {
         let command: Vec<OsString> = arguments.collect();
-        Some(become_command(&command))
+        Some(exec_command(&command))
     } else {
         None
     }
 }
 
 /// Sets a parent death signal and execs the command.
-fn become_command(command: &[OsString]) -> u8 {
+fn exec_command(command: &[OsString]) -> u8 {
     let [parent, program, arguments @ ..] = command else {
         return NOT_EXECUTABLE;
     };
@@ -459,13 +459,13 @@ fn become_command(command: &[OsString]) -> u8 {
             return NOT_EXECUTABLE;
         }
     }
-    become_program(program, arguments)
+    exec_program(program, arguments)
 }
 
 /// Execs `program`. On failure, prints the error and returns an exit code.
-pub fn become_program(program: &OsStr, arguments: &[OsString]) -> u8 {
+pub fn exec_program(program: &OsStr, arguments: &[OsString]) -> u8 {
     let error = std::process::Command::new(program).args(arguments).exec();
-    complain(format_args!("batonctl: cannot run {program:?}: {error}"));
+    print_stderr(format_args!("batonctl: cannot run {program:?}: {error}"));
     if error.kind() == std::io::ErrorKind::NotFound {
         NOT_FOUND
     } else {
@@ -477,9 +477,10 @@ fn supervise(command: &[OsString], options: SupervisorOptions) -> u8 {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    let guarded = runtime.and_then(|runtime| runtime.block_on(supervise_command(command, options)));
-    let code = guarded.unwrap_or_else(|error| {
-        tell(format_args!("batonctl: cannot guard the command: {error}"));
+    let supervised =
+        runtime.and_then(|runtime| runtime.block_on(supervise_command(command, options)));
+    let code = supervised.unwrap_or_else(|error| {
+        queue_stderr(format_args!("batonctl: cannot guard the command: {error}"));
         NOT_EXECUTABLE
     });
     flush_stderr();
@@ -496,7 +497,7 @@ async fn supervise_command(
     };
     let socket = Socket::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
-    let (orders, mut reports) = UnixStream::from_std(socket)?.into_split();
+    let (directives, mut reports) = UnixStream::from_std(socket)?.into_split();
     let group = match rustix::process::getppid() {
         Some(owner) if options.foreground => rustix::process::getpgid(Some(owner))?
             .as_raw_nonzero()
@@ -522,10 +523,12 @@ async fn supervise_command(
         stopping: Stopping::No,
         options,
     };
-    let mut orders = Frames::new(orders);
-    let status = watch.until_ended(child, &mut orders, &mut reports).await?;
+    let mut directives = Frames::new(directives);
+    let status = watch
+        .until_ended(child, &mut directives, &mut reports)
+        .await?;
     if watch.stopping == Stopping::No {
-        watch.stop_leftovers(&mut orders).await;
+        watch.stop_leftovers(&mut directives).await;
     }
     let stopped_for = (watch.stopping != Stopping::No).then_some(watch.until.cause);
     if stopped_for.is_some() && !options.foreground {
@@ -551,7 +554,7 @@ fn code_of(status: ExitStatus) -> u8 {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stopping {
     No,
-    Asked,
+    Terminating,
     Killed,
 }
 
@@ -566,7 +569,7 @@ impl Monitor {
     async fn until_ended(
         &mut self,
         mut child: Child,
-        orders: &mut Frames,
+        directives: &mut Frames,
         reports: &mut OwnedWriteHalf,
     ) -> std::io::Result<ExitStatus> {
         use tokio::signal::unix::{SignalKind, signal};
@@ -576,19 +579,19 @@ impl Monitor {
         loop {
             let next = match self.stopping {
                 Stopping::No => Some(self.until.terminate),
-                Stopping::Asked => Some(self.until.kill),
+                Stopping::Terminating => Some(self.until.kill),
                 Stopping::Killed => None,
             };
             tokio::select! {
                 biased;
                 status = child.wait() => return status,
                 () = at(next) => self.escalate(),
-                order = orders.next(), if is_owned => match order {
-                    Some(order) => self.obey(Directive::decode(&order)),
+                directive = directives.next(), if is_owned => match directive {
+                    Some(directive) => self.apply(Directive::decode(&directive)),
                     None => {
                         is_owned = false;
                         self.terminate();
-                        self.say(&format!(
+                        self.status_message(&format!(
                             "batonctl is gone, and nobody renews the {}: stopping the command (SIGTERM)",
                             self.held()
                         ));
@@ -606,11 +609,11 @@ impl Monitor {
     }
 
     /// Stops the processes that outlived the command, which would otherwise run on without the lock.
-    async fn stop_leftovers(&self, orders: &mut Frames) {
+    async fn stop_leftovers(&self, directives: &mut Frames) {
         if self.options.foreground || self.options.leave || !self.has_leftovers() {
             return;
         }
-        self.say("the command has ended; stopping what it left running (SIGTERM)");
+        self.status_message("the command has ended; stopping what it left running (SIGTERM)");
         self.signal_command(Signal::TERM);
         self.signal_command(Signal::CONT);
         let grace = self.until.kill.saturating_sub(self.until.terminate);
@@ -624,7 +627,7 @@ impl Monitor {
             tokio::select! {
                 biased;
                 () = tokio::time::sleep(LEFTOVER_POLL) => {}
-                Some(order) = orders.next() => match Directive::decode(&order) {
+                Some(directive) = directives.next() => match Directive::decode(&directive) {
                     Some(Directive::Until(later)) => until = later,
                     Some(Directive::Kill) => self.signal_command(Signal::KILL),
                     Some(Directive::Signal(_)) | None => {}
@@ -635,16 +638,16 @@ impl Monitor {
 
     /// Returns whether the command's process group still has a live member.
     fn has_leftovers(&self) -> bool {
-        test_kill_process_group(self.command).is_ok() && has_living(self.command)
+        test_kill_process_group(self.command).is_ok() && has_live_process(self.command)
     }
 
     fn held(&self) -> &'static str {
-        self.options.under.name()
+        self.options.kind.name()
     }
 
-    fn say(&self, text: &str) {
+    fn status_message(&self, text: &str) {
         if !self.options.quiet {
-            tell(format_args!("batonctl: {text}"));
+            queue_stderr(format_args!("batonctl: {text}"));
         }
     }
 
@@ -658,7 +661,7 @@ impl Monitor {
         if let Err(error) = sent
             && error != rustix::io::Errno::SRCH
         {
-            tell(format_args!(
+            queue_stderr(format_args!(
                 "batonctl: cannot send {signal:?} to the command, which may go on: {error}"
             ));
         }
@@ -666,7 +669,7 @@ impl Monitor {
 
     fn terminate(&mut self) {
         if self.stopping == Stopping::No {
-            self.stopping = Stopping::Asked;
+            self.stopping = Stopping::Terminating;
             self.signal_command(Signal::TERM);
             // A suspended process handles SIGTERM only after it resumes.
             self.signal_command(Signal::CONT);
@@ -686,9 +689,9 @@ impl Monitor {
             let why = match self.until.cause {
                 Cause::Loss => format!("the {held} can be lost any moment now"),
                 Cause::TimeLimit => "the time limit is over".to_owned(),
-                Cause::Asked => "it has not ended by itself".to_owned(),
+                Cause::Requested => "it has not ended by itself".to_owned(),
             };
-            self.say(&format!("{why}: killing the command (SIGKILL)"));
+            self.status_message(&format!("{why}: killing the command (SIGKILL)"));
         } else if self.stopping == Stopping::No {
             self.terminate();
             let left = crate::go::duration(rounded(self.until.kill.saturating_sub(now())));
@@ -699,14 +702,14 @@ impl Monitor {
                 Cause::TimeLimit => {
                     "the time limit is almost over: stopping the command".to_owned()
                 }
-                Cause::Asked => "stopping the command".to_owned(),
+                Cause::Requested => "stopping the command".to_owned(),
             };
-            self.say(&format!("{why} (SIGTERM, SIGKILL in {left})"));
+            self.status_message(&format!("{why} (SIGTERM, SIGKILL in {left})"));
         }
     }
 
-    fn obey(&mut self, order: Option<Directive>) {
-        match order {
+    fn apply(&mut self, directive: Option<Directive>) {
+        match directive {
             // Once stopping has begun, the deadline is final.
             Some(Directive::Until(until)) if self.stopping == Stopping::No => self.until = until,
             Some(Directive::Until(_)) | None => {}
@@ -717,11 +720,11 @@ impl Monitor {
             }
             Some(Directive::Kill) => {
                 self.kill();
-                let are = match self.options.under {
+                let are = match self.options.kind {
                     HoldKind::Permits => "are",
                     _ => "is",
                 };
-                self.say(&format!(
+                self.status_message(&format!(
                     "the {} {are} gone: killing the command (SIGKILL)",
                     self.held()
                 ));
@@ -731,7 +734,7 @@ impl Monitor {
 }
 
 /// Returns whether the group has a member that is not a zombie. A container may lack an init process that reaps them.
-fn has_living(group: Pid) -> bool {
+fn has_live_process(group: Pid) -> bool {
     let Ok(processes) = std::fs::read_dir("/proc") else {
         return true;
     };
@@ -776,18 +779,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn orders_and_reports_arrive_as_they_were_sent() {
+    fn directives_and_reports_round_trip() {
         let until = Deadline {
             terminate: Duration::from_millis(5),
             kill: Duration::from_secs(9),
             cause: Cause::Loss,
         };
         let deadlines = Cause::ALL.map(|cause| Directive::Until(Deadline { cause, ..until }));
-        for order in [Directive::Signal(15), Directive::Kill]
+        for directive in [Directive::Signal(15), Directive::Kill]
             .into_iter()
             .chain(deadlines)
         {
-            assert_eq!(Directive::decode(&order.encode()), Some(order));
+            assert_eq!(Directive::decode(&directive.encode()), Some(directive));
         }
         let pid = Pid::from_raw(4711).expect("a pid");
         let causes = Cause::ALL.into_iter().map(Some).chain([None]);
@@ -807,12 +810,12 @@ mod tests {
 
     #[test]
     fn options_survive_the_command_line() {
-        for under in HoldKind::ALL {
+        for kind in HoldKind::ALL {
             let options = SupervisorOptions {
                 quiet: true,
                 foreground: false,
                 leave: true,
-                under,
+                kind,
             };
             let parsed = SupervisorOptions::parse(OsStr::new(&options.argument()));
             assert_eq!(parsed, options);

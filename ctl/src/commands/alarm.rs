@@ -55,8 +55,8 @@ impl Alarm {
         let mut cleared = pb::AlarmResponse::default();
         for alarm in raised.alarms {
             let (member, kind) = (alarm.member_id, alarm.alarm());
-            let answer = client.alarm(AlarmAction::Deactivate, member, kind).await?;
-            cleared.alarms.extend(answer.alarms);
+            let response = client.alarm(AlarmAction::Deactivate, member, kind).await?;
+            cleared.alarms.extend(response.alarms);
         }
         context.output.print(&Reply::Alarm(&cleared))
     }

@@ -66,8 +66,8 @@ impl Auth {
                 output::print("Authentication Disabled\n")
             }
             Self::Status { .. } => {
-                let answer = context.client.auth_status().await?;
-                context.output.print(&Reply::AuthStatus(&answer))
+                let response = context.client.auth_status().await?;
+                context.output.print(&Reply::AuthStatus(&response))
             }
         }
     }
@@ -166,14 +166,14 @@ pub struct UserAdd {
     no_password: bool,
 }
 
-fn one<'a>(arguments: &'a [OsString], problem: &str) -> Result<&'a str> {
+fn one_argument<'a>(arguments: &'a [OsString], problem: &str) -> Result<&'a str> {
     match arguments {
         [argument] => text(argument),
         _ => Err(Failure::arguments(problem)),
     }
 }
 
-fn two<'a>(arguments: &'a [OsString], problem: &str) -> Result<(&'a str, &'a str)> {
+fn two_arguments<'a>(arguments: &'a [OsString], problem: &str) -> Result<(&'a str, &'a str)> {
     match arguments {
         [first, second] => Ok((text(first)?, text(second)?)),
         _ => Err(Failure::arguments(problem)),
@@ -182,7 +182,7 @@ fn two<'a>(arguments: &'a [OsString], problem: &str) -> Result<(&'a str, &'a str
 
 impl UserAdd {
     async fn run(self, context: &Context) -> Result<()> {
-        let name = one(
+        let name = one_argument(
             &self.arguments,
             "user add command requires user name as its argument",
         )?;
@@ -199,9 +199,9 @@ impl UserAdd {
             (name, new_password(name, self.interactive)?)
         };
         let password = (!self.no_password).then_some(password);
-        let answer = context.client.user_add(name, password).await?;
+        let response = context.client.user_add(name, password).await?;
         let text = format!("User {name} created");
-        let header = answer.header.as_ref();
+        let header = response.header.as_ref();
         context.output.print(&Reply::Done(header, text))
     }
 }
@@ -234,15 +234,15 @@ impl User {
         match self {
             Self::Add(add) => add.run(context).await,
             Self::Delete { arguments } => {
-                let name = one(
+                let name = one_argument(
                     &arguments,
                     "user delete command requires user name as its argument",
                 )?;
-                let answer = client.user_delete(name).await?;
-                done(answer.header.as_ref(), format!("User {name} deleted"))
+                let response = client.user_delete(name).await?;
+                done(response.header.as_ref(), format!("User {name} deleted"))
             }
             Self::Get { arguments, detail } => {
-                let name = one(
+                let name = one_argument(
                     &arguments,
                     "user get command requires user name as its argument",
                 )?;
@@ -254,50 +254,50 @@ impl User {
                         "user list command requires no arguments",
                     ));
                 }
-                let answer = client.user_list().await?;
-                context.output.print(&Reply::UserList(&answer))
+                let response = client.user_list().await?;
+                context.output.print(&Reply::UserList(&response))
             }
             Self::Passwd {
                 arguments,
                 interactive,
             } => {
-                let name = one(
+                let name = one_argument(
                     &arguments,
                     "user passwd command requires user name as its argument",
                 )?;
                 let password = new_password(name, interactive)?;
-                let answer = client.user_change_password(name, password).await?;
-                done(answer.header.as_ref(), "Password updated".to_owned())
+                let response = client.user_change_password(name, password).await?;
+                done(response.header.as_ref(), "Password updated".to_owned())
             }
             Self::GrantRole { arguments } => {
-                let (user, role) = two(
+                let (user, role) = two_arguments(
                     &arguments,
                     "user grant command requires user name and role name as its argument",
                 )?;
-                let answer = client.user_grant_role(user, role).await?;
+                let response = client.user_grant_role(user, role).await?;
                 let text = format!("Role {role} is granted to user {user}");
-                done(answer.header.as_ref(), text)
+                done(response.header.as_ref(), text)
             }
             Self::RevokeRole { arguments } => {
-                let (name, role) = two(
+                let (name, role) = two_arguments(
                     &arguments,
                     "user revoke-role requires user name and role name as its argument",
                 )?;
-                let answer = client.user_revoke_role(name, role).await?;
+                let response = client.user_revoke_role(name, role).await?;
                 let text = format!("Role {role} is revoked from user {name}");
-                done(answer.header.as_ref(), text)
+                done(response.header.as_ref(), text)
             }
         }
     }
 }
 
 async fn get_user(context: &Context, name: &str, detail: bool) -> Result<()> {
-    let answer = context.client.user_get(name).await?;
+    let response = context.client.user_get(name).await?;
     if !detail {
-        return context.output.print(&Reply::User(name, &answer));
+        return context.output.print(&Reply::User(name, &response));
     }
     output::print(format!("User: {name}\n"))?;
-    for role in &answer.roles {
+    for role in &response.roles {
         output::print("\n")?;
         get_role(context, role).await?;
     }
@@ -305,8 +305,8 @@ async fn get_user(context: &Context, name: &str, detail: bool) -> Result<()> {
 }
 
 async fn get_role(context: &Context, name: &str) -> Result<()> {
-    let answer = context.client.role_get(name).await?;
-    context.output.print(&Reply::Role(name, &answer))
+    let response = context.client.role_get(name).await?;
+    context.output.print(&Reply::Role(name, &response))
 }
 
 /// Add, change and delete roles
@@ -429,23 +429,23 @@ impl Role {
         };
         match self {
             Self::Add { arguments } => {
-                let name = one(
+                let name = one_argument(
                     &arguments,
                     "role add command requires role name as its argument",
                 )?;
-                let answer = client.role_add(name).await?;
-                done(answer.header.as_ref(), format!("Role {name} created"))
+                let response = client.role_add(name).await?;
+                done(response.header.as_ref(), format!("Role {name} created"))
             }
             Self::Delete { arguments } => {
-                let name = one(
+                let name = one_argument(
                     &arguments,
                     "role delete command requires role name as its argument",
                 )?;
-                let answer = client.role_delete(name).await?;
-                done(answer.header.as_ref(), format!("Role {name} deleted"))
+                let response = client.role_delete(name).await?;
+                done(response.header.as_ref(), format!("Role {name} deleted"))
             }
             Self::Get { arguments } => {
-                let name = one(
+                let name = one_argument(
                     &arguments,
                     "role get command requires role name as its argument",
                 )?;
@@ -457,8 +457,8 @@ impl Role {
                         "role list command requires no arguments",
                     ));
                 }
-                let answer = client.role_list().await?;
-                context.output.print(&Reply::RoleList(&answer))
+                let response = client.role_list().await?;
+                context.output.print(&Reply::RoleList(&response))
             }
             Self::GrantPermission(permission) => {
                 let [role, kind, key @ ..] = &permission.arguments[..] else {
@@ -478,8 +478,8 @@ impl Role {
                     key,
                     range_end,
                 };
-                let answer = client.role_grant_permission(role, permitted).await?;
-                done(answer.header.as_ref(), format!("Role {role} updated"))
+                let response = client.role_grant_permission(role, permitted).await?;
+                done(response.header.as_ref(), format!("Role {role} updated"))
             }
             Self::GrantRecipe(grant) => grant.grant(context).await,
             Self::RevokeRecipe(grant) => grant.revoke(context).await,
@@ -493,10 +493,10 @@ impl Role {
                 let role = text(role)?;
                 let (start, range_end) = permission.range(key)?;
                 let what = revoked(&bytes(&key[0]), &range_end);
-                let answer = client.role_revoke_permission(role, start, range_end);
-                let answer = answer.await?;
+                let response = client.role_revoke_permission(role, start, range_end);
+                let response = response.await?;
                 let text = format!("Permission of {what} is revoked from role {role}");
-                done(answer.header.as_ref(), text)
+                done(response.header.as_ref(), text)
             }
         }
     }

@@ -98,15 +98,15 @@ struct Load {
     clients: u32,
 }
 
-const LENGTH: Duration = Duration::from_secs(60);
+const RUN_DURATION: Duration = Duration::from_secs(60);
 const KEY_BYTES: usize = 256;
 const VALUE_BYTES: usize = 1024;
 /// Size of each key (without its prefix) and each value in `check datascale`.
 const HALF_PAIR_BYTES: usize = 512;
 /// Percentage of the target write rate that throughput must exceed to pass.
-const ENOUGH: f64 = 90.0;
-const SLOWEST: Duration = Duration::from_millis(500);
-const DEVIATION: Duration = Duration::from_millis(100);
+const THROUGHPUT_MIN_PERCENT: f64 = 90.0;
+const LATENCY_MAX: Duration = Duration::from_millis(500);
+const STDDEV_MAX: Duration = Duration::from_millis(100);
 
 impl Perf {
     async fn run(self, context: &Context) -> Result<()> {
@@ -122,11 +122,11 @@ impl Perf {
             result = waiting("writing for a minute", write(context, prefix, load)) => Some(result),
             _ = tokio::signal::ctrl_c() => None,
         };
-        self.cleanup.tidy(context, prefix).await?;
+        self.cleanup.clean_up(context, prefix).await?;
         let Some(writes) = result else {
             return Err(Failure::silent(130));
         };
-        judge(&writes, load)
+        evaluate(&writes, load)
     }
 }
 
@@ -145,8 +145,8 @@ fn load_of<T: Copy>(name: &str, [small, medium, large, largest]: [T; 4]) -> Resu
 }
 
 async fn ensure_unused(context: &Context, prefix: &str) -> Result<()> {
-    let there = context.client.get(Get::prefix(prefix).limit(1)).await?;
-    if there.kvs.is_empty() {
+    let existing = context.client.get(Get::prefix(prefix).limit(1)).await?;
+    if existing.kvs.is_empty() {
         return Ok(());
     }
     let text = format!(
@@ -158,7 +158,7 @@ async fn ensure_unused(context: &Context, prefix: &str) -> Result<()> {
 
 impl Cleanup {
     /// Deletes the test keys, then compacts and defragments if requested.
-    async fn tidy(&self, context: &Context, prefix: &str) -> Result<()> {
+    async fn clean_up(&self, context: &Context, prefix: &str) -> Result<()> {
         let deleted = context.client.delete(Delete::prefix(prefix)).await;
         let deleted = deleted.map_err(|error| {
             let why = Failure::from(error).text;
@@ -204,7 +204,7 @@ impl Datascale {
             _ = tokio::signal::ctrl_c() => None,
         };
         let after = resident_bytes(context).await;
-        self.cleanup.tidy(context, prefix).await?;
+        self.cleanup.clean_up(context, prefix).await?;
         let errors = written.ok_or_else(|| Failure::silent(130))?;
         if let Some(error) = errors.first() {
             let count = errors.len();
@@ -253,11 +253,11 @@ async fn resident_bytes(context: &Context) -> Result<f64> {
     let mut server = context.client.at(endpoint)?.raw().await?;
     let request = http::Request::get("/metrics").body(tonic::body::Body::empty());
     let request = request.map_err(|error| unknown(&error))?;
-    let answer = server
+    let response = server
         .call(request)
         .await
         .map_err(|error| unknown(&error))?;
-    let page = answer.into_body().collect().await;
+    let page = response.into_body().collect().await;
     let page = page.map_err(|error| unknown(&error))?.to_bytes();
     let page = String::from_utf8_lossy(&page);
     let value = page.lines().find_map(|line| line.strip_prefix(METRIC));
@@ -289,7 +289,7 @@ async fn write(context: &Context, prefix: &str, load: Load) -> Writes {
             let value = vec![0; VALUE_BYTES];
             for count in 0_u64.. {
                 ticks.tick().await;
-                if started.elapsed() >= LENGTH {
+                if started.elapsed() >= RUN_DURATION {
                     break;
                 }
                 let key = format!("{prefix}{number:04}-{count:0KEY_BYTES$}");
@@ -305,7 +305,7 @@ async fn write(context: &Context, prefix: &str, load: Load) -> Writes {
     let mut writes = Writes {
         took: Vec::new(),
         errors: Vec::new(),
-        length: LENGTH,
+        length: RUN_DURATION,
     };
     for (took, errors) in clients.join_all().await {
         writes.took.extend(took);
@@ -321,7 +321,7 @@ async fn write(context: &Context, prefix: &str, load: Load) -> Writes {
     clippy::cast_sign_loss,
     reason = "counts and times of a minute, for people"
 )]
-fn judge(writes: &Writes, load: Load) -> Result<()> {
+fn evaluate(writes: &Writes, load: Load) -> Result<()> {
     let mut text = String::new();
     let mut passed = true;
     let mut line = |good: bool, pass: String, fail: String| {
@@ -347,17 +347,17 @@ fn judge(writes: &Writes, load: Load) -> Result<()> {
     let slowest = seconds.iter().copied().fold(0.0, f64::max);
     let shown = rate as u64 + 1;
     line(
-        rate * 100.0 > ENOUGH * f64::from(load.writes_per_second),
+        rate * 100.0 > THROUGHPUT_MIN_PERCENT * f64::from(load.writes_per_second),
         format!("PASS: Throughput is {shown} writes/s"),
         format!("FAIL: Throughput too low: {shown} writes/s"),
     );
     line(
-        slowest <= SLOWEST.as_secs_f64(),
+        slowest <= LATENCY_MAX.as_secs_f64(),
         format!("PASS: Slowest request took {slowest:.6}s"),
         format!("Slowest request took too long: {slowest:.6}s"),
     );
     line(
-        deviation <= DEVIATION.as_secs_f64(),
+        deviation <= STDDEV_MAX.as_secs_f64(),
         format!("PASS: Stddev is {deviation:.6}s"),
         format!("Stddev too high: {deviation:.6}s"),
     );

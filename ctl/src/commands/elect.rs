@@ -12,15 +12,15 @@ use bytes::Bytes;
 use clap::Args;
 use futures_util::StreamExt;
 
-use super::hold::blockers::who;
-use super::hold::{HAND_OVER, Holding, Words};
-use super::session::{Options, SHORT, close, with_session};
+use super::hold::blockers::describe_waiter;
+use super::hold::{HAND_OVER, Holding, Wording};
+use super::session::{Options, TEMPORARY_TTL, close, with_session};
 use super::timeout::within;
 use super::{stray, text};
 use crate::context::Context;
 use crate::error::{Failure, LOST, Result};
-use crate::output::{self, Column, Reply, complain, json_line, table_or_columns, word};
-use crate::signals::{Signals, code_of};
+use crate::output::{self, Column, Reply, json_line, print_stderr, table_or_columns, word};
+use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 use crate::supervisor::HoldKind;
 
@@ -88,15 +88,15 @@ pub struct Elect {
     options: Options,
 }
 
-const WORDS: Words = Words {
+const WORDING: Wording = Wording {
     what: "the leadership of",
-    got: "elected leader of",
-    gave_up: "resigned from",
-    under: HoldKind::Lead,
+    acquired: "elected leader of",
+    released: "resigned from",
+    kind: HoldKind::Lead,
 };
 
 /// Pause before campaigning again, so that a cluster that is down is not flooded.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl Elect {
     pub async fn run(self, context: &Context) -> Result<()> {
@@ -136,24 +136,26 @@ impl Elect {
         }
         let mut signals = Signals::new(!self.command.is_empty())?;
         // An endpoint that was never reachable is more likely misspelt than down.
-        let mut has_stood = false;
-        let story = Reporter {
+        let mut has_campaigned = false;
+        let reporter = Reporter {
             quiet: self.options.quiet,
         };
         loop {
             let ended = self
-                .lead(context, name, value, &mut signals, &mut has_stood)
+                .lead(context, name, value, &mut signals, &mut has_campaigned)
                 .await;
             match ended {
                 Err(failure)
-                    if self.repeat && has_stood && (failure.code == LOST || failure.is_passing) =>
+                    if self.repeat
+                        && has_campaigned
+                        && (failure.code == LOST || failure.is_transient) =>
                 {
                     // Print only the first line: the rest is advice about misspelt endpoints.
                     let what = failure.text.lines().next().unwrap_or_default();
-                    story.tell(format_args!("{what}; standing again"));
+                    reporter.report(format_args!("{what}; standing again"));
                     tokio::select! {
-                        () = tokio::time::sleep(PAUSE) => {}
-                        signal = signals.end() => return Err(Failure::silent(code_of(signal))),
+                        () = tokio::time::sleep(RETRY_DELAY) => {}
+                        signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
                     }
                 }
                 ended => return ended,
@@ -167,17 +169,24 @@ impl Elect {
         name: &str,
         value: Option<&str>,
         signals: &mut Signals,
-        has_stood: &mut bool,
+        has_campaigned: &mut bool,
     ) -> Result<()> {
-        let mut holding =
-            Holding::open(context, &self.options, name, WORDS, &self.command, signals).await?;
-        *has_stood = true;
+        let mut holding = Holding::open(
+            context,
+            &self.options,
+            name,
+            WORDING,
+            &self.command,
+            signals,
+        )
+        .await?;
+        *has_campaigned = true;
         let value = value.map_or_else(|| holding.session.label().to_owned(), str::to_owned);
         let election = holding.session.election(name);
         let held = match self.priority {
             Some(priority) => {
                 let campaign = election.campaign_with_priority(&value, priority);
-                holding.wait_beside(campaign).await?
+                holding.wait_with_priority(campaign).await?
             }
             None => holding.wait(election.campaign(&value)).await?,
         };
@@ -188,11 +197,13 @@ impl Elect {
             ("BATON_LOCK_KEY", fence.key),
             ("BATON_FENCING_TOKEN", fence.token.to_string()),
         ];
-        holding.use_it(held, &self.command, environment).await
+        holding
+            .run_and_release(held, &self.command, environment)
+            .await
     }
 
     async fn observe(&self, context: &Context, name: &str) -> Result<()> {
-        let story = Reporter {
+        let reporter = Reporter {
             quiet: self.options.quiet,
         };
         let mut signals = Signals::new(false)?;
@@ -210,7 +221,7 @@ impl Elect {
                 Some(Ok(LeaderEvent::Elected(leader) | LeaderEvent::Updated(leader))) => {
                     if leader.candidate.session.is_none() {
                         let about = stray::about(context, name, &leader.candidate).await;
-                        complain(format_args!("batonctl: {about}"));
+                        print_stderr(format_args!("batonctl: {about}"));
                     }
                     let key = Get::key(&leader.candidate.key).revision(leader.revision);
                     match context.client.get(key).await {
@@ -220,7 +231,7 @@ impl Elect {
                     }
                 }
                 Some(Ok(LeaderEvent::NoLeader { .. })) => {
-                    story.tell(format_args!("nobody leads {name:?}"));
+                    reporter.report(format_args!("nobody leads {name:?}"));
                 }
                 Some(Ok(_)) => {}
                 Some(Err(error)) => return Err(error.into()),
@@ -233,12 +244,12 @@ impl Elect {
 impl Elect {
     async fn hand_over(&self, context: &Context, name: &str, value: &str) -> Result<()> {
         let mut signals = Signals::new(false)?;
-        let session = Session::open(&context.client, SHORT).await?;
+        let session = Session::open(&context.client, TEMPORARY_TTL).await?;
         let handing = self.hand_over_by(context, &session, name, value);
         let failed = format!("the leader of {name:?} has not handed over");
         let handed = tokio::select! {
             handed = within(self.options.timeout, handing, &failed) => handed,
-            signal = signals.end() => Err(Failure::silent(code_of(signal))),
+            signal = signals.end() => Err(Failure::silent(exit_code_for(signal))),
         };
         close(context, session).await;
         handed?;
@@ -253,7 +264,7 @@ impl Elect {
         name: &str,
         value: &str,
     ) -> Result<()> {
-        let story = Reporter {
+        let reporter = Reporter {
             quiet: self.options.quiet,
         };
         let election = session.election(name);
@@ -278,7 +289,7 @@ impl Elect {
                 return Err(Failure::error(format!(
                     "{} waits without a priority, and leads next: nobody can be made the leader before it. Have it stand with \
                      --priority",
-                    who(&next)
+                    describe_waiter(&next)
                 )));
             }
             if let Some(leader) = leader.filter(|leader| asked != Some(leader.token)) {
@@ -289,7 +300,10 @@ impl Elect {
                     .mutex(name)
                     .request_release(&format!("{HAND_OVER}{successor}"))
                     .await?;
-                story.tell(format_args!("asked {} to hand over", who(&leader)));
+                reporter.report(format_args!(
+                    "asked {} to hand over",
+                    describe_waiter(&leader)
+                ));
             }
             tokio::select! {
                 change = changes.next() => drop(change.transpose()?),
@@ -307,8 +321,8 @@ async fn force(context: &Context, name: &str, token: Token, to: SessionId) -> Re
         fencing_token: token.revision(),
         to: Some(To::Session(to.lease())),
     };
-    let answer = baton.hand_over(request).await;
-    answer.map_err(|status| Failure::error(status.message().to_owned()))?;
+    let response = baton.hand_over(request).await;
+    response.map_err(|status| Failure::error(status.message().to_owned()))?;
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use crate::context::Context;
 use crate::error::{ERROR, Failure, Result};
 use crate::go;
-use crate::output::{Format, Health, Reply, complain};
+use crate::output::{Format, Health, Reply, print_stderr};
 use crate::progress::waiting;
 
 /// Show the health and status of each endpoint
@@ -82,7 +82,7 @@ async fn health(context: &Context, endpoints: Vec<String>) -> Result<()> {
         for health in &health {
             if let Some(error) = &health.error {
                 let endpoint = &health.endpoint;
-                complain(format_args!(
+                print_stderr(format_args!(
                     "{endpoint} is unhealthy: failed to commit proposal: {error}"
                 ));
             }
@@ -143,7 +143,7 @@ async fn status(context: &Context, endpoints: Vec<String>) -> Result<()> {
             Ok(status) => found.push((endpoint, status)),
             Err(error) => {
                 failed = true;
-                complain(format_args!(
+                print_stderr(format_args!(
                     "Failed to get the status of endpoint {endpoint} ({})",
                     first_line(error)
                 ));
@@ -166,7 +166,7 @@ async fn hash_kv(context: &Context, endpoints: Vec<String>, revision: i64) -> Re
         match waiting(&what, client.hash_kv(revision)).await {
             Ok(hash) => found.push((endpoint, hash)),
             Err(error) => {
-                complain(format_args!(
+                print_stderr(format_args!(
                     "Failed to get the hash of endpoint {endpoint} ({})",
                     first_line(error.clone())
                 ));

@@ -94,8 +94,8 @@ pub async fn fenced(
             Name::from(read_lock_of(name).unwrap_or(name)).check_writes(session, &txn)?;
         }
     }
-    let mut answer = context.client.txn(txn).await?;
-    if !answer.succeeded {
+    let mut txn_response = context.client.txn(txn).await?;
+    if !txn_response.succeeded {
         let keys: Vec<_> = keys.iter().map(|key| go::quote(key)).collect();
         let (what, are) = match keys.len() {
             1 => ("the lock with the key", "is"),
@@ -109,8 +109,8 @@ pub async fn fenced(
             ),
         ));
     }
-    let response = answer.responses.pop().and_then(|it| it.response);
-    Ok((answer.header, response.ok_or_else(unexpected)?))
+    let response = txn_response.responses.pop().and_then(|it| it.response);
+    Ok((txn_response.header, response.ok_or_else(unexpected)?))
 }
 
 /// The error for a response of the wrong type.

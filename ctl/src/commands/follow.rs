@@ -7,7 +7,7 @@ use clap::Args;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::json_line;
-use crate::signals::{Signals, code_of};
+use crate::signals::{Signals, exit_code_for};
 
 /// Print all values under a prefix as JSON, and again on every change
 #[derive(Args, Debug)]
@@ -28,13 +28,13 @@ pub struct Follow {
 
 impl Follow {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let mut signals = Signals::ignored_ends()?;
+        let mut signals = Signals::for_ignored_terminations()?;
         let cache = Cache::open(&context.client, &self.prefix).await?;
         let mut changes = cache.changes();
         loop {
             tokio::select! {
                 _ = changes.next() => self.print(&cache.snapshot())?,
-                signal = signals.end() => return Err(Failure::silent(code_of(signal))),
+                signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
             }
         }
     }

@@ -8,12 +8,12 @@ use baton_recipes::{Group as Named, GroupMembers, MemberEvent};
 use bytes::Bytes;
 use clap::{Args, Subcommand};
 
-use super::presence::{FAREWELL, while_there};
+use super::presence::{DEREGISTRATION_TIMEOUT, while_registered};
 use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
-use crate::signals::{Signals, code_of};
+use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 
 /// Join, list and watch groups of live processes
@@ -89,16 +89,16 @@ impl Group {
 
 impl Join {
     async fn run(self, context: &Context) -> Result<()> {
-        let story = Reporter { quiet: self.quiet };
+        let reporter = Reporter { quiet: self.quiet };
         let group = Named::new(&context.client, &self.name)?.ttl(self.ttl);
         let joining = async {
             let membership = group.join(&self.member, self.value.as_bytes()).await?;
-            story.tell(format_args!("{:?} joined {:?}", self.member, self.name));
+            reporter.report(format_args!("{:?} joined {:?}", self.member, self.name));
             Ok(membership)
         };
-        while_there(&self.command, joining, async |membership| {
+        while_registered(&self.command, joining, async |membership| {
             // If no server responds, the member is removed when its lease expires.
-            let _ = tokio::time::timeout(FAREWELL, membership.leave()).await;
+            let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, membership.leave()).await;
         })
         .await
     }
@@ -131,12 +131,12 @@ fn list(context: &Context, name: &str, members: &GroupMembers) -> Result<()> {
 }
 
 async fn watch(context: &Context, name: &str) -> Result<()> {
-    let mut signals = Signals::ignored_ends()?;
+    let mut signals = Signals::for_ignored_terminations()?;
     let mut members = Named::new(&context.client, name)?.members().await?;
     loop {
         let events = tokio::select! {
             events = members.next() => events,
-            signal = signals.end() => return Err(Failure::silent(code_of(signal))),
+            signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
         };
         if context.output.is_json() {
             list(context, name, &members)?;

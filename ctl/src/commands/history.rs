@@ -41,16 +41,16 @@ impl History {
         let mut holds: Vec<PastHold> = Vec::new();
         loop {
             let after = holds.last().map_or(0, |hold| hold.number);
-            let answer = context.client.history(&self.name, after).await?;
-            if answer.count == 0 {
+            let response = context.client.history(&self.name, after).await?;
+            if response.count == 0 {
                 return Err(Failure::error(
                     "holds are not recorded here: begin with `batonctl history --keep=10000`",
                 ));
             }
-            if answer.holds.is_empty() {
+            if response.holds.is_empty() {
                 break;
             }
-            holds.extend(answer.holds);
+            holds.extend(response.holds);
         }
         print(context, holds)
     }

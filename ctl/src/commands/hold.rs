@@ -18,7 +18,7 @@ use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::go;
 use crate::output::word;
-use crate::signals::{Signals, code_of};
+use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 use crate::supervisor::HoldKind;
 
@@ -29,7 +29,7 @@ pub const HAND_OVER: &str = "hand over to session ";
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum time allowed for the server's first response, however short `--timeout` is.
-const ANSWER_TIME_MIN: Duration = Duration::from_secs(1);
+const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The guard of any kind of hold.
 pub enum Held {
@@ -82,15 +82,15 @@ held_from!(
 
 /// The wording of a command's messages.
 #[derive(Clone, Copy, Debug)]
-pub struct Words {
+pub struct Wording {
     /// `the lock` or `the leadership of`.
     pub what: &'static str,
     /// `acquired the lock` or `elected leader of`.
-    pub got: &'static str,
+    pub acquired: &'static str,
     /// `released the lock` or `resigned from`.
-    pub gave_up: &'static str,
+    pub released: &'static str,
     /// The kind of hold, for the supervisor's messages.
-    pub under: HoldKind,
+    pub kind: HoldKind,
 }
 
 /// The session and settings of one acquisition.
@@ -98,13 +98,13 @@ pub struct Holding<'a> {
     pub context: &'a Context,
     pub options: &'a Options,
     pub name: &'a str,
-    pub words: Words,
+    pub words: Wording,
     pub session: Session,
     /// Set when waiting for permits instead of a lock.
     pub semaphore: Option<Semaphore>,
     /// Whether to release on request (`--yield`).
     pub yields: bool,
-    pub story: Reporter,
+    pub reporter: Reporter,
     /// Registered from the start, so that no signal is missed between two steps.
     signals: &'a mut Signals,
     grace: Duration,
@@ -118,10 +118,10 @@ fn is_denied(error: &Error) -> bool {
 }
 
 /// Explains a denied session: permission on a lock's keys does not cover the session's own key.
-fn why_no_session(error: Error, options: &Options) -> Failure {
+fn explain_open_error(error: Error, options: &Options) -> Failure {
     let is_denied = is_denied(&error);
     let mut failure = Failure::from(error);
-    if failure.is_passing && options.timeout.is_some() {
+    if failure.is_transient && options.timeout.is_some() {
         failure.code = NOT_OBTAINED;
     }
     if is_denied {
@@ -139,12 +139,12 @@ impl<'a> Holding<'a> {
         context: &'a Context,
         options: &'a Options,
         name: &'a str,
-        words: Words,
+        words: Wording,
         command: &[OsString],
         signals: &'a mut Signals,
     ) -> Result<Self> {
         let session = options.open(context, command);
-        let limit = options.timeout.map(|timeout| timeout.max(ANSWER_TIME_MIN));
+        let limit = options.timeout.map(|timeout| timeout.max(OPEN_TIMEOUT_MIN));
         let opening = async {
             match limit {
                 Some(limit) => tokio::time::timeout(limit, session).await,
@@ -153,16 +153,16 @@ impl<'a> Holding<'a> {
         };
         let session = tokio::select! {
             session = opening => match session {
-                Ok(session) => session.map_err(|error| why_no_session(error, options))?,
+                Ok(session) => session.map_err(|error| explain_open_error(error, options))?,
                 Err(_) => return Err(Failure::new(NOT_OBTAINED, format!(
                     "{} {name:?} was not obtained within {}: no server has answered",
                     words.what,
                     go::duration(limit.unwrap_or_default()),
                 ))),
             },
-            signal = signals.end() => return Err(Failure::silent(code_of(signal))),
+            signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
         };
-        let grace = match options.grace_of(session.remaining()) {
+        let grace = match options.grace_period(session.remaining()) {
             Ok(grace) => grace,
             Err(failure) => {
                 let _ = session.close().await;
@@ -177,7 +177,7 @@ impl<'a> Holding<'a> {
             session,
             semaphore: None,
             yields: false,
-            story: Reporter {
+            reporter: Reporter {
                 quiet: options.quiet,
             },
             signals,
@@ -186,7 +186,7 @@ impl<'a> Holding<'a> {
     }
 
     async fn release(self, held: Held) {
-        let sooner = match self.semaphore {
+        let manual_release = match self.semaphore {
             Some(_) => format!("lease revoke {}", self.session.id()),
             None => format!(
                 "lock release {} --token={}",
@@ -196,13 +196,13 @@ impl<'a> Holding<'a> {
         };
         let limit = self.context.flags.command_timeout;
         if let Ok(Ok(_)) = tokio::time::timeout(limit, held.release()).await {
-            self.story
-                .tell(format_args!("{} {:?}", self.words.gave_up, self.name));
+            self.reporter
+                .report(format_args!("{} {:?}", self.words.released, self.name));
             self.close().await;
         } else {
-            self.story.tell(format_args!(
+            self.reporter.report(format_args!(
                 "the server has not confirmed that {} {:?} is released. That happens after the TTL of {} at the latest, and \
-                 sooner with: batonctl {sooner}",
+                 sooner with: batonctl {manual_release}",
                 self.words.what,
                 self.name,
                 go::duration(self.session.ttl())

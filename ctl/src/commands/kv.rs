@@ -16,7 +16,7 @@ use super::{bytes, is_serializable, range_start, text};
 use crate::context::Context;
 use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
-use crate::output::{self, Format, Reply, complain};
+use crate::output::{self, Format, Reply, print_stderr};
 use crate::progress::waiting;
 
 /// Set the value of a key
@@ -97,14 +97,14 @@ impl Put {
         let request = self.request()?;
         context.flags.limits().check_request(&request)?;
         let put = baton_client::Put { request };
-        let answer = match self.fence.compares()? {
+        let response = match self.fence.compares()? {
             None => context.client.put(put).await?,
             Some(held) => match fenced(context, held, put).await? {
-                (header, Response::ResponsePut(answer)) => pb::PutResponse { header, ..answer },
+                (header, Response::ResponsePut(response)) => pb::PutResponse { header, ..response },
                 _ => return Err(unexpected()),
             },
         };
-        context.output.print(&Reply::Put(&answer))
+        context.output.print(&Reply::Put(&response))
     }
 }
 
@@ -170,7 +170,8 @@ pub struct Get {
     stream: bool,
 }
 
-const BOTH: &str = "`--prefix` and `--from-key` cannot be set at the same time, choose one";
+const PREFIX_AND_FROM_KEY: &str =
+    "`--prefix` and `--from-key` cannot be set at the same time, choose one";
 const TOO_MANY: &str =
     "too many arguments, only accept one argument when `--prefix` or `--from-key` is set";
 
@@ -182,7 +183,7 @@ impl Get {
             ));
         };
         if self.prefix && self.from_key {
-            return Err(Failure::arguments(BOTH));
+            return Err(Failure::arguments(PREFIX_AND_FROM_KEY));
         }
         if self.keys_only && self.count_only {
             return Err(Failure::arguments(
@@ -219,13 +220,13 @@ impl Get {
         } else {
             sort_order
         };
-        least_and_most(
+        check_bounds(
             "MinCreateRev",
             self.min_create_rev,
             "MaxCreateRev",
             self.max_create_rev,
         )?;
-        least_and_most("MinModRev", self.min_mod_rev, "MaxModRev", self.max_mod_rev)?;
+        check_bounds("MinModRev", self.min_mod_rev, "MaxModRev", self.max_mod_rev)?;
         let (key, range_end) = range(
             bytes(key),
             self.arguments.get(1).map(|end| bytes(end)),
@@ -263,23 +264,23 @@ impl Get {
             ));
         }
         let get = baton_client::Get { request };
-        let answer = if self.stream {
-            in_parts(context, get).await?
+        let response = if self.stream {
+            get_streamed(context, get).await?
         } else {
             context.client.get(get).await?
         };
-        context.flags.limits().check_answer(&answer)?;
+        context.flags.limits().check_response(&response)?;
         let output = if self.print_value_only {
             context.output.value_only()
         } else {
             context.output
         };
-        output.print(&Reply::Get(&answer))
+        output.print(&Reply::Get(&response))
     }
 }
 
 /// Reads a range as a stream and merges the chunks into one response.
-async fn in_parts(context: &Context, get: baton_client::Get) -> Result<pb::RangeResponse> {
+async fn get_streamed(context: &Context, get: baton_client::Get) -> Result<pb::RangeResponse> {
     let mut parts = context.client.range_stream(get).await?;
     let mut whole = pb::RangeResponse::default();
     while let Some(part) = parts.next().await? {
@@ -291,9 +292,9 @@ async fn in_parts(context: &Context, get: baton_client::Get) -> Result<pb::Range
     Ok(whole)
 }
 
-fn least_and_most(least_name: &str, least: i64, most_name: &str, most: i64) -> Result<()> {
-    if most > 0 && least > most {
-        let text = format!("get{least_name}(={least}) > get{most_name}(={most})");
+fn check_bounds(min_name: &str, min: i64, max_name: &str, max: i64) -> Result<()> {
+    if max > 0 && min > max {
+        let text = format!("get{min_name}(={min}) > get{max_name}(={max})");
         return Err(Failure::new(BAD_FEATURE, text));
     }
     Ok(())
@@ -359,7 +360,7 @@ impl Del {
             }
         };
         if self.prefix && self.from_key {
-            return Err(Failure::arguments(BOTH));
+            return Err(Failure::arguments(PREFIX_AND_FROM_KEY));
         }
         if (self.prefix || self.from_key) && end.is_some() {
             return Err(Failure::arguments(TOO_MANY));
@@ -378,7 +379,7 @@ impl Del {
             && !self.range
         {
             let quoted = |key: &OsString| go::quote(&bytes(key));
-            complain(format_args!(
+            print_stderr(format_args!(
                 "Warning: Keys between {} and {} will be deleted. Please interrupt the command within next 2 seconds \
                  to cancel. You can provide `--range` flag to avoid the delay.",
                 quoted(key),
@@ -387,16 +388,16 @@ impl Del {
             tokio::time::sleep(Duration::from_secs(2)).await;
         }
         let delete = baton_client::Delete { request };
-        let answer = match self.fence.compares()? {
+        let response = match self.fence.compares()? {
             None => context.client.delete(delete).await?,
             Some(held) => match fenced(context, held, delete).await? {
-                (header, Response::ResponseDeleteRange(answer)) => {
-                    pb::DeleteRangeResponse { header, ..answer }
+                (header, Response::ResponseDeleteRange(response)) => {
+                    pb::DeleteRangeResponse { header, ..response }
                 }
                 _ => return Err(unexpected()),
             },
         };
-        context.output.print(&Reply::Delete(&answer))
+        context.output.print(&Reply::Delete(&response))
     }
 }
 

@@ -23,14 +23,14 @@ pub enum Latch {
     /// Record a participant's arrival and print how many are still missing
     Arrive {
         #[command(flatten)]
-        which: Which,
+        which: LatchArgs,
         /// Participant name
         who: String,
     },
     /// Wait until all participants have arrived
     Wait {
         #[command(flatten)]
-        which: Which,
+        which: LatchArgs,
         /// Give up after this long and exit with code 75
         #[arg(long, value_name = "TIME", value_parser = seconds)]
         timeout: Option<Duration>,
@@ -38,7 +38,7 @@ pub enum Latch {
     /// Show how many participants are still missing
     Status {
         #[command(flatten)]
-        which: Which,
+        which: LatchArgs,
     },
     /// Clear all arrivals so that the latch can be reused
     Reset {
@@ -48,7 +48,7 @@ pub enum Latch {
 }
 
 #[derive(Args, Debug)]
-pub struct Which {
+pub struct LatchArgs {
     /// Latch name
     name: String,
     /// Number of participants required to open the latch
@@ -56,7 +56,7 @@ pub struct Which {
     count: u32,
 }
 
-impl Which {
+impl LatchArgs {
     fn latch(&self, context: &Context) -> Result<CountdownLatch> {
         Ok(CountdownLatch::new(
             &context.client,

@@ -14,7 +14,7 @@ use super::{lease_id, text};
 use crate::context::Context;
 use crate::error::{BAD_CONNECTION, Failure, Result, status_text};
 use crate::go;
-use crate::output::{Format, Reply, complain};
+use crate::output::{Format, Reply, print_stderr};
 
 /// Grant, renew and revoke leases, which delete their keys on expiry
 #[derive(Debug, Subcommand)]
@@ -75,21 +75,21 @@ impl Lease {
                     .map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
                 // The server raises a TTL below its minimum to that minimum.
                 let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
-                let answer = client.grant(ttl, 0).await;
-                let answer =
-                    answer.map_err(|error| Failure::from(error).about("failed to grant lease"))?;
-                output.print(&Reply::Grant(&answer))
+                let response = client.grant(ttl, 0).await;
+                let response = response
+                    .map_err(|error| Failure::from(error).about("failed to grant lease"))?;
+                output.print(&Reply::Grant(&response))
             }
             Self::Revoke { arguments } => {
                 let [id] = &arguments[..] else {
                     return Err(Failure::arguments("lease revoke command needs 1 argument"));
                 };
                 let id = lease_id(id)?;
-                let answer = client.revoke(id).await;
-                let answer =
-                    answer.map_err(|error| Failure::from(error).about("failed to revoke lease"))?;
+                let response = client.revoke(id).await;
+                let response = response
+                    .map_err(|error| Failure::from(error).about("failed to revoke lease"))?;
                 let text = format!("lease {id:016x} revoked");
-                output.print(&Reply::Done(answer.header.as_ref(), text))
+                output.print(&Reply::Done(response.header.as_ref(), text))
             }
             Self::Timetolive { arguments, keys } => {
                 let [id] = &arguments[..] else {
@@ -98,16 +98,16 @@ impl Lease {
                     ));
                 };
                 let id = lease_id(id)?;
-                let answer = client.time_to_live(id, keys).await;
-                let answer =
-                    answer.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
-                output.print(&Reply::TimeToLive(&answer, keys))
+                let response = client.time_to_live(id, keys).await;
+                let response =
+                    response.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
+                output.print(&Reply::TimeToLive(&response, keys))
             }
             Self::List => {
-                let answer = client.leases().await;
-                let answer =
-                    answer.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
-                output.print(&Reply::Leases(&answer))
+                let response = client.leases().await;
+                let response =
+                    response.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
+                output.print(&Reply::Leases(&response))
             }
             Self::KeepAlive(keep_alive) => keep_alive.run(context).await,
         }
@@ -126,7 +126,7 @@ impl KeepAlive {
         if self.once {
             let mut renewals = Renewals::open(context, id).await?;
             return match renewals.next().await {
-                Ok(Some(answer)) => output.print(&Reply::KeepAlive(&answer)),
+                Ok(Some(response)) => output.print(&Reply::KeepAlive(&response)),
                 Ok(None) => Err(Failure::new(BAD_CONNECTION, LEASE_NOT_FOUND)),
                 Err(status) => Err(Failure::from(status).with_code(BAD_CONNECTION)),
             };
@@ -135,15 +135,15 @@ impl KeepAlive {
             let mut renewals = Renewals::open(context, id).await?;
             loop {
                 match renewals.next().await {
-                    Ok(Some(answer)) => {
-                        output.print(&Reply::KeepAlive(&answer))?;
-                        let ttl = Duration::from_secs(u64::try_from(answer.ttl).unwrap_or(0));
+                    Ok(Some(response)) => {
+                        output.print(&Reply::KeepAlive(&response))?;
+                        let ttl = Duration::from_secs(u64::try_from(response.ttl).unwrap_or(0));
                         tokio::time::sleep(ttl / 3).await;
                         renewals.renew().await;
                     }
                     Ok(None) => break 'streams,
                     Err(status) => {
-                        complain(format_args!("{}; trying again", status_text(&status)));
+                        print_stderr(format_args!("{}; trying again", status_text(&status)));
                         tokio::time::sleep(RETRY).await;
                         break;
                     }
@@ -166,7 +166,7 @@ const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
 struct Renewals {
     id: i64,
     requests: mpsc::Sender<pb::LeaseKeepAliveRequest>,
-    answers: Streaming<pb::LeaseKeepAliveResponse>,
+    responses: Streaming<pb::LeaseKeepAliveResponse>,
 }
 
 impl Renewals {
@@ -176,22 +176,22 @@ impl Renewals {
         let raw = raw.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
         let (requests, receiver) = mpsc::channel(1);
         let _ = requests.send(pb::LeaseKeepAliveRequest { id }).await;
-        let answers = LeaseClient::new(raw)
+        let responses = LeaseClient::new(raw)
             .lease_keep_alive(ReceiverStream::new(receiver))
             .await
             .map_err(|status| Failure::from(status).with_code(BAD_CONNECTION))?;
         Ok(Self {
             id,
             requests,
-            answers: answers.into_inner(),
+            responses: responses.into_inner(),
         })
     }
 
     /// Returns the next response, or `None` if the lease no longer exists.
     async fn next(&mut self) -> std::result::Result<Option<pb::LeaseKeepAliveResponse>, Status> {
-        let answer = self.answers.message().await?;
-        let answer = answer.ok_or_else(|| Status::unavailable("the stream ended"))?;
-        Ok((answer.ttl > 0).then_some(answer))
+        let response = self.responses.message().await?;
+        let response = response.ok_or_else(|| Status::unavailable("the stream ended"))?;
+        Ok((response.ttl > 0).then_some(response))
     }
 
     /// Sends another renewal.

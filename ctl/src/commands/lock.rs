@@ -11,15 +11,15 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_recipes::{LockInfo, Token, Waiter};
 use clap::{Args, Subcommand};
 
-use super::hold::blockers::who;
-use super::hold::{Holding, Words};
+use super::hold::blockers::describe_waiter;
+use super::hold::{Holding, Wording};
 use super::session::Options;
 use super::stray::{self, name_of};
 use super::text;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::help::is_typo;
-use crate::output::{self, Column, complain, json_line, table_or_columns, word};
+use crate::output::{self, Column, json_line, print_stderr, table_or_columns, word};
 use crate::signals::Signals;
 use crate::supervise::OTHER_KEYS;
 use crate::supervisor::HoldKind;
@@ -67,7 +67,7 @@ Examples:
 )]
 pub struct Lock {
     #[command(subcommand)]
-    what: Option<What>,
+    action: Option<Action>,
     #[command(flatten)]
     run: Run,
 }
@@ -97,7 +97,7 @@ struct Run {
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Action {
     /// List held locks and elections, with their numbers of waiters
     #[command(override_usage = "batonctl lock list [PREFIX]")]
     List {
@@ -138,20 +138,20 @@ Examples:
     },
 }
 
-const WORDS: Words = Words {
+const WORDING: Wording = Wording {
     what: "the lock",
-    got: "acquired the lock",
-    gave_up: "released the lock",
-    under: HoldKind::Lock,
+    acquired: "acquired the lock",
+    released: "released the lock",
+    kind: HoldKind::Lock,
 };
 
 impl Lock {
     pub async fn run(self, context: &Context) -> Result<()> {
-        match self.what {
+        match self.action {
             None => self.run.run(context).await,
-            Some(What::List { prefix }) => list(context, &prefix).await,
-            Some(What::Show { name }) => show(context, &name).await,
-            Some(What::Release { name, token, ask }) => {
+            Some(Action::List { prefix }) => list(context, &prefix).await,
+            Some(Action::Show { name }) => show(context, &name).await,
+            Some(Action::Release { name, token, ask }) => {
                 let token = match token.map(Token::from_revision) {
                     Some(None) => {
                         return Err(Failure::arguments(
@@ -163,7 +163,7 @@ impl Lock {
                 match (ask, token) {
                     (None, Some(token)) => release(context, &name, token).await,
                     (why, token) => {
-                        ask_to_release(context, name, why.unwrap_or_default(), token).await
+                        request_release(context, name, why.unwrap_or_default(), token).await
                     }
                 }
             }
@@ -172,7 +172,7 @@ impl Lock {
 }
 
 /// Catches typos: `lock shwo NAME` would acquire a lock called `shwo` to run a program that does not exist.
-fn refuse_slip(name: &str, command: &[OsString]) -> Result<()> {
+fn reject_typo(name: &str, command: &[OsString]) -> Result<()> {
     let [program, ..] = command else {
         return Ok(());
     };
@@ -212,30 +212,30 @@ impl Run {
         };
         let name = text(name)?;
         if self.command.is_empty() {
-            refuse_slip(name, command)?;
+            reject_typo(name, command)?;
         }
         let mut signals = Signals::new(!command.is_empty())?;
         let mut holding =
-            Holding::open(context, &self.options, name, WORDS, command, &mut signals).await?;
+            Holding::open(context, &self.options, name, WORDING, command, &mut signals).await?;
         holding.yields = self.yields;
         let only_try = self.only_try || self.options.never_waits();
         let held = if self.read {
             let lock = holding.session.rw_lock(name);
             match only_try {
-                true => holding.take(lock.try_read().await).await?,
+                true => holding.finish_try(lock.try_read().await).await?,
                 false => holding.wait(lock.read()).await?,
             }
         } else if self.and.is_empty() {
             let mutex = holding.session.mutex(name);
             match only_try {
-                true => holding.take(mutex.try_lock().await).await?,
+                true => holding.finish_try(mutex.try_lock().await).await?,
                 false => holding.wait(mutex.lock()).await?,
             }
         } else {
             let names = self.and.iter().map(String::as_str).chain([name]);
             let all = holding.session.multi_lock(names);
             match only_try {
-                true => holding.take(all.try_lock().await).await?,
+                true => holding.finish_try(all.try_lock().await).await?,
                 false => holding.wait(all.lock()).await?,
             }
         };
@@ -251,7 +251,7 @@ impl Run {
             ("ETCD_LOCK_KEY", fence.key),
             ("ETCD_LOCK_REV", token),
         ];
-        holding.use_it(held, command, environment).await
+        holding.run_and_release(held, command, environment).await
     }
 }
 
@@ -268,7 +268,7 @@ async fn release(context: &Context, name: &str, token: Token) -> Result<()> {
 }
 
 /// Sends a release request to all holders, or to the one with this token.
-async fn ask_to_release(
+async fn request_release(
     context: &Context,
     name: String,
     reason: String,
@@ -280,9 +280,9 @@ async fn ask_to_release(
         reason,
         fencing_token: token.map_or(0, Token::revision),
     };
-    let answer = baton.ask_to_release(request).await;
-    let answer = answer.map_err(|status| Failure::error(status.message().to_owned()))?;
-    match answer.into_inner().asked {
+    let response = baton.ask_to_release(request).await;
+    let response = response.map_err(|status| Failure::error(status.message().to_owned()))?;
+    match response.into_inner().asked {
         0 => Err(Failure::error(format!(
             "nobody holds {name:?}{}, so there is nobody to ask",
             token.map_or_else(String::new, |token| format!(" with token {token}"))
@@ -322,7 +322,7 @@ async fn show(context: &Context, name: &str) -> Result<()> {
     }
     if let Some(stray) = rows.iter().find(|row| row.waiter.session.is_none()) {
         let about = stray::about(context, name, &stray.waiter).await;
-        complain(format_args!("batonctl: {about}"));
+        print_stderr(format_args!("batonctl: {about}"));
     }
     if context.output.is_json() {
         return json_line(|json| {
@@ -377,7 +377,7 @@ impl Row {
             left(waiter, self.ttl),
             match waiter.session {
                 Some(_) => waiter.label.clone(),
-                None => who(waiter),
+                None => describe_waiter(waiter),
             },
             String::from_utf8_lossy(&waiter.value).into_owned(),
         ]
@@ -465,7 +465,7 @@ async fn list(context: &Context, prefix: &str) -> Result<()> {
                 holder.token.to_string(),
                 left(holder, *ttl),
                 waiting.to_string(),
-                who(holder),
+                describe_waiter(holder),
             ]
         })
         .collect();

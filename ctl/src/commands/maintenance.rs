@@ -11,7 +11,7 @@ use super::{endpoint, text};
 use crate::context::Context;
 use crate::error::{ERROR, Failure, Result};
 use crate::go;
-use crate::output::{self, Reply, complain};
+use crate::output::{self, Reply, print_stderr};
 use crate::progress::waiting;
 
 /// Defragment the store, returning unused space to the file system
@@ -38,7 +38,7 @@ impl Defrag {
                 Err(error) => {
                     failed = true;
                     let what = format!("Failed to defragment etcd member[{member}]. took {took}.");
-                    complain(Failure::from(error).about(&what).text);
+                    print_stderr(Failure::from(error).about(&what).text);
                 }
             }
         }
@@ -80,9 +80,9 @@ impl MoveLeader {
             if status.header.unwrap_or_default().member_id != leader {
                 continue;
             }
-            let answer = client.move_leader(target_id).await?;
+            let response = client.move_leader(target_id).await?;
             let text = format!("Leadership transferred from {leader:x} to {target_id:x}");
-            let header = answer.header.as_ref();
+            let header = response.header.as_ref();
             return context.output.print(&Reply::Done(header, text));
         }
         Err(Failure::arguments(format!(
@@ -120,8 +120,8 @@ impl Downgrade {
             Self::Enable { arguments } => ("enable", DowngradeAction::Enable, target(arguments)?),
             Self::Cancel => ("cancel", DowngradeAction::Cancel, String::new()),
         };
-        let answer = context.client.downgrade(action, version).await?;
-        context.output.print(&Reply::Downgrade(step, &answer))
+        let response = context.client.downgrade(action, version).await?;
+        context.output.print(&Reply::Downgrade(step, &response))
     }
 }
 

@@ -85,13 +85,19 @@ impl Member {
                 learner,
             } => {
                 let name = new_name(&arguments)?;
-                let answer = client.member_add(urls(&peer_urls)?, learner).await?;
-                output.print(&Reply::MemberAdd(&answer, name))
+                let response = client.member_add(urls(&peer_urls)?, learner).await?;
+                output.print(&Reply::MemberAdd(&response, name))
             }
             Self::Remove { arguments } => {
                 let id = member_id(&arguments)?;
-                let answer = client.member_remove(id).await?;
-                changed(context, id, "removed from", answer.header, answer.members)
+                let response = client.member_remove(id).await?;
+                changed(
+                    context,
+                    id,
+                    "removed from",
+                    response.header,
+                    response.members,
+                )
             }
             Self::Replace { name } => replace(context, &name).await,
             Self::Update {
@@ -99,18 +105,24 @@ impl Member {
                 peer_urls,
             } => {
                 let id = member_id(&arguments)?;
-                let answer = client.member_update(id, urls(&peer_urls)?).await?;
-                changed(context, id, "updated in", answer.header, answer.members)
+                let response = client.member_update(id, urls(&peer_urls)?).await?;
+                changed(context, id, "updated in", response.header, response.members)
             }
             Self::Promote { arguments } => {
                 let id = member_id(&arguments)?;
-                let answer = client.member_promote(id).await?;
-                changed(context, id, "promoted in", answer.header, answer.members)
+                let response = client.member_promote(id).await?;
+                changed(
+                    context,
+                    id,
+                    "promoted in",
+                    response.header,
+                    response.members,
+                )
             }
             Self::List { consistency } => {
                 let linearizable = !is_serializable(&consistency)?;
-                let answer = client.member_list(linearizable).await?;
-                output.print(&Reply::MemberList(&answer))
+                let response = client.member_list(linearizable).await?;
+                output.print(&Reply::MemberList(&response))
             }
         }
     }

@@ -13,8 +13,8 @@ use super::{bytes, text};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::go;
-use crate::output::{self, complain};
-use crate::signals::{Signals, code_of};
+use crate::output::{self, print_stderr};
+use crate::signals::{Signals, exit_code_for};
 
 /// Continuously replicate keys to another cluster
 #[derive(Args, Debug)]
@@ -68,10 +68,10 @@ impl MakeMirror {
                 "`--dest-prefix` and `--no-dest-prefix` cannot be set at the same time, choose one",
             ));
         }
-        let mut signals = Signals::ignored_ends()?;
+        let mut signals = Signals::for_ignored_terminations()?;
         let mirror = Mirror {
             from: context.client.clone(),
-            to: context.flags.client_elsewhere(
+            to: context.flags.client_for(
                 text(destination)?,
                 self.dest_user.as_deref(),
                 self.dest_password.as_deref(),
@@ -89,12 +89,12 @@ impl MakeMirror {
         };
         let ended = tokio::select! {
             ended = mirror.run() => ended,
-            failed = mirror.tell() => failed,
-            signal = signals.next() => Err(Failure::silent(code_of(signal))),
+            failed = mirror.report_progress() => failed,
+            signal = signals.next() => Err(Failure::silent(exit_code_for(signal))),
         };
         let next = mirror.next.load(Ordering::Relaxed);
         if next > 0 {
-            complain(format_args!("batonctl: to continue, give --rev={next}"));
+            print_stderr(format_args!("batonctl: to continue, give --rev={next}"));
         }
         ended
     }
@@ -116,17 +116,17 @@ const PAGE: i64 = 1000;
 /// Maximum bytes of keys and values per transaction of the initial copy. Servers reject requests above 1.5 MiB.
 const SIZE_MAX: usize = 1 << 20;
 /// Interval between reports of the number of mirrored operations.
-const TELL: Duration = Duration::from_secs(30);
+const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
 impl Mirror {
-    async fn tell(&self) -> Result<()> {
+    async fn report_progress(&self) -> Result<()> {
         loop {
-            tokio::time::sleep(TELL).await;
+            tokio::time::sleep(REPORT_INTERVAL).await;
             output::print(format!("{}\n", self.copied.load(Ordering::Relaxed)))?;
             // The watch retries silently and forever, so probe the source to report an outage.
             let any = Get::prefix(&self.prefix).limit(1).keys_only();
             if let Err(error) = self.from.get(any).await {
-                complain(format_args!(
+                print_stderr(format_args!(
                     "batonctl: the source does not answer; the mirror continues when it does: {error}"
                 ));
             }
@@ -140,12 +140,12 @@ impl Mirror {
         }
         let next = self.next.load(Ordering::Relaxed);
         let watch = Watch::prefix(&self.prefix).from(next).progress();
-        let mut watcher = self.from.watch(watch).await.map_err(why)?;
+        let mut watcher = self.from.watch(watch).await.map_err(watch_failure)?;
         loop {
-            let told = watcher.next().await.map_err(why)?;
+            let notification = watcher.next().await.map_err(watch_failure)?;
             let mut operations = Vec::new();
             let mut revision = 0;
-            for event in &told.events {
+            for event in &notification.events {
                 let pair = event.kv.clone().unwrap_or_default();
                 let is_next = pair.mod_revision != revision;
                 if is_next || operations.len() >= self.operations_max {
@@ -212,7 +212,7 @@ impl Mirror {
     }
 }
 
-fn why(error: WatchError) -> Failure {
+fn watch_failure(error: WatchError) -> Failure {
     match error {
         WatchError::Compacted { .. } => {
             Failure::error("etcdserver: mvcc: required revision has been compacted")

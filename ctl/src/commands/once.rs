@@ -19,8 +19,8 @@ use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
 use crate::go;
 use crate::output::{self, json_line};
-use crate::signals::{Signals, code_of};
-use crate::supervise::{self, Exit, Reporter, Task, why};
+use crate::signals::{Signals, exit_code_for};
+use crate::supervise::{self, Exit, Reporter, Task, describe_loss};
 use crate::supervisor::HoldKind;
 
 /// Run a one-time task, such as a migration, on one of several machines
@@ -45,7 +45,7 @@ Examples:
 )]
 pub struct Once {
     #[command(subcommand)]
-    what: Option<What>,
+    action: Option<Action>,
     #[command(flatten)]
     run: Run,
 }
@@ -67,7 +67,7 @@ struct Run {
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Action {
     /// Show whether a task has completed
     Status {
         /// Task name
@@ -84,14 +84,14 @@ enum What {
 const SHARED_MAX: usize = 1 << 20;
 
 /// Delay before reporting that the client is waiting.
-const STORY: Duration = Duration::from_secs(1);
+const REPORT_DELAY: Duration = Duration::from_secs(1);
 
 impl Once {
     pub async fn run(self, context: &Context) -> Result<()> {
-        match self.what {
+        match self.action {
             None => self.run.run(context).await,
-            Some(What::Status { name }) => status(context, &name).await,
-            Some(What::Forget { name }) => {
+            Some(Action::Status { name }) => status(context, &name).await,
+            Some(Action::Forget { name }) => {
                 with_session(context, async |session| {
                     session.run_once(&name)?.forget().await
                 })
@@ -136,17 +136,24 @@ impl Run {
             return Err(Failure::arguments("once needs a command behind --"));
         }
         let name = text(name)?;
-        let mut ends = Signals::new(true)?;
+        let mut terminations = Signals::new(true)?;
         let until = self.options.timeout.map(|limit| Instant::now() + limit);
-        let has_begun = Cell::new(false);
+        let has_started = Cell::new(false);
         let done = loop {
             let session = tokio::select! {
                 session = self.options.open(context, command) => session?,
-                signal = ends.end() => return Err(Failure::silent(code_of(signal))),
+                signal = terminations.end() => return Err(Failure::silent(exit_code_for(signal))),
             };
             let done = match session.run_once(name) {
                 Ok(once) => {
-                    let waiting = self.wait(&session, &once, command, &mut ends, until, &has_begun);
+                    let waiting = self.wait(
+                        &session,
+                        &once,
+                        command,
+                        &mut terminations,
+                        until,
+                        &has_started,
+                    );
                     waiting.await
                 }
                 Err(error) => Err(error.into()),
@@ -154,7 +161,7 @@ impl Run {
             close(context, session).await;
             // If the session was lost before the command started, keep waiting with a new session.
             match done {
-                Err(failure) if failure.code == LOST && !has_begun.get() => {}
+                Err(failure) if failure.code == LOST && !has_started.get() => {}
                 done => break done,
             }
         };
@@ -171,17 +178,17 @@ impl Run {
         session: &Session,
         once: &RunOnce,
         command: &[OsString],
-        ends: &mut Signals,
+        terminations: &mut Signals,
         until: Option<Instant>,
-        has_begun: &Cell<bool>,
+        has_started: &Cell<bool>,
     ) -> Result<Bytes> {
-        let story = Reporter {
+        let reporter = Reporter {
             quiet: self.options.quiet,
         };
         // A separate stream for the command, so that it also receives signals that arrive before it starts.
         let mut signals = Signals::new(true)?;
         let work = async |grant| {
-            has_begun.set(true);
+            has_started.set(true);
             self.work(session, once.name(), command, grant, &mut signals)
                 .await
         };
@@ -193,30 +200,30 @@ impl Run {
             }
         };
         let mut timeout = std::pin::pin!(timeout);
-        let mut is_told = false;
+        let mut is_reported = false;
         loop {
             tokio::select! {
                 biased;
                 done = &mut done => {
-                    if done.is_ok() && !has_begun.get() {
-                        story.tell(format_args!("{:?} is done already", once.name()));
+                    if done.is_ok() && !has_started.get() {
+                        reporter.report(format_args!("{:?} is done already", once.name()));
                     }
                     return done;
                 }
-                signal = ends.end(), if !has_begun.get() => if !has_begun.get() {
-                    return Err(Failure::silent(code_of(signal)));
+                signal = terminations.end(), if !has_started.get() => if !has_started.get() {
+                    return Err(Failure::silent(exit_code_for(signal)));
                 },
-                () = &mut timeout, if !has_begun.get() => if !has_begun.get() {
+                () = &mut timeout, if !has_started.get() => if !has_started.get() {
                     return Err(Failure::new(NOT_OBTAINED, format!(
                         "{:?} was not done within {}",
                         once.name(),
                         go::duration(self.options.timeout.unwrap_or_default())
                     )));
                 },
-                () = tokio::time::sleep(STORY), if !is_told => {
-                    is_told = true;
-                    if !has_begun.get() {
-                        story.tell(format_args!("waiting until {:?} is done", once.name()));
+                () = tokio::time::sleep(REPORT_DELAY), if !is_reported => {
+                    is_reported = true;
+                    if !has_started.get() {
+                        reporter.report(format_args!("waiting until {:?} is done", once.name()));
                     }
                 }
             }
@@ -232,12 +239,12 @@ impl Run {
         grant: Grant,
         signals: &mut Signals,
     ) -> Result<Vec<u8>> {
-        let story = Reporter {
+        let reporter = Reporter {
             quiet: self.options.quiet,
         };
-        story.tell(format_args!("doing {name:?} with token {}", grant.token()));
+        reporter.report(format_args!("doing {name:?} with token {}", grant.token()));
         let (stdout, printed) = match self.share {
-            true => collected().map(|(stdout, printed)| (Some(stdout), Some(printed)))?,
+            true => capture_stdout().map(|(stdout, printed)| (Some(stdout), Some(printed)))?,
             false => (None, None),
         };
         let task = Task {
@@ -246,21 +253,21 @@ impl Run {
                 ("BATON_LOCK_KEY", grant.fence().key.clone()),
                 ("BATON_FENCING_TOKEN", grant.token().to_string()),
             ],
-            grace: self.options.grace_of(session.remaining())?,
+            grace: self.options.grace_period(session.remaining())?,
             time_limit: None,
             foreground: self.options.foreground,
             leave: self.options.leave,
             stdin: None,
             stdout,
             what: format!("the turn at {name:?}"),
-            under: HoldKind::Turn,
-            asked: Box::pin(std::future::pending()),
+            kind: HoldKind::Turn,
+            requested: Box::pin(std::future::pending()),
         };
-        match supervise::run(session, grant.lost(), task, story, signals).await? {
-            Exit::ByItself(0) => {}
-            Exit::ByItself(code) => return Err(Failure::silent(code)),
+        match supervise::run(session, grant.lost(), task, reporter, signals).await? {
+            Exit::Completed(0) => {}
+            Exit::Completed(code) => return Err(Failure::silent(code)),
             Exit::Stopped(reason) => {
-                let why = why(reason);
+                let why = describe_loss(reason);
                 let text = format!("lost the turn at {name:?}: {why}; the command was stopped");
                 return Err(Failure::new(LOST, text));
             }
@@ -282,12 +289,12 @@ impl Run {
 }
 
 /// Returns a pipe for the command's standard output, and a task that collects up to `SHARED_MAX + 1` bytes and discards the rest.
-fn collected() -> Result<(OwnedFd, JoinHandle<std::io::Result<Vec<u8>>>)> {
+fn capture_stdout() -> Result<(OwnedFd, JoinHandle<std::io::Result<Vec<u8>>>)> {
     let (sender, mut receiver) = pipe::pipe()?;
     let printed = tokio::spawn(async move {
         let mut printed = Vec::new();
-        let most = u64::try_from(SHARED_MAX).unwrap_or(u64::MAX) + 1;
-        (&mut receiver).take(most).read_to_end(&mut printed).await?;
+        let max = u64::try_from(SHARED_MAX).unwrap_or(u64::MAX) + 1;
+        (&mut receiver).take(max).read_to_end(&mut printed).await?;
         copy(&mut receiver, &mut sink()).await?;
         Ok(printed)
     });

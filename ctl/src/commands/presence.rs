@@ -11,28 +11,28 @@ use futures_util::future::FusedFuture;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::error::{Failure, Result};
-use crate::signals::{Signals, code_of};
+use crate::signals::{Signals, exit_code_for};
 
 /// Timeout for deregistration, which delays forwarding a termination signal to the command.
-pub const FAREWELL: Duration = Duration::from_secs(2);
+pub const DEREGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Registers while running a command, and deregisters when the command exits. On SIGINT or SIGTERM, deregisters before
 /// forwarding the signal. Without a command, stays registered until a termination signal arrives.
-pub async fn while_there<P>(
+pub async fn while_registered<P>(
     command: &[OsString],
-    coming: impl Future<Output = Result<P>>,
+    registering: impl Future<Output = Result<P>>,
     leave: impl AsyncFn(P),
 ) -> Result<()> {
     let mut signals = Signals::new(!command.is_empty())?;
-    let mut there = None;
-    let mut coming = std::pin::pin!(coming.fuse());
+    let mut registration = None;
+    let mut registering = std::pin::pin!(registering.fuse());
     let Some((program, arguments)) = command.split_first() else {
         loop {
             tokio::select! {
-                came = &mut coming, if there.is_none() => there = Some(came?),
+                registered = &mut registering, if registration.is_none() => registration = Some(registered?),
                 signal = signals.end() => {
-                    end(there.take(), coming, &leave).await;
-                    return Err(Failure::silent(code_of(signal)));
+                    end(registration.take(), registering, &leave).await;
+                    return Err(Failure::silent(exit_code_for(signal)));
                 }
             }
         }
@@ -43,23 +43,23 @@ pub async fn while_there<P>(
     let mut command =
         command.map_err(|error| Failure::error(format!("cannot start the command: {error}")))?;
     let group = command.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-    let mut is_ending = false;
+    let mut is_terminating = false;
     let status = loop {
         tokio::select! {
             biased;
             status = command.wait() => break status?,
             signal = signals.next() => {
                 if matches!(signal, Signal::INT | Signal::TERM) {
-                    is_ending = true;
-                    end(there.take(), coming.as_mut(), &leave).await;
+                    is_terminating = true;
+                    end(registration.take(), registering.as_mut(), &leave).await;
                 }
                 if let Some(group) = group {
                     // The command may have exited.
                     let _ = kill_process_group(group, signal);
                 }
             }
-            came = &mut coming, if there.is_none() && !is_ending => match came {
-                Ok(came) => there = Some(came),
+            registered = &mut registering, if registration.is_none() && !is_terminating => match registered {
+                Ok(registered) => registration = Some(registered),
                 Err(failure) => {
                     if let Some(group) = group {
                         let _ = kill_process_group(group, Signal::TERM);
@@ -70,7 +70,7 @@ pub async fn while_there<P>(
             },
         }
     };
-    end(there, coming, &leave).await;
+    end(registration, registering, &leave).await;
     match code(status) {
         0 => Ok(()),
         code => Err(Failure::silent(code)),
@@ -79,19 +79,19 @@ pub async fn while_there<P>(
 
 /// Deregisters, after waiting briefly for a pending registration: a command may exit before its registration completes.
 async fn end<P>(
-    there: Option<P>,
-    coming: Pin<&mut impl FusedFuture<Output = Result<P>>>,
+    registration: Option<P>,
+    registering: Pin<&mut impl FusedFuture<Output = Result<P>>>,
     leave: &impl AsyncFn(P),
 ) {
-    let there = match there {
-        None if !coming.is_terminated() => {
-            let came = tokio::time::timeout(FAREWELL, coming).await;
-            came.ok().and_then(Result::ok)
+    let registration = match registration {
+        None if !registering.is_terminated() => {
+            let registered = tokio::time::timeout(DEREGISTRATION_TIMEOUT, registering).await;
+            registered.ok().and_then(Result::ok)
         }
-        there => there,
+        registration => registration,
     };
-    if let Some(there) = there {
-        leave(there).await;
+    if let Some(registration) = registration {
+        leave(registration).await;
     }
 }
 

@@ -20,8 +20,8 @@ use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
 use crate::go;
 use crate::output::{self, Column, json_line, table_or_columns};
-use crate::signals::{Signals, code_of};
-use crate::supervise::{self, Exit, Reporter, Task, TimeLimit, why};
+use crate::signals::{Signals, exit_code_for};
+use crate::supervise::{self, Exit, Reporter, Task, TimeLimit, describe_loss};
 use crate::supervisor::HoldKind;
 
 /// Push and process jobs in a queue with at-least-once delivery
@@ -196,8 +196,8 @@ impl Push {
         };
         let jobs: Vec<NewJob> = jobs.into_iter().map(|job| self.new_job(job)).collect();
         let pushed = with_queue(context, &self.name, async |mut queue| {
-            if let Some(most) = self.capacity {
-                queue = queue.capacity(most);
+            if let Some(max) = self.capacity {
+                queue = queue.capacity(max);
             }
             queue.push_all(jobs).await
         });
@@ -230,7 +230,7 @@ impl Pop {
     async fn run(self, context: &Context) -> Result<()> {
         let mut signals = Signals::new(!self.command.is_empty())?;
         let session = self.options.open(context, &self.command).await?;
-        let grace = match self.options.grace_of(session.remaining()) {
+        let grace = match self.options.grace_period(session.remaining()) {
             Ok(grace) => grace,
             Err(failure) => {
                 close(context, session).await;
@@ -239,7 +239,7 @@ impl Pop {
         };
         let popped = tokio::select! {
             popped = self.wait(&session) => popped,
-            signal = signals.end() => Err(Failure::silent(code_of(signal))),
+            signal = signals.end() => Err(Failure::silent(exit_code_for(signal))),
         };
         let done = match popped {
             Ok(job) => {
@@ -254,14 +254,14 @@ impl Pop {
 
     /// Fits the grace period into the time `left` of the visibility timeout.
     fn time_limit(&self, left: Duration, grace: Duration) -> TimeLimit {
-        let most = match self.options.grace {
+        let max = match self.options.grace {
             Some(_) => left / 2,
             // By default, leave most of the time for the work itself.
             None => left / 4,
         };
         TimeLimit {
             left,
-            grace: grace.min(most),
+            grace: grace.min(max),
         }
     }
 
@@ -315,7 +315,7 @@ impl Pop {
             quiet: self.options.quiet,
         };
         let id = job.id().to_string();
-        reporter.tell(format_args!("took the job {id} with token {}", job.token()));
+        reporter.report(format_args!("took the job {id} with token {}", job.token()));
         let task = Task {
             command: &self.command,
             environment: vec![
@@ -330,12 +330,12 @@ impl Pop {
             stdin: Some(piped(job.payload().clone())?),
             stdout: None,
             what: format!("the job {id}"),
-            under: HoldKind::Job,
-            asked: Box::pin(std::future::pending()),
+            kind: HoldKind::Job,
+            requested: Box::pin(std::future::pending()),
         };
         let end = supervise::run(session, job.lost(), task, reporter, signals).await;
         match end {
-            Ok(Exit::ByItself(0)) => {
+            Ok(Exit::Completed(0)) => {
                 let acked = tokio::time::timeout(context.flags.command_timeout, job.ack()).await;
                 let Ok(acked) = acked else {
                     return Err(Failure::error(format!(
@@ -347,10 +347,10 @@ impl Pop {
                     let text = format!("the job {id} is done, and not taken out: {}", failure.text);
                     Failure::new(failure.code, text)
                 })?;
-                reporter.tell(format_args!("the job {id} is done"));
+                reporter.report(format_args!("the job {id} is done"));
                 Ok(())
             }
-            Ok(Exit::ByItself(code)) => {
+            Ok(Exit::Completed(code)) => {
                 match self.attempts.is_some() || self.retry_in.is_some() {
                     true => {
                         let reason = format!("the command ended with exit code {code}");
@@ -370,7 +370,7 @@ impl Pop {
                 }
                 let text = format!(
                     "lost the job {id}: {}; the command was stopped",
-                    why(reason)
+                    describe_loss(reason)
                 );
                 Err(Failure::new(LOST, text))
             }
@@ -386,7 +386,7 @@ async fn release(context: &Context, job: Job, reporter: Reporter) {
     let id = job.id().to_string();
     let released = tokio::time::timeout(context.flags.command_timeout, job.release()).await;
     if matches!(released, Ok(Ok(()))) {
-        reporter.tell(format_args!("the job {id} is back in its place"));
+        reporter.report(format_args!("the job {id} is back in its place"));
     }
 }
 
@@ -396,11 +396,11 @@ async fn fail(context: &Context, job: Job, reason: String, reporter: Reporter) {
     let failed = tokio::time::timeout(context.flags.command_timeout, job.fail(reason)).await;
     match failed {
         Ok(Ok(Failed::Dead)) => {
-            reporter.tell(format_args!(
+            reporter.report(format_args!(
                 "the job {id} failed, and is not tried any more"
             ));
         }
-        Ok(Ok(_)) => reporter.tell(format_args!("the job {id} failed, and will be tried again")),
+        Ok(Ok(_)) => reporter.report(format_args!("the job {id} failed, and will be tried again")),
         _ => {}
     }
 }

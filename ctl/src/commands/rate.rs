@@ -10,7 +10,7 @@ use super::timeout::{seconds, within};
 use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::output::flush_stderr;
-use crate::supervisor::become_program;
+use crate::supervisor::exec_program;
 
 /// Run a command under a cluster-wide rate limit
 #[derive(Args, Debug)]
@@ -72,6 +72,6 @@ impl Rate {
             return Ok(());
         };
         flush_stderr();
-        Err(Failure::silent(become_program(program, arguments)))
+        Err(Failure::silent(exec_program(program, arguments)))
     }
 }

@@ -8,16 +8,16 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::output::{Reply, complain};
+use crate::output::{Reply, print_stderr};
 use crate::progress::waiting;
 
 /// Timeout for the status request that checks whether a member is running.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between polls of the members.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long to retry adding the replacement. A member counts as healthy only after it has been connected for five seconds.
-const STEADY_TIME: Duration = Duration::from_secs(30);
+const ADD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Removes the member called `name`, adds a replacement with the same peer URLs, and waits until the replacement serves.
 /// Resumes waiting if an interrupted attempt has already added the replacement.
@@ -28,14 +28,14 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
     let is_named = members.iter().any(|member| member.name == name);
     if let (false, Some(added), None) = (is_named, nameless.next(), nameless.next()) {
         let (id, urls) = (added.id, added.peer_ur_ls.join(","));
-        complain(format_args!(
+        print_stderr(format_args!(
             "member {id:x} was added at {urls} before, and has not started"
         ));
         return wait_for(context, name, id, &members, &[]).await;
     }
     let lost = find(&members, name)?;
-    let answering = whoever_answers(context, &lost.client_ur_ls).await;
-    if let Some((url, _)) = answering.filter(|(_, id)| *id == lost.id) {
+    let responding = responding_member(context, &lost.client_ur_ls).await;
+    if let Some((url, _)) = responding.filter(|(_, id)| *id == lost.id) {
         return Err(Failure::error(format!(
             "member {name} answers at {url}, so it has not lost its data. Stop it first if it is to be replaced"
         )));
@@ -44,7 +44,7 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
     client.member_remove(lost.id).await?;
     let urls = lost.peer_ur_ls.join(",");
     // Print the peer URLs now: they are needed to add the replacement manually if this command is interrupted.
-    complain(format_args!("removed member {:x} at {urls}", lost.id));
+    print_stderr(format_args!("removed member {:x} at {urls}", lost.id));
     let added = add(context, lost).await;
     let added = added.map_err(|error| {
         let learner = if lost.is_learner { " --learner" } else { "" };
@@ -54,7 +54,7 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
         Failure::error(format!("{}\n{next}", Failure::from(error).text))
     })?;
     let new = added.member.unwrap_or_default().id;
-    complain(format_args!("added member {new:x} in its place"));
+    print_stderr(format_args!("added member {new:x} in its place"));
     wait_for(context, name, new, &added.members, &lost.client_ur_ls).await
 }
 
@@ -64,19 +64,18 @@ fn check_others_have_started(members: &[pb::Member], lost: &pb::Member) -> Resul
     let others = members
         .iter()
         .filter(|member| member.id != lost.id && !member.is_learner);
-    let (started, waited_for): (Vec<_>, Vec<_>) =
-        others.partition(|member| !member.name.is_empty());
-    let with_successor = started.len() + waited_for.len() + 1;
-    if lost.is_learner || waited_for.is_empty() || started.len() > with_successor / 2 {
+    let (started, unstarted): (Vec<_>, Vec<_>) = others.partition(|member| !member.name.is_empty());
+    let with_successor = started.len() + unstarted.len() + 1;
+    if lost.is_learner || unstarted.is_empty() || started.len() > with_successor / 2 {
         return Ok(());
     }
-    let waited_for = waited_for
+    let unstarted = unstarted
         .iter()
         .map(|member| format!("{:x} at {}", member.id, member.peer_ur_ls.join(",")));
     Err(Failure::error(format!(
         "the cluster still waits for members that were added before: {}. Start them first, or remove them with `batonctl member \
          remove ID`; then run this command again. Nothing was changed",
-        waited_for.collect::<Vec<_>>().join("; ")
+        unstarted.collect::<Vec<_>>().join("; ")
     )))
 }
 
@@ -85,19 +84,19 @@ async fn add(
     context: &Context,
     lost: &pb::Member,
 ) -> std::result::Result<pb::MemberAddResponse, baton_client::Error> {
-    let begun = Instant::now();
-    let mut is_told = false;
+    let started_at = Instant::now();
+    let mut is_reported = false;
     loop {
         let urls = lost.peer_ur_ls.clone();
         let added = context.client.member_add(urls, lost.is_learner).await;
         let is_early = matches!(&added, Err(error) if error
             .refusal()
             .is_some_and(|refusal| refusal.message == "etcdserver: unhealthy cluster"));
-        if !is_early || begun.elapsed() > STEADY_TIME {
+        if !is_early || started_at.elapsed() > ADD_TIMEOUT {
             return added;
         }
-        if !std::mem::replace(&mut is_told, true) {
-            complain("waiting until the other members have been connected for a while");
+        if !std::mem::replace(&mut is_reported, true) {
+            print_stderr("waiting until the other members have been connected for a while");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -111,7 +110,7 @@ async fn wait_for(
     members: &[pb::Member],
     client_urls: &[String],
 ) -> Result<()> {
-    complain(format_args!(
+    print_stderr(format_args!(
         "waiting for it: start {name} with an empty data directory and the flags it always had, but with\n  \
          --initial-cluster={}\n  --initial-cluster-state=existing",
         initial_cluster(members, name, new)
@@ -119,7 +118,7 @@ async fn wait_for(
     let serves = async {
         tokio::select! {
             served = serves(context, name, new) => served,
-            never = warn_of_another(context, name, new, client_urls) => match never {},
+            never = warn_of_wrong_member(context, name, new, client_urls) => match never {},
         }
     };
     let (members, name) = waiting(&format!("waiting for {name}"), serves).await?;
@@ -144,16 +143,16 @@ fn initial_cluster(members: &[pb::Member], name: &str, new: u64) -> String {
 
 /// Warns if a member other than `new` responds at `client_urls`. A server started with the wrong flags may have formed
 /// its own single-member cluster.
-async fn warn_of_another(
+async fn warn_of_wrong_member(
     context: &Context,
     name: &str,
     new: u64,
     client_urls: &[String],
 ) -> Infallible {
     loop {
-        let answering = whoever_answers(context, client_urls).await;
-        if let Some((url, other)) = answering.filter(|(_, id)| *id != new) {
-            complain(format_args!(
+        let responding = responding_member(context, client_urls).await;
+        if let Some((url, other)) = responding.filter(|(_, id)| *id != new) {
+            print_stderr(format_args!(
                 "{url} answers as member {other:x}, and not as {new:x}: {name} was started with other flags or with old data, \
                  and what is written there is not in this cluster. Stop it, and start it as said above"
             ));
@@ -211,12 +210,12 @@ fn find<'a>(members: &'a [pb::Member], name: &str) -> Result<&'a pb::Member> {
 }
 
 /// Returns the first of `urls` at which a member responds, and that member's ID.
-async fn whoever_answers<'a>(context: &Context, urls: &'a [String]) -> Option<(&'a str, u64)> {
+async fn responding_member<'a>(context: &Context, urls: &'a [String]) -> Option<(&'a str, u64)> {
     for url in urls {
         let Ok(client) = context.client.at(url) else {
             continue;
         };
-        let status = tokio::time::timeout(ANSWER_TIME, client.status()).await;
+        let status = tokio::time::timeout(STATUS_TIMEOUT, client.status()).await;
         if let Some(header) = status.ok().and_then(|s| s.ok()?.header) {
             return Some((url, header.member_id));
         }

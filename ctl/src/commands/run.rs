@@ -10,8 +10,8 @@ use clap::{Args, ValueEnum};
 use super::session::Options;
 use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::signals::{Signals, code_of};
-use crate::supervise::{self, Exit, Reporter, Task, why};
+use crate::signals::{Signals, exit_code_for};
+use crate::supervise::{self, Exit, Reporter, Task, describe_loss};
 use crate::supervisor::HoldKind;
 
 /// Run a cron job on one of several machines
@@ -54,14 +54,14 @@ pub struct Run {
     #[arg(long)]
     name: Option<String>,
     /// Catch-up policy for missed runs
-    #[arg(long, value_enum, default_value_t = MakeUpFor::Skip)]
-    missed: MakeUpFor,
+    #[arg(long, value_enum, default_value_t = CatchUp::Skip)]
+    missed: CatchUp,
     #[command(flatten)]
     options: Options,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum MakeUpFor {
+enum CatchUp {
     /// Skip missed runs
     Skip,
     /// Catch up on the most recent missed run only
@@ -70,18 +70,18 @@ enum MakeUpFor {
     All,
 }
 
-impl From<MakeUpFor> for Missed {
-    fn from(missed: MakeUpFor) -> Self {
+impl From<CatchUp> for Missed {
+    fn from(missed: CatchUp) -> Self {
         match missed {
-            MakeUpFor::Skip => Self::Skip,
-            MakeUpFor::Last => Self::RunLast,
-            MakeUpFor::All => Self::RunAll,
+            CatchUp::Skip => Self::Skip,
+            CatchUp::Last => Self::RunLast,
+            CatchUp::All => Self::RunAll,
         }
     }
 }
 
 /// Pause before opening a new session, so that a cluster that is down is not flooded.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl Run {
     pub async fn run(self, context: &Context) -> Result<()> {
@@ -103,23 +103,23 @@ impl Run {
             false => Schedule::utc(&self.cron)?,
         };
         let mut signals = Signals::new(true)?;
-        let story = Reporter {
+        let reporter = Reporter {
             quiet: self.options.quiet,
         };
         // An endpoint that was never reachable is more likely misspelt than down.
-        let mut has_begun = false;
+        let mut has_started = false;
         loop {
             let ended = self
-                .serve(context, &schedule, &mut signals, &mut has_begun)
+                .serve(context, &schedule, &mut signals, &mut has_started)
                 .await;
-            if !has_begun || !ended.is_passing {
+            if !has_started || !ended.is_transient {
                 return Err(ended);
             }
             let what = ended.text.lines().next().unwrap_or_default();
-            story.tell(format_args!("{what}; waiting again"));
+            reporter.report(format_args!("{what}; waiting again"));
             tokio::select! {
-                () = tokio::time::sleep(PAUSE) => {}
-                signal = signals.end() => return Err(Failure::silent(code_of(signal))),
+                () = tokio::time::sleep(RETRY_DELAY) => {}
+                signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
             }
         }
     }
@@ -140,23 +140,23 @@ impl Run {
         context: &Context,
         schedule: &Schedule,
         signals: &mut Signals,
-        has_begun: &mut bool,
+        has_started: &mut bool,
     ) -> Failure {
         let session = tokio::select! {
             session = self.options.open(context, &self.command) => match session {
                 Ok(session) => session,
                 Err(error) => return error.into(),
             },
-            signal = signals.end() => return Failure::silent(code_of(signal)),
+            signal = signals.end() => return Failure::silent(exit_code_for(signal)),
         };
-        *has_begun = true;
+        *has_started = true;
         let cron = session
             .cron(self.name(), schedule.clone())
             .missed(self.missed.into());
         let ended = loop {
             let run = tokio::select! {
                 run = cron.next() => run,
-                signal = signals.end() => break Failure::silent(code_of(signal)),
+                signal = signals.end() => break Failure::silent(exit_code_for(signal)),
             };
             let run = match run {
                 Ok(run) => run,
@@ -165,8 +165,8 @@ impl Run {
             if let Err(failure) = self.run_once(context, &session, run, signals).await {
                 break failure;
             }
-            if let Some(signal) = signals.asked_to_end() {
-                break Failure::silent(code_of(signal));
+            if let Some(signal) = signals.last_termination() {
+                break Failure::silent(exit_code_for(signal));
             }
         };
         let _ = tokio::time::timeout(context.flags.command_timeout, session.close()).await;
@@ -180,11 +180,11 @@ impl Run {
         run: CronRun,
         signals: &mut Signals,
     ) -> Result<()> {
-        let story = Reporter {
+        let reporter = Reporter {
             quiet: self.options.quiet,
         };
         let time = humantime::format_rfc3339_seconds(run.time()).to_string();
-        story.tell(format_args!(
+        reporter.report(format_args!(
             "the run of {time} begins, with token {}",
             run.token()
         ));
@@ -195,28 +195,28 @@ impl Run {
                 ("BATON_LOCK_KEY", run.fence().key.clone()),
                 ("BATON_FENCING_TOKEN", run.token().to_string()),
             ],
-            grace: self.options.grace_of(session.remaining())?,
+            grace: self.options.grace_period(session.remaining())?,
             time_limit: None,
             foreground: self.options.foreground,
             leave: self.options.leave,
             stdin: None,
             stdout: None,
             what: format!("the run of {time}"),
-            under: HoldKind::Run,
-            asked: Box::pin(std::future::pending()),
+            kind: HoldKind::Run,
+            requested: Box::pin(std::future::pending()),
         };
-        let end = supervise::run(session, run.lost(), task, story, signals).await;
+        let end = supervise::run(session, run.lost(), task, reporter, signals).await;
         let _ = tokio::time::timeout(context.flags.command_timeout, run.finish()).await;
         match end? {
-            Exit::ByItself(0) => story.tell(format_args!("the run of {time} is over")),
-            Exit::ByItself(code) => {
-                story.tell(format_args!(
+            Exit::Completed(0) => reporter.report(format_args!("the run of {time} is over")),
+            Exit::Completed(code) => {
+                reporter.report(format_args!(
                     "the run of {time} failed with exit code {code}"
                 ));
             }
-            Exit::Stopped(reason) => story.tell(format_args!(
+            Exit::Stopped(reason) => reporter.report(format_args!(
                 "the run of {time} was stopped: {}",
-                why(reason)
+                describe_loss(reason)
             )),
         }
         Ok(())

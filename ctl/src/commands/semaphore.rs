@@ -5,8 +5,8 @@ use std::ffi::OsString;
 use baton_recipes::Session;
 use clap::{Args, Subcommand};
 
-use super::hold::{Held, Holding, Words};
-use super::session::{Options, SHORT};
+use super::hold::{Held, Holding, Wording};
+use super::session::{Options, TEMPORARY_TTL};
 use super::text;
 use crate::context::Context;
 use crate::error::{Failure, Result};
@@ -41,7 +41,7 @@ Examples:
 )]
 pub struct Semaphore {
     #[command(subcommand)]
-    what: Option<What>,
+    action: Option<Action>,
     #[command(flatten)]
     run: Run,
 }
@@ -68,7 +68,7 @@ struct Run {
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
+enum Action {
     /// Show a semaphore's holders and its waiters in queue order
     Show {
         /// Semaphore name
@@ -83,21 +83,21 @@ enum What {
     },
 }
 
-const WORDS: Words = Words {
+const WORDING: Wording = Wording {
     what: "the semaphore",
-    got: "got permits of the semaphore",
-    gave_up: "gave back the permits of the semaphore",
-    under: HoldKind::Permits,
+    acquired: "got permits of the semaphore",
+    released: "gave back the permits of the semaphore",
+    kind: HoldKind::Permits,
 };
 
 impl Semaphore {
     pub async fn run(self, context: &Context) -> Result<()> {
-        let (name, limit) = match self.what {
+        let (name, limit) = match self.action {
             None => return self.run.run(context).await,
-            Some(What::Show { name }) => (name, None),
-            Some(What::Limit { name, limit }) => (name, Some(limit)),
+            Some(Action::Show { name }) => (name, None),
+            Some(Action::Limit { name, limit }) => (name, Some(limit)),
         };
-        let session = Session::open(&context.client, SHORT).await?;
+        let session = Session::open(&context.client, TEMPORARY_TTL).await?;
         let done = match session.semaphore(&name, limit.unwrap_or(1)) {
             Err(error) => Err(error.into()),
             Ok(semaphore) => match limit {
@@ -129,12 +129,12 @@ impl Run {
         let name = text(name)?;
         let mut signals = Signals::new(!command.is_empty())?;
         let mut holding =
-            Holding::open(context, &self.options, name, WORDS, command, &mut signals).await?;
+            Holding::open(context, &self.options, name, WORDING, command, &mut signals).await?;
         let semaphore = holding.session.semaphore(name, self.limit)?;
         holding.semaphore = Some(semaphore.clone());
         let held = if self.only_try || self.options.never_waits() {
             let tried = semaphore.try_acquire_many(self.permits).await;
-            holding.take(tried).await?
+            holding.finish_try(tried).await?
         } else {
             holding.wait(semaphore.acquire_many(self.permits)).await?
         };
@@ -149,7 +149,7 @@ impl Run {
             ("BATON_LOCK_KEY", fence.key),
             ("BATON_FENCING_TOKEN", fence.token.to_string()),
         ];
-        holding.use_it(held, command, environment).await
+        holding.run_and_release(held, command, environment).await
     }
 }
 

@@ -6,12 +6,12 @@ use std::time::Duration;
 use baton_recipes::{Instance, Registration, Service as Named, Status};
 use clap::{Args, Subcommand};
 
-use super::presence::{FAREWELL, while_there};
+use super::presence::{DEREGISTRATION_TIMEOUT, while_registered};
 use super::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
-use crate::signals::{Signals, code_of};
+use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
 
 /// Register and discover service instances
@@ -140,7 +140,7 @@ impl Service {
 
 impl Register {
     async fn run(self, context: &Context) -> Result<()> {
-        let story = Reporter { quiet: self.quiet };
+        let reporter = Reporter { quiet: self.quiet };
         let instance = Instance::new(&self.address).weight(self.weight);
         let metadata = self.metadata.into_iter();
         let instance = metadata.fold(instance, |instance, (name, value)| {
@@ -149,19 +149,19 @@ impl Register {
         let service = Named::new(&context.client, &self.name)?.ttl(self.ttl);
         let registering = async {
             let registration = service.register(instance).await?;
-            story.tell(format_args!(
+            reporter.report(format_args!(
                 "registered {:?} as an instance of {:?}",
                 self.address, self.name
             ));
             Ok::<_, Failure>(registration)
         };
-        while_there(&self.command, registering, deregister).await
+        while_registered(&self.command, registering, deregister).await
     }
 }
 
 /// If no server answers, the instance goes with its lease.
 async fn deregister(registration: Registration) {
-    let _ = tokio::time::timeout(FAREWELL, registration.deregister()).await;
+    let _ = tokio::time::timeout(DEREGISTRATION_TIMEOUT, registration.deregister()).await;
 }
 
 async fn list(context: &Context, name: &str) -> Result<()> {
@@ -215,7 +215,7 @@ fn print_json(name: &str, instances: &[Instance]) -> Result<()> {
 }
 
 async fn watch(context: &Context, name: &str) -> Result<()> {
-    let mut signals = Signals::ignored_ends()?;
+    let mut signals = Signals::for_ignored_terminations()?;
     let mut instances = Named::new(&context.client, name)?.instances().await?;
     let mut before: Vec<Instance> = Vec::new();
     loop {
@@ -224,19 +224,19 @@ async fn watch(context: &Context, name: &str) -> Result<()> {
             print_json(name, &now)?;
         } else {
             let is_new = |instance: &&Instance| !before.contains(instance);
-            let came = now.iter().filter(is_new);
-            let came = came.map(|it| (it.status.to_string(), &it.address));
+            let added = now.iter().filter(is_new);
+            let added = added.map(|it| (it.status.to_string(), &it.address));
             let is_gone = |old: &&Instance| now.iter().all(|instance| instance.id != old.id);
-            let went = before.iter().filter(is_gone);
-            let went = went.map(|it| ("gone".to_owned(), &it.address));
-            let lines = came.chain(went);
+            let removed = before.iter().filter(is_gone);
+            let removed = removed.map(|it| ("gone".to_owned(), &it.address));
+            let lines = added.chain(removed);
             let lines = lines.map(|(what, address)| format!("{what} {}\n", on_one_line(address)));
             output::print(lines.collect::<String>())?;
         }
         before = now;
         tokio::select! {
             () = instances.changed() => {}
-            signal = signals.end() => return Err(Failure::silent(code_of(signal))),
+            signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::go::{self, rounded};
 use crate::supervise::Reporter;
 
 /// The TTL of a session that holds nothing.
-pub const SHORT: Duration = Duration::from_secs(10);
+pub const TEMPORARY_TTL: Duration = Duration::from_secs(10);
 
 /// Upper bound on the default grace period.
 const DEFAULT_GRACE_MAX: Duration = Duration::from_secs(5);
@@ -57,8 +57,8 @@ impl Options {
         let session = Session::builder(&context.client).ttl(self.ttl).label(label);
         let session = session.open().await?;
         if session.ttl() > self.ttl {
-            let story = Reporter { quiet: self.quiet };
-            story.tell(format_args!(
+            let reporter = Reporter { quiet: self.quiet };
+            reporter.report(format_args!(
                 "the server has rounded --ttl={} up to {}",
                 go::duration(self.ttl),
                 go::duration(session.ttl())
@@ -73,7 +73,7 @@ impl Options {
     }
 
     /// Returns the time between SIGTERM and SIGKILL, given how long the session is safe without renewals.
-    pub fn grace_of(&self, safe: Duration) -> Result<Duration> {
+    pub fn grace_period(&self, safe: Duration) -> Result<Duration> {
         let Some(grace) = self.grace else {
             return Ok((safe / 4).min(DEFAULT_GRACE_MAX));
         };
@@ -93,10 +93,10 @@ pub async fn with_session<T>(
     context: &Context,
     ask: impl AsyncFnOnce(&Session) -> std::result::Result<T, Error>,
 ) -> Result<T> {
-    let session = Session::open(&context.client, SHORT).await?;
-    let answer = ask(&session).await;
+    let session = Session::open(&context.client, TEMPORARY_TTL).await?;
+    let response = ask(&session).await;
     close(context, session).await;
-    Ok(answer?)
+    Ok(response?)
 }
 
 /// Closes a session. If the server does not respond, the lease expires.

@@ -15,9 +15,9 @@ use super::member::check_url;
 use crate::context::Context;
 use crate::error::{Failure, INTERRUPTED, Result};
 use crate::go;
-use crate::output::{self, Reply, complain};
+use crate::output::{self, Reply, print_stderr};
 use crate::progress::{Progress, waiting};
-use crate::signals::{Signals, code_of};
+use crate::signals::{Signals, exit_code_for};
 
 /// Prefix and suffix around the timestamp in the names of the files that `--every` creates.
 const NAME: (&str, &str) = ("snapshot-", ".db");
@@ -95,7 +95,7 @@ impl Save {
             saved = saving => saved,
             signal = signals.end() => match self.every {
                 Some(_) => Ok(()),
-                None => Err(Failure::silent(code_of(signal))),
+                None => Err(Failure::silent(exit_code_for(signal))),
             },
         }
     }
@@ -113,7 +113,7 @@ impl<'a> TempFile<'a> {
         // The file contains password hashes. A file left behind by a killed process is overwritten.
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(false).mode(0o600);
-        let file = options.open(path).map_err(about(path))?;
+        let file = options.open(path).map_err(io_failure(path))?;
         let is_locked = !matches!(file.try_lock(), Err(TryLockError::WouldBlock));
         // The previous lock holder may have renamed the file after this process opened it.
         let inode = |found: io::Result<Metadata>| found.ok().map(|found| found.ino());
@@ -128,12 +128,12 @@ impl<'a> TempFile<'a> {
             file,
             is_renamed: false,
         };
-        part.file.set_len(0).map_err(about(path))?;
+        part.file.set_len(0).map_err(io_failure(path))?;
         Ok(part)
     }
 
     fn rename(mut self, path: &Path) -> Result<()> {
-        fs::rename(self.path, path).map_err(about(path))?;
+        fs::rename(self.path, path).map_err(io_failure(path))?;
         self.is_renamed = true;
         Ok(())
     }
@@ -164,7 +164,7 @@ async fn save(context: &Context, part: &Path, path: &Path) -> Result<()> {
     let directory = path.parent().filter(|parent| *parent != Path::new(""));
     let directory = directory.unwrap_or(Path::new("."));
     let synced = File::open(directory).and_then(|directory| directory.sync_all());
-    synced.map_err(about(directory))?;
+    synced.map_err(io_failure(directory))?;
     output::print(format!("Snapshot saved at {}\n", path.display()))?;
     if !version.is_empty() {
         output::print(format!("Server version {version}\n"))?;
@@ -174,24 +174,24 @@ async fn save(context: &Context, part: &Path, path: &Path) -> Result<()> {
 
 /// Returns the downloaded file and the server version.
 async fn receive<'a>(context: &Context, part: &'a Path) -> Result<(TempFile<'a>, String)> {
-    let mut pieces = waiting("waiting for the snapshot", context.client.snapshot()).await?;
+    let mut chunks = waiting("waiting for the snapshot", context.client.snapshot()).await?;
     let mut received = TempFile::create(part)?;
     let mut version = String::new();
     let mut arriving = Arriving::default();
     let mut progress = None;
-    while let Some(piece) = pieces.next().await? {
-        let bytes = piece.blob.len() as u64;
+    while let Some(chunk) = chunks.next().await? {
+        let bytes = chunk.blob.len() as u64;
         let progress =
-            progress.get_or_insert_with(|| Progress::new("saved", piece.remaining_bytes + bytes));
-        let written = received.file.write_all(&piece.blob);
-        written.map_err(about(part))?;
-        arriving.add(&piece.blob);
+            progress.get_or_insert_with(|| Progress::new("saved", chunk.remaining_bytes + bytes));
+        let written = received.file.write_all(&chunk.blob);
+        written.map_err(io_failure(part))?;
+        arriving.add(&chunk.blob);
         progress.add(bytes);
         if version.is_empty() {
-            version = piece.version;
+            version = chunk.version;
         }
     }
-    received.file.sync_all().map_err(about(part))?;
+    received.file.sync_all().map_err(io_failure(part))?;
     drop(progress);
     let checked = Database::open(part).and_then(|snapshot| {
         snapshot.check_digest(arriving.digest())?;
@@ -207,7 +207,7 @@ async fn receive<'a>(context: &Context, part: &'a Path) -> Result<(TempFile<'a>,
     )))
 }
 
-fn about(path: &Path) -> impl Fn(io::Error) -> Failure {
+fn io_failure(path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::error(format!("{}: {error}", path.display()))
 }
 
@@ -219,7 +219,7 @@ async fn save_every(
     keep: usize,
 ) -> Result<()> {
     let made = fs::create_dir_all(directory);
-    made.map_err(about(directory))?;
+    made.map_err(io_failure(directory))?;
     let newest = saved(directory)?.pop();
     let mut wait = newest.map_or(Duration::ZERO, |newest| every.saturating_sub(age(&newest)));
     loop {
@@ -228,7 +228,7 @@ async fn save_every(
         let new = directory.join(name_at(SystemTime::now()));
         if let Err(failure) = save(context, &directory.join("snapshot.part"), &new).await {
             wait = RETRY.min(every);
-            complain(format_args!(
+            print_stderr(format_args!(
                 "Error: {}; trying again in {}",
                 failure.text,
                 go::duration(wait)
@@ -244,7 +244,7 @@ async fn save_every(
         others.retain(|other| *other != new);
         let surplus = (others.len() + 1).saturating_sub(keep);
         for old in &others[..surplus] {
-            fs::remove_file(old).map_err(about(old))?;
+            fs::remove_file(old).map_err(io_failure(old))?;
         }
     }
 }
@@ -272,7 +272,7 @@ fn saved(directory: &Path) -> Result<Vec<PathBuf>> {
         let paths = files.map(|file| file.map(|file| file.path()));
         paths.collect::<io::Result<Vec<_>>>()
     });
-    let mut files = files.map_err(about(directory))?;
+    let mut files = files.map_err(io_failure(directory))?;
     files.retain(|file| is_ours(file));
     files.sort();
     Ok(files)
@@ -313,7 +313,7 @@ impl Status {
             let (summary, _) = Summary::checked(&snapshot, true, |bytes| progress.add(bytes))?;
             Ok(summary)
         });
-        let summary = summary.map_err(|error| about_snapshot(path, &error))?;
+        let summary = summary.map_err(|error| snapshot_failure(path, &error))?;
         context.output.print(&Reply::Snapshot(&summary))
     }
 }
@@ -322,7 +322,7 @@ fn open(path: &OsString) -> std::result::Result<Database, baton_snapshot::Error>
     Database::open(Path::new(path))
 }
 
-fn about_snapshot(path: &OsString, error: &dyn std::fmt::Display) -> Failure {
+fn snapshot_failure(path: &OsString, error: &dyn std::fmt::Display) -> Failure {
     Failure::error(format!("{}: {error}", Path::new(path).display()))
 }
 
@@ -422,7 +422,7 @@ impl Restore {
             .data_dir
             .unwrap_or_else(|| format!("{name}.etcd").into());
 
-        let snapshot = open(path).map_err(|error| about_snapshot(path, &error))?;
+        let snapshot = open(path).map_err(|error| snapshot_failure(path, &error))?;
         let mut progress = Progress::new("restored", 2 * snapshot.bytes());
         let restored = Restored {
             name: self.name,
@@ -446,11 +446,11 @@ impl Restore {
         );
         drop(progress);
         let summary = summary.map_err(|error| match error {
-            baton_snapshot::NotRestored::Snapshot(error) => about_snapshot(path, &error),
+            baton_snapshot::NotRestored::Snapshot(error) => snapshot_failure(path, &error),
             error => Failure::error(error.to_string()),
         })?;
         for warning in safeguards.restore_warnings() {
-            complain(format_args!("Warning: {warning}"));
+            print_stderr(format_args!("Warning: {warning}"));
         }
         output::print(format!(
             "Restored {} keys at revision {} to {}. Start batond with this --data-dir.\n",

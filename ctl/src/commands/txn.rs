@@ -71,9 +71,9 @@ impl Txn {
             failure,
         };
         context.flags.limits().check_request(&request)?;
-        let answer = context.client.txn(baton_client::Txn { request }).await?;
-        context.flags.limits().check_answer(&answer)?;
-        context.output.print(&Reply::Txn(&answer))
+        let response = context.client.txn(baton_client::Txn { request }).await?;
+        context.flags.limits().check_response(&response)?;
+        context.output.print(&Reply::Txn(&response))
     }
 }
 
@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn comparisons_are_refused_in_etcdctls_words() {
+    fn invalid_comparisons_produce_etcdctls_errors() {
         assert_eq!(refusal("foo"), "malformed comparison: foo");
         assert_eq!(
             refusal(r#"mod("k" > "0""#),
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn any_line_is_a_condition_or_an_operation_or_refused() {
+    fn arbitrary_lines_parse_or_fail_without_panicking() {
         let samples = [
             r#"create("a/b") = "17""#,
             r#"lease("\x00") != "-1f""#,

@@ -24,7 +24,7 @@ use crate::context::Context;
 use crate::error::{ERROR, Failure, INTERRUPTED, INVALID_INPUT, Result, status_text};
 use crate::flags;
 use crate::go;
-use crate::output::{self, Reply, complain};
+use crate::output::{self, Reply, print_stderr};
 
 /// Stream changes to a key or a range of keys
 #[derive(Args, Clone, Debug)]
@@ -160,33 +160,33 @@ async fn interactive(context: &Context) -> Result<()> {
             line = lines.next_line() => line,
             Some(ended) = watches.join_next() => match ended {
                 // Only a failed command ends the other watches.
-                Ok(Err(failure)) if failure_is_of_a_command(&failure) => return Err(failure),
+                Ok(Err(failure)) if is_command_failure(&failure) => return Err(failure),
                 _ => continue,
             },
         };
         let line = match line {
             Ok(Some(line)) => line,
-            Ok(None) => return Err(unreadable("EOF")),
-            Err(error) => return Err(unreadable(&error.to_string())),
+            Ok(None) => return Err(invalid_input("EOF")),
+            Err(error) => return Err(invalid_input(&error.to_string())),
         };
         let words = words(&line).map_err(|error| Failure::new(INVALID_INPUT, error))?;
         let is_separator_last = words.last().map(OsString::as_os_str) == Some(OsStr::new("--"));
         if is_separator_last {
-            complain(format_args!(
+            print_stderr(format_args!(
                 "Invalid command {line} ({BAD_NUMBER} (found separator --, but no commands))"
             ));
             continue;
         }
         match words.first().and_then(|word| word.to_str()) {
             None => {
-                complain(format_args!(
+                print_stderr(format_args!(
                     "Invalid command: {line} (watch and progress supported)"
                 ));
                 continue;
             }
             Some("watch" | "progress") => {}
             Some(_) => {
-                complain(format_args!("Invalid command {line} (only support watch)"));
+                print_stderr(format_args!("Invalid command {line} (only support watch)"));
                 continue;
             }
         }
@@ -198,7 +198,9 @@ async fn interactive(context: &Context) -> Result<()> {
                     progress.push(sender);
                     watches.spawn(async move { stream.run(receiver).await });
                 }
-                Err(failure) => complain(format_args!("Invalid command {line} ({})", failure.text)),
+                Err(failure) => {
+                    print_stderr(format_args!("Invalid command {line} ({})", failure.text))
+                }
             },
             Ok(Line::Progress) => {
                 for watch in &progress {
@@ -209,13 +211,13 @@ async fn interactive(context: &Context) -> Result<()> {
                 let error = error.to_string();
                 let reason = error.strip_prefix("error: ").unwrap_or(&error);
                 let reason = reason.lines().next().unwrap_or_default();
-                complain(format_args!("Invalid command {line} ({reason})"));
+                print_stderr(format_args!("Invalid command {line} ({reason})"));
             }
         }
     }
 }
 
-fn unreadable(why: &str) -> Failure {
+fn invalid_input(why: &str) -> Failure {
     Failure::new(
         INVALID_INPUT,
         format!("error reading watch request line: {why}"),
@@ -223,7 +225,7 @@ fn unreadable(why: &str) -> Failure {
 }
 
 /// A failed command has already been reported, so its failure has no message.
-fn failure_is_of_a_command(failure: &Failure) -> bool {
+fn is_command_failure(failure: &Failure) -> bool {
     failure.text.is_empty()
 }
 
@@ -237,7 +239,7 @@ struct Stream {
     /// When the stream broke, if no response has arrived since.
     broken: Option<Instant>,
     /// Whether the current outage has been reported.
-    is_told: bool,
+    is_reported: bool,
 }
 
 /// Why a stream ended.
@@ -245,7 +247,7 @@ enum Ended {
     /// The server canceled the watch, and a retry would be canceled too.
     Canceled,
     /// The connection or the member failed.
-    Broke(Status),
+    Disconnected(Status),
 }
 
 impl Stream {
@@ -256,7 +258,7 @@ impl Stream {
             command,
             attempts: 0,
             broken: None,
-            is_told: false,
+            is_reported: false,
         }
     }
 
@@ -273,20 +275,21 @@ impl Stream {
             opening.metadata_mut().insert("hasleader", leader);
             let mut client = WatchClient::new(raw).max_decoding_message_size(usize::MAX);
             let ended = match client.watch(opening).await {
-                Ok(answers) => {
-                    let mut answers = answers.into_inner();
-                    self.follow(&mut answers, &requests, &mut progress).await?
+                Ok(responses) => {
+                    let mut responses = responses.into_inner();
+                    self.follow(&mut responses, &requests, &mut progress)
+                        .await?
                 }
-                Err(status) => Ended::Broke(status),
+                Err(status) => Ended::Disconnected(status),
             };
             match ended {
                 Ended::Canceled => {}
-                Ended::Broke(status) if is_passing(&status) => {
-                    raw = self.another(&status).await?;
+                Ended::Disconnected(status) if is_transient(&status) => {
+                    raw = self.reconnect(&status).await?;
                     continue;
                 }
-                Ended::Broke(status) => {
-                    complain(format_args!(
+                Ended::Disconnected(status) => {
+                    print_stderr(format_args!(
                         "watch was canceled ({})",
                         status_text(&status)
                     ));
@@ -299,14 +302,14 @@ impl Stream {
 
     /// Connects to the next reachable member. Retries forever, because a cluster that was reachable once is expected to
     /// recover.
-    async fn another(&mut self, why: &Status) -> Result<Raw> {
+    async fn reconnect(&mut self, why: &Status) -> Result<Raw> {
         let endpoints = self.context.client.endpoints();
         let broken = *self.broken.get_or_insert_with(Instant::now);
         loop {
-            tokio::time::sleep(PAUSE).await;
-            if !self.is_told && broken.elapsed() >= UNNOTICED {
-                self.is_told = true;
-                complain(format_args!(
+            tokio::time::sleep(RECONNECT_DELAY).await;
+            if !self.is_reported && broken.elapsed() >= OUTAGE_REPORT_DELAY {
+                self.is_reported = true;
+                print_stderr(format_args!(
                     "batonctl: the watch broke off ({}), and no member of {} takes it up yet: it goes on when one does",
                     why.message(),
                     endpoints.join(", ")
@@ -315,7 +318,7 @@ impl Stream {
             self.attempts += 1;
             let endpoint = &endpoints[self.attempts % endpoints.len()];
             let client = self.context.client.at(endpoint)?;
-            if let Ok(Ok(raw)) = tokio::time::timeout(PATIENCE, client.raw()).await {
+            if let Ok(Ok(raw)) = tokio::time::timeout(CONNECT_TIMEOUT, client.raw()).await {
                 return Ok(raw);
             }
         }
@@ -323,52 +326,54 @@ impl Stream {
 
     async fn follow(
         &mut self,
-        answers: &mut Streaming<pb::WatchResponse>,
+        responses: &mut Streaming<pb::WatchResponse>,
         requests: &mpsc::Sender<pb::WatchRequest>,
         progress: &mut mpsc::Receiver<()>,
     ) -> Result<Ended> {
         loop {
-            let answer = tokio::select! {
-                answer = answers.message() => answer,
+            let response = tokio::select! {
+                response = responses.message() => response,
                 Some(()) = progress.recv() => {
                     let ask = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
                     let _ = requests.send(request(ask)).await;
                     continue;
                 }
             };
-            let answer = match answer {
-                Ok(Some(answer)) => answer,
-                Ok(None) => return Ok(Ended::Broke(Status::unavailable("the stream ended"))),
-                Err(status) => return Ok(Ended::Broke(status)),
+            let response = match response {
+                Ok(Some(response)) => response,
+                Ok(None) => {
+                    return Ok(Ended::Disconnected(Status::unavailable("the stream ended")));
+                }
+                Err(status) => return Ok(Ended::Disconnected(status)),
             };
-            if answer.canceled {
-                complain(format_args!(
+            if response.canceled {
+                print_stderr(format_args!(
                     "watch was canceled ({})",
-                    why_canceled(&answer)
+                    why_canceled(&response)
                 ));
-                self.context.output.print(&Reply::Watch(&answer))?;
+                self.context.output.print(&Reply::Watch(&response))?;
                 return Ok(Ended::Canceled);
             }
             self.broken = None;
-            if std::mem::take(&mut self.is_told) {
-                complain("batonctl: the watch goes on");
+            if std::mem::take(&mut self.is_reported) {
+                print_stderr("batonctl: the watch goes on");
             }
-            let revision = answer.header.map_or(0, |header| header.revision);
-            if answer.created {
+            let revision = response.header.map_or(0, |header| header.revision);
+            if response.created {
                 // Pin the start revision, so that no event is missed after a reconnect.
                 if self.request.start_revision == 0 {
                     self.request.start_revision = revision + 1;
                 }
                 continue;
             }
-            if answer.events.is_empty() {
+            if response.events.is_empty() {
                 output::print(format!("progress notify: {revision}\n"))?;
             }
-            self.context.output.print(&Reply::Watch(&answer))?;
-            for event in &answer.events {
+            self.context.output.print(&Reply::Watch(&response))?;
+            for event in &response.events {
                 self.execute(revision, event).await?;
             }
-            let seen = answer.events.last().and_then(|event| event.kv.as_ref());
+            let seen = response.events.last().and_then(|event| event.kv.as_ref());
             let seen = seen.map_or(revision, |pair| pair.mod_revision);
             self.request.start_revision = self.request.start_revision.max(seen + 1);
         }
@@ -400,17 +405,17 @@ impl Stream {
             .iter()
             .map(|word| go::quote(&bytes(word)))
             .collect();
-        complain(format_args!("command [{}] error ({why})", quoted.join(" ")));
+        print_stderr(format_args!("command [{}] error ({why})", quoted.join(" ")));
         Err(Failure::silent(ERROR))
     }
 }
 
 /// Outages shorter than this are not reported.
-const UNNOTICED: Duration = Duration::from_secs(5);
+const OUTAGE_REPORT_DELAY: Duration = Duration::from_secs(5);
 /// Delay between reconnection attempts.
-const PAUSE: Duration = Duration::from_millis(100);
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// Timeout for connecting to one member.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn request(union: RequestUnion) -> pb::WatchRequest {
     pb::WatchRequest {
@@ -419,7 +424,7 @@ fn request(union: RequestUnion) -> pb::WatchRequest {
 }
 
 /// Returns whether the error is transient, so that a retry may succeed.
-fn is_passing(status: &Status) -> bool {
+fn is_transient(status: &Status) -> bool {
     match status.code() {
         Code::Unavailable | Code::Internal | Code::Cancelled => true,
         // A broken connection has no dedicated status code.
@@ -428,13 +433,13 @@ fn is_passing(status: &Status) -> bool {
     }
 }
 
-fn why_canceled(answer: &pb::WatchResponse) -> String {
-    if answer.compact_revision != 0 {
+fn why_canceled(response: &pb::WatchResponse) -> String {
+    if response.compact_revision != 0 {
         "etcdserver: mvcc: required revision has been compacted".to_owned()
-    } else if answer.cancel_reason.is_empty() {
+    } else if response.cancel_reason.is_empty() {
         "etcdserver: mvcc: required revision is a future revision".to_owned()
     } else {
-        status_text(&Status::failed_precondition(answer.cancel_reason.clone()))
+        status_text(&Status::failed_precondition(response.cancel_reason.clone()))
     }
 }
 
@@ -453,7 +458,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_typed_watch_takes_flags_and_a_command() {
+    fn an_interactive_watch_takes_flags_and_a_command() {
         let words = words("watch foo --rev 3 bar -- echo -n hi").expect("words");
         let Ok(Line::Watch(watch)) = flags::parse_as_in_go::<Line>(words) else {
             panic!("no watch");

@@ -41,38 +41,38 @@ impl Why {
             _ => Of::Lock(name),
         };
         let mut baton = BatonClient::new(context.client.raw().await?);
-        let answer = baton.why(pb::WhyRequest { of: Some(of) }).await;
-        let answer = answer.map_err(|status| Failure::error(status.message().to_owned()))?;
-        let answer = answer.into_inner();
+        let response = baton.why(pb::WhyRequest { of: Some(of) }).await;
+        let response = response.map_err(|status| Failure::error(status.message().to_owned()))?;
+        let response = response.into_inner();
         let mut names = SessionNames::default();
-        for place in &answer.places {
+        for place in &response.places {
             names.load(context, place.session, &place.value).await;
         }
-        for wait in answer.waits.iter().chain(&answer.deadlock) {
+        for wait in response.waits.iter().chain(&response.deadlock) {
             names.load(context, wait.session, &wait.value).await;
             names.load(context, wait.behind, "").await;
         }
         match context.output.is_json() {
-            true => self.print_json(&answer, &names),
-            false => output::print(self.render(&answer, &names)),
+            true => self.print_json(&response, &names),
+            false => output::print(self.render(&response, &names)),
         }
     }
 
-    fn render(&self, answer: &pb::WhyResponse, names: &SessionNames) -> String {
+    fn render(&self, response: &pb::WhyResponse, names: &SessionNames) -> String {
         let name = on_one_line(&self.name);
         let mut text = String::new();
         let mut line = |words: String| {
             text.push_str(&words);
             text.push('\n');
         };
-        if answer.places.is_empty() {
+        if response.places.is_empty() {
             line(match self.queue {
                 true => format!("Nobody has a job of \"{name}\", or waits for one"),
                 false => format!("Nobody holds \"{name}\""),
             });
         }
         let mut place = 0;
-        for one in &answer.places {
+        for one in &response.places {
             let who = names.who(one.session);
             let time = go::duration(std::time::Duration::from_secs(one.since_ms / 1000));
             if !one.holds {
@@ -104,26 +104,26 @@ impl Why {
             let (who, before) = (names.who(wait.session), names.who(wait.behind));
             format!("{who} waits for {what}, where {before} is before it")
         };
-        for wait in &answer.waits {
+        for wait in &response.waits {
             line(waits(wait));
         }
-        if !answer.deadlock.is_empty() {
+        if !response.deadlock.is_empty() {
             line(
                 "Deadlock: these wait for each other for ever. End one of them, or have it release what it holds:"
                     .to_owned(),
             );
         }
-        for wait in &answer.deadlock {
+        for wait in &response.deadlock {
             line(format!("  {}", waits(wait)));
         }
         text
     }
 
-    fn print_json(&self, answer: &pb::WhyResponse, names: &SessionNames) -> Result<()> {
+    fn print_json(&self, response: &pb::WhyResponse, names: &SessionNames) -> Result<()> {
         json_line(|json| {
             json.object(|json| {
                 json.field("name").text(&self.name);
-                json.field("line").array(&answer.places, |json, place| {
+                json.field("line").array(&response.places, |json, place| {
                     json.object(|json| {
                         json.field("holds").plain(place.holds);
                         json.field("session").text(&hex(place.session));
@@ -133,7 +133,8 @@ impl Why {
                         json.text("job", &place.job);
                     });
                 });
-                for (field, waits) in [("waits", &answer.waits), ("deadlock", &answer.deadlock)] {
+                for (field, waits) in [("waits", &response.waits), ("deadlock", &response.deadlock)]
+                {
                     json.field(field).array(waits, |json, wait| {
                         json.object(|json| {
                             json.field("session").text(&hex(wait.session));

@@ -9,8 +9,8 @@ use super::simple::alarm_name;
 use super::{Reply, put, put_line};
 use crate::go;
 
-pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool) {
-    Fields { out, hex }.answer(answer);
+pub(super) fn write(out: &mut Vec<u8>, reply: &Reply<'_>, hex: bool) {
+    Fields { out, hex }.reply(reply);
 }
 
 struct Fields<'a> {
@@ -19,16 +19,16 @@ struct Fields<'a> {
 }
 
 impl Fields<'_> {
-    fn answer(&mut self, answer: &Reply<'_>) {
-        match answer {
+    fn reply(&mut self, reply: &Reply<'_>) {
+        match reply {
             Reply::Done(header, _) => self.header(*header),
-            Reply::Get(answer) => self.got(answer),
-            Reply::Put(answer) => self.put(answer),
-            Reply::Delete(answer) => self.deleted(answer),
-            Reply::Txn(answer) => self.txn(answer),
-            Reply::Watch(answer) => {
-                self.header(answer.header.as_ref());
-                for event in &answer.events {
+            Reply::Get(reply) => self.range(reply),
+            Reply::Put(reply) => self.put(reply),
+            Reply::Delete(reply) => self.deleted(reply),
+            Reply::Txn(reply) => self.txn(reply),
+            Reply::Watch(reply) => {
+                self.header(reply.header.as_ref());
+                for event in &reply.events {
                     self.plain("Type", event.r#type().as_str_name());
                     if let Some(pair) = &event.prev_kv {
                         self.pair("Prev", pair);
@@ -38,41 +38,41 @@ impl Fields<'_> {
                     }
                 }
             }
-            Reply::Grant(answer) => {
-                self.header(answer.header.as_ref());
-                self.lease("ID", answer.id);
-                self.plain("TTL", answer.ttl);
+            Reply::Grant(reply) => {
+                self.header(reply.header.as_ref());
+                self.lease("ID", reply.id);
+                self.plain("TTL", reply.ttl);
             }
-            Reply::KeepAlive(answer) => {
-                self.header(answer.header.as_ref());
-                self.lease("ID", answer.id);
-                self.plain("TTL", answer.ttl);
+            Reply::KeepAlive(reply) => {
+                self.header(reply.header.as_ref());
+                self.lease("ID", reply.id);
+                self.plain("TTL", reply.ttl);
             }
-            Reply::TimeToLive(answer, _) => {
-                self.header(answer.header.as_ref());
-                self.lease("ID", answer.id);
-                self.plain("TTL", answer.ttl);
-                self.plain("GrantedTTL", answer.granted_ttl);
-                for key in &answer.keys {
+            Reply::TimeToLive(reply, _) => {
+                self.header(reply.header.as_ref());
+                self.lease("ID", reply.id);
+                self.plain("TTL", reply.ttl);
+                self.plain("GrantedTTL", reply.granted_ttl);
+                for key in &reply.keys {
                     self.quoted("Key", key);
                 }
             }
-            Reply::Leases(answer) => {
-                self.header(answer.header.as_ref());
-                for lease in &answer.leases {
+            Reply::Leases(reply) => {
+                self.header(reply.header.as_ref());
+                for lease in &reply.leases {
                     self.lease("ID", lease.id);
                 }
             }
-            Reply::MemberAdd(answer, _) => {
-                self.header(answer.header.as_ref());
-                self.members(&answer.members);
+            Reply::MemberAdd(reply, _) => {
+                self.header(reply.header.as_ref());
+                self.members(&reply.members);
             }
-            Reply::MembersChanged(answer, _) | Reply::MemberList(answer) => {
-                self.header(answer.header.as_ref());
-                self.members(&answer.members);
+            Reply::MembersChanged(reply, _) | Reply::MemberList(reply) => {
+                self.header(reply.header.as_ref());
+                self.members(&reply.members);
             }
-            Reply::Health(answer) => {
-                for health in *answer {
+            Reply::Health(reply) => {
+                for health in *reply {
                     self.quoted("Endpoint", &health.endpoint);
                     self.plain("Health", health.error.is_none());
                     self.plain("Took", go::duration(health.took));
@@ -80,13 +80,13 @@ impl Fields<'_> {
                     put_line!(self.out);
                 }
             }
-            Reply::Status(answer) => {
-                for (endpoint, status) in *answer {
+            Reply::Status(reply) => {
+                for (endpoint, status) in *reply {
                     self.status(endpoint, status);
                 }
             }
-            Reply::HashKv(answer) => {
-                for (endpoint, hash) in *answer {
+            Reply::HashKv(reply) => {
+                for (endpoint, hash) in *reply {
                     self.header(hash.header.as_ref());
                     self.quoted("Endpoint", endpoint);
                     self.plain("Hash", hash.hash);
@@ -94,21 +94,21 @@ impl Fields<'_> {
                     put_line!(self.out);
                 }
             }
-            Reply::Alarm(answer) => {
-                self.header(answer.header.as_ref());
-                for alarm in &answer.alarms {
+            Reply::Alarm(reply) => {
+                self.header(reply.header.as_ref());
+                for alarm in &reply.alarms {
                     self.id("MemberID", alarm.member_id);
                     self.plain("AlarmType", alarm_name(alarm));
                     put_line!(self.out);
                 }
             }
-            Reply::Downgrade(_, answer) => {
-                self.header(answer.header.as_ref());
-                self.quoted("Version", &answer.version);
+            Reply::Downgrade(_, reply) => {
+                self.header(reply.header.as_ref());
+                self.quoted("Version", &reply.version);
             }
-            Reply::Role(_, answer) => {
-                self.header(answer.header.as_ref());
-                for permission in &answer.perm {
+            Reply::Role(_, reply) => {
+                self.header(reply.header.as_ref());
+                for permission in &reply.perm {
                     let kind = Type::try_from(permission.perm_type).unwrap_or_default();
                     // Two spaces, as in etcdctl.
                     put_line!(self.out, "\"PermType\" :  {}", kind.as_str_name());
@@ -116,13 +116,13 @@ impl Fields<'_> {
                     self.quoted("RangeEnd", &permission.range_end);
                 }
             }
-            Reply::RoleList(answer) => self.names(answer.header.as_ref(), "Roles", &answer.roles),
-            Reply::User(_, answer) => self.names(answer.header.as_ref(), "Roles", &answer.roles),
-            Reply::UserList(answer) => self.names(answer.header.as_ref(), "Users", &answer.users),
-            Reply::AuthStatus(answer) => {
-                self.header(answer.header.as_ref());
-                self.plain("Enabled", answer.enabled);
-                self.plain("AuthRevision", answer.auth_revision);
+            Reply::RoleList(reply) => self.names(reply.header.as_ref(), "Roles", &reply.roles),
+            Reply::User(_, reply) => self.names(reply.header.as_ref(), "Roles", &reply.roles),
+            Reply::UserList(reply) => self.names(reply.header.as_ref(), "Users", &reply.users),
+            Reply::AuthStatus(reply) => {
+                self.header(reply.header.as_ref());
+                self.plain("Enabled", reply.enabled);
+                self.plain("AuthRevision", reply.auth_revision);
             }
             Reply::Snapshot(summary) => {
                 self.plain("Hash", summary.hash);
@@ -178,39 +178,39 @@ impl Fields<'_> {
         self.lease(&format!("{prefix}Lease"), pair.lease);
     }
 
-    fn got(&mut self, answer: &pb::RangeResponse) {
-        self.header(answer.header.as_ref());
-        for pair in &answer.kvs {
+    fn range(&mut self, reply: &pb::RangeResponse) {
+        self.header(reply.header.as_ref());
+        for pair in &reply.kvs {
             self.pair("", pair);
         }
-        self.plain("More", answer.more);
-        self.plain("Count", answer.count);
+        self.plain("More", reply.more);
+        self.plain("Count", reply.count);
     }
 
-    fn put(&mut self, answer: &pb::PutResponse) {
-        self.header(answer.header.as_ref());
-        if let Some(pair) = &answer.prev_kv {
+    fn put(&mut self, reply: &pb::PutResponse) {
+        self.header(reply.header.as_ref());
+        if let Some(pair) = &reply.prev_kv {
             self.pair("Prev", pair);
         }
     }
 
-    fn deleted(&mut self, answer: &pb::DeleteRangeResponse) {
-        self.header(answer.header.as_ref());
-        self.plain("Deleted", answer.deleted);
-        for pair in &answer.prev_kvs {
+    fn deleted(&mut self, reply: &pb::DeleteRangeResponse) {
+        self.header(reply.header.as_ref());
+        self.plain("Deleted", reply.deleted);
+        for pair in &reply.prev_kvs {
             self.pair("Prev", pair);
         }
     }
 
-    fn txn(&mut self, answer: &pb::TxnResponse) {
-        self.header(answer.header.as_ref());
-        self.plain("Succeeded", answer.succeeded);
-        for response in &answer.responses {
+    fn txn(&mut self, reply: &pb::TxnResponse) {
+        self.header(reply.header.as_ref());
+        self.plain("Succeeded", reply.succeeded);
+        for response in &reply.responses {
             match &response.response {
-                Some(Response::ResponseRange(answer)) => self.got(answer),
-                Some(Response::ResponsePut(answer)) => self.put(answer),
-                Some(Response::ResponseDeleteRange(answer)) => self.deleted(answer),
-                Some(Response::ResponseTxn(answer)) => self.txn(answer),
+                Some(Response::ResponseRange(reply)) => self.range(reply),
+                Some(Response::ResponsePut(reply)) => self.put(reply),
+                Some(Response::ResponseDeleteRange(reply)) => self.deleted(reply),
+                Some(Response::ResponseTxn(reply)) => self.txn(reply),
                 None => self.quoted("Unknown", "<nil>"),
             }
         }

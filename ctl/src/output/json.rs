@@ -10,56 +10,56 @@ use pb::response_op::Response;
 use super::{Reply, put, put_line};
 use crate::go;
 
-pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool) {
+pub(super) fn write(out: &mut Vec<u8>, reply: &Reply<'_>, hex: bool) {
     let json = Value(out);
-    match answer {
+    match reply {
         Reply::Done(header, _) => json.object(|json| header_field(json, *header)),
-        Reply::Get(answer) => json.object(|json| got(json, answer)),
-        Reply::Put(answer) => json.object(|json| put_answer(json, answer)),
-        Reply::Delete(answer) => json.object(|json| deleted(json, answer)),
-        Reply::Txn(answer) => json.object(|json| txn(json, answer)),
-        Reply::Watch(answer) => json.object(|json| watch(json, answer)),
-        Reply::Grant(answer) => json.object(|json| {
-            header(json, &answer.header.unwrap_or_default());
-            json.field("ID").plain(answer.id);
-            json.field("TTL").plain(answer.ttl);
-            json.field("Error").text(&answer.error);
+        Reply::Get(reply) => json.object(|json| range(json, reply)),
+        Reply::Put(reply) => json.object(|json| put_response(json, reply)),
+        Reply::Delete(reply) => json.object(|json| deleted(json, reply)),
+        Reply::Txn(reply) => json.object(|json| txn(json, reply)),
+        Reply::Watch(reply) => json.object(|json| watch(json, reply)),
+        Reply::Grant(reply) => json.object(|json| {
+            header(json, &reply.header.unwrap_or_default());
+            json.field("ID").plain(reply.id);
+            json.field("TTL").plain(reply.ttl);
+            json.field("Error").text(&reply.error);
         }),
-        Reply::KeepAlive(answer) => json.object(|json| {
-            header(json, &answer.header.unwrap_or_default());
-            json.field("ID").plain(answer.id);
-            json.field("TTL").plain(answer.ttl);
+        Reply::KeepAlive(reply) => json.object(|json| {
+            header(json, &reply.header.unwrap_or_default());
+            json.field("ID").plain(reply.id);
+            json.field("TTL").plain(reply.ttl);
         }),
-        Reply::TimeToLive(answer, _) => json.object(|json| {
-            header(json, &answer.header.unwrap_or_default());
-            json.field("id").plain(answer.id);
-            json.field("ttl").plain(answer.ttl);
-            json.field("granted-ttl").plain(answer.granted_ttl);
-            if answer.keys.is_empty() {
+        Reply::TimeToLive(reply, _) => json.object(|json| {
+            header(json, &reply.header.unwrap_or_default());
+            json.field("id").plain(reply.id);
+            json.field("ttl").plain(reply.ttl);
+            json.field("granted-ttl").plain(reply.granted_ttl);
+            if reply.keys.is_empty() {
                 json.field("keys").plain("null");
             } else {
                 json.field("keys")
-                    .array(&answer.keys, |json, key| json.base64(key));
+                    .array(&reply.keys, |json, key| json.base64(key));
             }
         }),
-        Reply::Leases(answer) => json.object(|json| {
-            header(json, &answer.header.unwrap_or_default());
-            json.field("leases").array(&answer.leases, |json, lease| {
+        Reply::Leases(reply) => json.object(|json| {
+            header(json, &reply.header.unwrap_or_default());
+            json.field("leases").array(&reply.leases, |json, lease| {
                 json.object(|json| json.field("id").plain(lease.id));
             });
         }),
-        Reply::MemberAdd(answer, _) => json.object(|json| {
-            member_header(json, answer.header.as_ref(), hex);
-            if let Some(added) = &answer.member {
+        Reply::MemberAdd(reply, _) => json.object(|json| {
+            member_header(json, reply.header.as_ref(), hex);
+            if let Some(added) = &reply.member {
                 json.field("member").object(|json| member(json, added, hex));
             }
-            members(json, &answer.members, hex);
+            members(json, &reply.members, hex);
         }),
-        Reply::MembersChanged(answer, _) | Reply::MemberList(answer) => json.object(|json| {
-            member_header(json, answer.header.as_ref(), hex);
-            members(json, &answer.members, hex);
+        Reply::MembersChanged(reply, _) | Reply::MemberList(reply) => json.object(|json| {
+            member_header(json, reply.header.as_ref(), hex);
+            members(json, &reply.members, hex);
         }),
-        Reply::Health(answer) => json.array(answer, |json, health| {
+        Reply::Health(reply) => json.array(reply, |json, health| {
             json.object(|json| {
                 json.field("endpoint").text(&health.endpoint);
                 json.field("health").plain(health.error.is_none());
@@ -67,39 +67,39 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool) {
                 json.text("error", health.error.as_deref().unwrap_or_default());
             });
         }),
-        Reply::Status(answer) => json.array(answer, |json, (endpoint, answer)| {
+        Reply::Status(reply) => json.array(reply, |json, (endpoint, reply)| {
             json.object(|json| {
                 json.field("Endpoint").text(endpoint);
-                json.field("Status").object(|json| status(json, answer));
+                json.field("Status").object(|json| status(json, reply));
             });
         }),
-        Reply::HashKv(answer) => json.array(answer, |json, (endpoint, answer)| {
+        Reply::HashKv(reply) => json.array(reply, |json, (endpoint, reply)| {
             json.object(|json| {
                 json.field("Endpoint").text(endpoint);
                 json.field("HashKV").object(|json| {
-                    header_field(json, answer.header.as_ref());
-                    json.number("hash", i128::from(answer.hash));
-                    json.number("compact_revision", answer.compact_revision.into());
-                    json.number("hash_revision", answer.hash_revision.into());
+                    header_field(json, reply.header.as_ref());
+                    json.number("hash", i128::from(reply.hash));
+                    json.number("compact_revision", reply.compact_revision.into());
+                    json.number("hash_revision", reply.hash_revision.into());
                 });
             });
         }),
-        Reply::Alarm(answer) => json.object(|json| {
-            header_field(json, answer.header.as_ref());
-            json.list("alarms", &answer.alarms, |json, alarm| {
+        Reply::Alarm(reply) => json.object(|json| {
+            header_field(json, reply.header.as_ref());
+            json.list("alarms", &reply.alarms, |json, alarm| {
                 json.object(|json| {
                     json.number("memberID", alarm.member_id.into());
                     json.number("alarm", alarm.alarm.into());
                 });
             });
         }),
-        Reply::Downgrade(_, answer) => json.object(|json| {
-            header_field(json, answer.header.as_ref());
-            json.text("version", &answer.version);
+        Reply::Downgrade(_, reply) => json.object(|json| {
+            header_field(json, reply.header.as_ref());
+            json.text("version", &reply.version);
         }),
-        Reply::Role(_, answer) => json.object(|json| {
-            header_field(json, answer.header.as_ref());
-            json.list("perm", &answer.perm, |json, permission| {
+        Reply::Role(_, reply) => json.object(|json| {
+            header_field(json, reply.header.as_ref());
+            json.list("perm", &reply.perm, |json, permission| {
                 json.object(|json| {
                     json.number("permType", permission.perm_type.into());
                     json.bytes("key", &permission.key);
@@ -107,22 +107,22 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool) {
                 });
             });
         }),
-        Reply::RoleList(answer) => json.object(|json| {
-            header_field(json, answer.header.as_ref());
-            json.list("roles", &answer.roles, |json, name| json.text(name));
+        Reply::RoleList(reply) => json.object(|json| {
+            header_field(json, reply.header.as_ref());
+            json.list("roles", &reply.roles, |json, name| json.text(name));
         }),
-        Reply::User(_, answer) => json.object(|json| {
-            header_field(json, answer.header.as_ref());
-            json.list("roles", &answer.roles, |json, name| json.text(name));
+        Reply::User(_, reply) => json.object(|json| {
+            header_field(json, reply.header.as_ref());
+            json.list("roles", &reply.roles, |json, name| json.text(name));
         }),
-        Reply::UserList(answer) => json.object(|json| {
-            header_field(json, answer.header.as_ref());
-            json.list("users", &answer.users, |json, name| json.text(name));
+        Reply::UserList(reply) => json.object(|json| {
+            header_field(json, reply.header.as_ref());
+            json.list("users", &reply.users, |json, name| json.text(name));
         }),
-        Reply::AuthStatus(answer) => json.object(|json| {
-            header_field(json, answer.header.as_ref());
-            json.flag("enabled", answer.enabled);
-            json.number("authRevision", answer.auth_revision.into());
+        Reply::AuthStatus(reply) => json.object(|json| {
+            header_field(json, reply.header.as_ref());
+            json.flag("enabled", reply.enabled);
+            json.number("authRevision", reply.auth_revision.into());
         }),
         Reply::Snapshot(summary) => json.object(|json| {
             json.field("hash").plain(summary.hash);
@@ -135,9 +135,9 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool) {
     put_line!(out);
 }
 
-fn header_field(json: &mut Object<'_>, answer: Option<&pb::ResponseHeader>) {
-    if let Some(answer) = answer {
-        json.field("header").object(|json| header(json, answer));
+fn header_field(json: &mut Object<'_>, reply: Option<&pb::ResponseHeader>) {
+    if let Some(reply) = reply {
+        json.field("header").object(|json| header(json, reply));
     }
 }
 
@@ -157,51 +157,51 @@ fn pair(json: &mut Object<'_>, pair: &KeyValue) {
     json.number("lease", pair.lease.into());
 }
 
-fn got(json: &mut Object<'_>, answer: &pb::RangeResponse) {
-    header_field(json, answer.header.as_ref());
-    json.list("kvs", &answer.kvs, |json, kv| {
+fn range(json: &mut Object<'_>, reply: &pb::RangeResponse) {
+    header_field(json, reply.header.as_ref());
+    json.list("kvs", &reply.kvs, |json, kv| {
         json.object(|json| pair(json, kv))
     });
-    json.flag("more", answer.more);
-    json.number("count", answer.count.into());
+    json.flag("more", reply.more);
+    json.number("count", reply.count.into());
 }
 
-fn put_answer(json: &mut Object<'_>, answer: &pb::PutResponse) {
-    header_field(json, answer.header.as_ref());
-    if let Some(kv) = &answer.prev_kv {
+fn put_response(json: &mut Object<'_>, reply: &pb::PutResponse) {
+    header_field(json, reply.header.as_ref());
+    if let Some(kv) = &reply.prev_kv {
         json.field("prev_kv").object(|json| pair(json, kv));
     }
 }
 
-fn deleted(json: &mut Object<'_>, answer: &pb::DeleteRangeResponse) {
-    header_field(json, answer.header.as_ref());
-    json.number("deleted", answer.deleted.into());
-    json.list("prev_kvs", &answer.prev_kvs, |json, kv| {
+fn deleted(json: &mut Object<'_>, reply: &pb::DeleteRangeResponse) {
+    header_field(json, reply.header.as_ref());
+    json.number("deleted", reply.deleted.into());
+    json.list("prev_kvs", &reply.prev_kvs, |json, kv| {
         json.object(|json| pair(json, kv));
     });
 }
 
-fn txn(json: &mut Object<'_>, answer: &pb::TxnResponse) {
-    header_field(json, answer.header.as_ref());
-    json.flag("succeeded", answer.succeeded);
-    json.list("responses", &answer.responses, |json, response| {
+fn txn(json: &mut Object<'_>, reply: &pb::TxnResponse) {
+    header_field(json, reply.header.as_ref());
+    json.flag("succeeded", reply.succeeded);
+    json.list("responses", &reply.responses, |json, response| {
         json.object(|json| {
             json.field("Response")
                 .object(|json| match &response.response {
-                    Some(Response::ResponseRange(answer)) => {
+                    Some(Response::ResponseRange(reply)) => {
                         json.field("response_range")
-                            .object(|json| got(json, answer));
+                            .object(|json| range(json, reply));
                     }
-                    Some(Response::ResponsePut(answer)) => {
+                    Some(Response::ResponsePut(reply)) => {
                         json.field("response_put")
-                            .object(|json| put_answer(json, answer));
+                            .object(|json| put_response(json, reply));
                     }
-                    Some(Response::ResponseDeleteRange(answer)) => {
+                    Some(Response::ResponseDeleteRange(reply)) => {
                         json.field("response_delete_range")
-                            .object(|json| deleted(json, answer));
+                            .object(|json| deleted(json, reply));
                     }
-                    Some(Response::ResponseTxn(answer)) => {
-                        json.field("response_txn").object(|json| txn(json, answer));
+                    Some(Response::ResponseTxn(reply)) => {
+                        json.field("response_txn").object(|json| txn(json, reply));
                     }
                     None => {}
                 });
@@ -209,15 +209,15 @@ fn txn(json: &mut Object<'_>, answer: &pb::TxnResponse) {
     });
 }
 
-fn watch(json: &mut Object<'_>, answer: &pb::WatchResponse) {
+fn watch(json: &mut Object<'_>, reply: &pb::WatchResponse) {
     json.field("Header")
-        .object(|json| header(json, &answer.header.unwrap_or_default()));
-    json.field("Events").array(&answer.events, |json, answer| {
-        json.object(|json| event(json, answer));
+        .object(|json| header(json, &reply.header.unwrap_or_default()));
+    json.field("Events").array(&reply.events, |json, reply| {
+        json.object(|json| event(json, reply));
     });
-    json.field("CompactRevision").plain(answer.compact_revision);
-    json.field("Canceled").plain(answer.canceled);
-    json.field("Created").plain(answer.created);
+    json.field("CompactRevision").plain(reply.compact_revision);
+    json.field("Canceled").plain(reply.canceled);
+    json.field("Created").plain(reply.created);
 }
 
 fn event(json: &mut Object<'_>, event: &Event) {
@@ -253,11 +253,11 @@ fn status(json: &mut Object<'_>, status: &pb::StatusResponse) {
 }
 
 /// Writes the header of a membership response. With `--hex`, IDs are hexadecimal strings and are written even if zero.
-fn member_header(json: &mut Object<'_>, answer: Option<&pb::ResponseHeader>, hex: bool) {
+fn member_header(json: &mut Object<'_>, reply: Option<&pb::ResponseHeader>, hex: bool) {
     if !hex {
-        return header_field(json, answer);
+        return header_field(json, reply);
     }
-    let header = answer.copied().unwrap_or_default();
+    let header = reply.copied().unwrap_or_default();
     json.field("header").object(|json| {
         json.field("cluster_id")
             .text(&format!("{:x}", header.cluster_id));
@@ -269,8 +269,8 @@ fn member_header(json: &mut Object<'_>, answer: Option<&pb::ResponseHeader>, hex
 }
 
 fn members(json: &mut Object<'_>, list: &[pb::Member], hex: bool) {
-    json.list("members", list, |json, answer| {
-        json.object(|json| member(json, answer, hex));
+    json.list("members", list, |json, reply| {
+        json.object(|json| member(json, reply, hex));
     });
 }
 

@@ -9,39 +9,39 @@ use pb::response_op::Response;
 use super::{Reply, put, put_line, table};
 use crate::go;
 
-pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool, value_only: bool) {
+pub(super) fn write(out: &mut Vec<u8>, reply: &Reply<'_>, hex: bool, value_only: bool) {
     let pairs = Pairs { hex, value_only };
-    match answer {
+    match reply {
         Reply::Done(_, text) | Reply::MembersChanged(_, text) => put_line!(out, "{text}"),
-        Reply::Get(answer) => pairs.got(out, answer),
-        Reply::Put(answer) => pairs.put(out, answer),
-        Reply::Delete(answer) => pairs.deleted(out, answer),
-        Reply::Txn(answer) => pairs.txn(out, answer),
-        Reply::Watch(answer) => pairs.events(out, answer),
-        Reply::Grant(answer) => put_line!(
+        Reply::Get(reply) => pairs.get(out, reply),
+        Reply::Put(reply) => pairs.put(out, reply),
+        Reply::Delete(reply) => pairs.deleted(out, reply),
+        Reply::Txn(reply) => pairs.txn(out, reply),
+        Reply::Watch(reply) => pairs.events(out, reply),
+        Reply::Grant(reply) => put_line!(
             out,
             "lease {:016x} granted with TTL({}s)",
-            answer.id,
-            answer.ttl
+            reply.id,
+            reply.ttl
         ),
-        Reply::KeepAlive(answer) => put_line!(
+        Reply::KeepAlive(reply) => put_line!(
             out,
             "lease {:016x} keepalived with TTL({})",
-            answer.id,
-            answer.ttl
+            reply.id,
+            reply.ttl
         ),
-        Reply::TimeToLive(answer, keys) => time_to_live(out, answer, *keys),
-        Reply::Leases(answer) => {
-            put_line!(out, "found {} leases", answer.leases.len());
-            for lease in &answer.leases {
+        Reply::TimeToLive(reply, keys) => time_to_live(out, reply, *keys),
+        Reply::Leases(reply) => {
+            put_line!(out, "found {} leases", reply.leases.len());
+            for lease in &reply.leases {
                 put_line!(out, "{:016x}", lease.id);
             }
         }
-        Reply::MemberAdd(answer, name) => member_add(out, answer, name),
-        Reply::MemberList(answer) => rows(out, table::members(answer).1),
-        Reply::Health(answer) => {
+        Reply::MemberAdd(reply, name) => member_add(out, reply, name),
+        Reply::MemberList(reply) => rows(out, table::members(reply).1),
+        Reply::Health(reply) => {
             // The command reports unhealthy endpoints on standard error.
-            for health in answer.iter().filter(|health| health.error.is_none()) {
+            for health in reply.iter().filter(|health| health.error.is_none()) {
                 let took = go::duration(health.took);
                 let endpoint = &health.endpoint;
                 put_line!(
@@ -50,33 +50,33 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>, hex: bool, value_only
                 );
             }
         }
-        Reply::Status(answer) => rows(out, table::status(answer).1),
-        Reply::HashKv(answer) => rows(out, table::hash_kv(answer).1),
-        Reply::Alarm(answer) => {
-            for alarm in &answer.alarms {
+        Reply::Status(reply) => rows(out, table::status(reply).1),
+        Reply::HashKv(reply) => rows(out, table::hash_kv(reply).1),
+        Reply::Alarm(reply) => {
+            for alarm in &reply.alarms {
                 let kind = alarm_name(alarm);
                 put_line!(out, "memberID:{} alarm:{kind} ", alarm.member_id);
             }
         }
-        Reply::Downgrade(step, answer) => put_line!(
+        Reply::Downgrade(step, reply) => put_line!(
             out,
             "Downgrade {step} success, cluster version {}",
-            answer.version
+            reply.version
         ),
-        Reply::Role(name, answer) => role(out, name, answer),
-        Reply::RoleList(answer) => rows(out, answer.roles.iter().map(|name| vec![name.clone()])),
-        Reply::User(name, answer) => {
+        Reply::Role(name, reply) => role(out, name, reply),
+        Reply::RoleList(reply) => rows(out, reply.roles.iter().map(|name| vec![name.clone()])),
+        Reply::User(name, reply) => {
             put_line!(out, "User: {name}");
             put!(out, "Roles:");
-            for role in &answer.roles {
+            for role in &reply.roles {
                 put!(out, " {role}");
             }
             put_line!(out);
         }
-        Reply::UserList(answer) => rows(out, answer.users.iter().map(|name| vec![name.clone()])),
-        Reply::AuthStatus(answer) => {
-            put_line!(out, "Authentication Status: {}", answer.enabled);
-            put_line!(out, "AuthRevision: {}", answer.auth_revision);
+        Reply::UserList(reply) => rows(out, reply.users.iter().map(|name| vec![name.clone()])),
+        Reply::AuthStatus(reply) => {
+            put_line!(out, "Authentication Status: {}", reply.enabled);
+            put_line!(out, "AuthRevision: {}", reply.auth_revision);
         }
         Reply::Snapshot(summary) => rows(out, table::snapshot(summary).1),
     }
@@ -120,47 +120,47 @@ impl Pairs {
         put_line!(out);
     }
 
-    fn got(&self, out: &mut Vec<u8>, answer: &pb::RangeResponse) {
-        for pair in &answer.kvs {
+    fn get(&self, out: &mut Vec<u8>, reply: &pb::RangeResponse) {
+        for pair in &reply.kvs {
             self.pair(out, pair);
         }
     }
 
-    fn put(&self, out: &mut Vec<u8>, answer: &pb::PutResponse) {
+    fn put(&self, out: &mut Vec<u8>, reply: &pb::PutResponse) {
         put_line!(out, "OK");
-        if let Some(pair) = &answer.prev_kv {
+        if let Some(pair) = &reply.prev_kv {
             self.pair(out, pair);
         }
     }
 
-    fn deleted(&self, out: &mut Vec<u8>, answer: &pb::DeleteRangeResponse) {
-        put_line!(out, "{}", answer.deleted);
-        for pair in &answer.prev_kvs {
+    fn deleted(&self, out: &mut Vec<u8>, reply: &pb::DeleteRangeResponse) {
+        put_line!(out, "{}", reply.deleted);
+        for pair in &reply.prev_kvs {
             self.pair(out, pair);
         }
     }
 
-    fn txn(&self, out: &mut Vec<u8>, answer: &pb::TxnResponse) {
-        let word = if answer.succeeded {
+    fn txn(&self, out: &mut Vec<u8>, reply: &pb::TxnResponse) {
+        let word = if reply.succeeded {
             "SUCCESS"
         } else {
             "FAILURE"
         };
         put_line!(out, "{word}");
-        for response in &answer.responses {
+        for response in &reply.responses {
             put_line!(out);
             match &response.response {
-                Some(Response::ResponseRange(answer)) => self.got(out, answer),
-                Some(Response::ResponsePut(answer)) => self.put(out, answer),
-                Some(Response::ResponseDeleteRange(answer)) => self.deleted(out, answer),
-                Some(Response::ResponseTxn(answer)) => self.txn(out, answer),
+                Some(Response::ResponseRange(reply)) => self.get(out, reply),
+                Some(Response::ResponsePut(reply)) => self.put(out, reply),
+                Some(Response::ResponseDeleteRange(reply)) => self.deleted(out, reply),
+                Some(Response::ResponseTxn(reply)) => self.txn(out, reply),
                 None => put_line!(out, "an answer this batonctl does not know"),
             }
         }
     }
 
-    fn events(&self, out: &mut Vec<u8>, answer: &pb::WatchResponse) {
-        for event in &answer.events {
+    fn events(&self, out: &mut Vec<u8>, reply: &pb::WatchResponse) {
+        for event in &reply.events {
             put_line!(out, "{}", event.r#type().as_str_name());
             if let Some(pair) = &event.prev_kv {
                 self.pair(out, pair);
@@ -172,35 +172,35 @@ impl Pairs {
     }
 }
 
-fn time_to_live(out: &mut Vec<u8>, answer: &pb::LeaseTimeToLiveResponse, keys: bool) {
-    let id = answer.id;
-    if answer.granted_ttl == 0 && answer.ttl == -1 {
+fn time_to_live(out: &mut Vec<u8>, reply: &pb::LeaseTimeToLiveResponse, keys: bool) {
+    let id = reply.id;
+    if reply.granted_ttl == 0 && reply.ttl == -1 {
         put_line!(out, "lease {id:016x} already expired");
         return;
     }
-    let (granted, left) = (answer.granted_ttl, answer.ttl);
+    let (granted, left) = (reply.granted_ttl, reply.ttl);
     put!(
         out,
         "lease {id:016x} granted with TTL({granted}s), remaining({left}s)"
     );
     if keys {
         put!(out, ", attached keys([");
-        out.extend_from_slice(&answer.keys.join(&b' '));
+        out.extend_from_slice(&reply.keys.join(&b' '));
         put!(out, "])");
     }
     put_line!(out);
 }
 
-fn member_add(out: &mut Vec<u8>, answer: &pb::MemberAddResponse, name: &str) {
-    let added = answer.member.clone().unwrap_or_default();
-    let cluster = answer.header.unwrap_or_default().cluster_id;
+fn member_add(out: &mut Vec<u8>, reply: &pb::MemberAddResponse, name: &str) {
+    let added = reply.member.clone().unwrap_or_default();
+    let cluster = reply.header.unwrap_or_default().cluster_id;
     let role = if added.is_learner { " as learner" } else { "" };
     put_line!(
         out,
         "Member {:16x} added{role} to cluster {cluster:16x}",
         added.id
     );
-    let members: Vec<String> = answer
+    let members: Vec<String> = reply
         .members
         .iter()
         .flat_map(|member| {
@@ -227,7 +227,7 @@ fn member_add(out: &mut Vec<u8>, answer: &pb::MemberAddResponse, name: &str) {
     put_line!(out, "ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
 }
 
-fn role(out: &mut Vec<u8>, name: &str, answer: &pb::AuthRoleGetResponse) {
+fn role(out: &mut Vec<u8>, name: &str, reply: &pb::AuthRoleGetResponse) {
     put_line!(out, "Role {name}");
     // The root role has all permissions implicitly.
     let all = [authpb::Permission {
@@ -235,10 +235,10 @@ fn role(out: &mut Vec<u8>, name: &str, answer: &pb::AuthRoleGetResponse) {
         key: bytes::Bytes::new(),
         range_end: bytes::Bytes::from_static(b"\0"),
     }];
-    let permissions = if name == "root" && answer.perm.is_empty() {
+    let permissions = if name == "root" && reply.perm.is_empty() {
         &all[..]
     } else {
-        &answer.perm
+        &reply.perm
     };
     for (title, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
         put_line!(out, "{title}");

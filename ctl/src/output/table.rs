@@ -11,12 +11,12 @@ use crate::go;
 /// Titles and rows.
 type Table = (&'static [&'static str], Vec<Vec<String>>);
 
-pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>) -> Result<()> {
-    let (titles, rows) = match answer {
-        Reply::MemberList(answer) => members(answer),
-        Reply::Health(answer) => health(answer),
-        Reply::Status(answer) => status_with_level(answer),
-        Reply::HashKv(answer) => hash_kv(answer),
+pub(super) fn write(out: &mut Vec<u8>, response: &Reply<'_>) -> Result<()> {
+    let (titles, rows) = match response {
+        Reply::MemberList(response) => members(response),
+        Reply::Health(response) => health(response),
+        Reply::Status(response) => status_with_level(response),
+        Reply::HashKv(response) => hash_kv(response),
         Reply::Snapshot(summary) => snapshot(summary),
         _ => return Err(unsupported("table")),
     };
@@ -24,8 +24,8 @@ pub(super) fn write(out: &mut Vec<u8>, answer: &Reply<'_>) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn members(answer: &pb::MemberListResponse) -> Table {
-    let rows = answer.members.iter().map(|member| {
+pub(super) fn members(response: &pb::MemberListResponse) -> Table {
+    let rows = response.members.iter().map(|member| {
         let started = if member.name.is_empty() {
             "unstarted"
         } else {
@@ -53,8 +53,8 @@ pub(super) fn members(answer: &pb::MemberListResponse) -> Table {
     )
 }
 
-fn health(answer: &[Health]) -> Table {
-    let rows = answer.iter().map(|health| {
+fn health(response: &[Health]) -> Table {
+    let rows = response.iter().map(|health| {
         vec![
             health.endpoint.clone(),
             health.error.is_none().to_string(),
@@ -65,8 +65,8 @@ fn health(answer: &[Health]) -> Table {
     (&["ENDPOINT", "HEALTH", "TOOK", "ERROR"], rows.collect())
 }
 
-pub(super) fn status(answer: &[(String, pb::StatusResponse)]) -> Table {
-    let rows = answer.iter().map(|(endpoint, status)| {
+pub(super) fn status(response: &[(String, pb::StatusResponse)]) -> Table {
+    let rows = response.iter().map(|(endpoint, status)| {
         let member = status.header.unwrap_or_default().member_id;
         let downgrade = status.downgrade_info.clone().unwrap_or_default();
         let size = |bytes: i64| go::bytes(u64::try_from(bytes).unwrap_or(0));
@@ -115,19 +115,19 @@ const STATUS: [&str; 17] = [
 ];
 
 /// Appends the cluster feature level as the last column, where it does not disturb scripts written for etcdctl.
-fn status_with_level(answer: &[(String, pb::StatusResponse)]) -> Table {
-    let (titles, mut rows) = status(answer);
-    if answer.iter().all(|(_, status)| status.level == 0) {
+fn status_with_level(response: &[(String, pb::StatusResponse)]) -> Table {
+    let (titles, mut rows) = status(response);
+    if response.iter().all(|(_, status)| status.level == 0) {
         return (titles, rows);
     }
-    for (row, (_, status)) in rows.iter_mut().zip(answer) {
+    for (row, (_, status)) in rows.iter_mut().zip(response) {
         row.push(status.level.to_string());
     }
     (&STATUS, rows)
 }
 
-pub(super) fn hash_kv(answer: &[(String, pb::HashKvResponse)]) -> Table {
-    let rows = answer.iter().map(|(endpoint, hash)| {
+pub(super) fn hash_kv(response: &[(String, pb::HashKvResponse)]) -> Table {
+    let rows = response.iter().map(|(endpoint, hash)| {
         vec![
             endpoint.clone(),
             hash.hash.to_string(),

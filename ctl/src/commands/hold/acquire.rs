@@ -9,7 +9,7 @@ use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied};
 use crate::error::{Failure, NOT_OBTAINED, Result};
 use crate::go;
 use crate::output::word;
-use crate::signals::code_of;
+use crate::signals::exit_code_for;
 use crate::supervise::{Reporter, report_renewals};
 
 /// Interval between progress reports while waiting.
@@ -32,7 +32,7 @@ impl Holding<'_> {
     }
 
     /// Waits as a candidate with a priority, outside the queue, and reports progress.
-    pub async fn wait_beside<G: Into<Held>>(
+    pub async fn wait_with_priority<G: Into<Held>>(
         &mut self,
         acquiring: impl Future<Output = std::result::Result<G, Error>>,
     ) -> Result<Held> {
@@ -56,21 +56,21 @@ impl Holding<'_> {
     ) -> Result<Held> {
         let mut state = self.session.state();
         let mut in_jeopardy = false;
-        let place = format!("the place in line for {} {:?}", self.words.what, self.name);
+        let subject = format!("the place in line for {} {:?}", self.words.what, self.name);
         let mut acquiring = std::pin::pin!(acquiring);
-        let mut in_line = false;
-        let mut told = String::new();
+        let mut is_enqueued = false;
+        let mut reported = String::new();
         loop {
             tokio::select! {
                 biased;
                 held = &mut acquiring => return match held {
-                    Ok(held) => Ok(self.tell_of(held.into())),
+                    Ok(held) => Ok(self.report_acquired(held.into())),
                     Err(Error::TimedOut(waited)) => {
-                        let front = self.front().await.unwrap_or_default();
+                        let blockers = self.blockers().await.unwrap_or_default();
                         self.close().await;
                         Err(Failure::new(NOT_OBTAINED, format!(
                             "{} {:?} was not obtained within {}{}",
-                            self.words.what, self.name, go::duration(waited), front.text
+                            self.words.what, self.name, go::duration(waited), blockers.text
                         )))
                     }
                     Err(Error::Lost(reason)) => {
@@ -79,12 +79,12 @@ impl Holding<'_> {
                             "{} {:?} was not obtained, and the place in line is lost: {reason}",
                             self.words.what, self.name
                         ))
-                        .passing())
+                        .transient())
                     }
                     Err(error) => {
                         let is_denied = is_denied(&error);
                         let mut failure = Failure::from(error);
-                        if is_denied && in_line {
+                        if is_denied && is_enqueued {
                             // Closing the session would be denied too, because the key is attached to its lease.
                             failure.text.push_str(&format!(
                                 ": the permission for {:?} was revoked, so the place in line stays until its TTL of {} is \
@@ -102,69 +102,69 @@ impl Holding<'_> {
                 },
                 Ok(()) = state.changed() => {
                     let state = *state.borrow_and_update();
-                    report_renewals(self.story, state, &place, &mut in_jeopardy);
+                    report_renewals(self.reporter, state, &subject, &mut in_jeopardy);
                 }
-                Ok(ahead) = &mut position, if !in_line => {
-                    in_line = true;
+                Ok(ahead) = &mut position, if !is_enqueued => {
+                    is_enqueued = true;
                     if ahead.0 > 0 {
-                        self.tell_of_line(&mut told).await;
+                        self.report_blockers(&mut reported).await;
                     }
                 }
-                () = tokio::time::sleep(PROGRESS_INTERVAL), if !told.is_empty() => self.tell_of_line(&mut told).await,
+                () = tokio::time::sleep(PROGRESS_INTERVAL), if !reported.is_empty() => self.report_blockers(&mut reported).await,
                 signal = self.signals.end() => {
-                    self.story.tell(format_args!("gave up waiting for {} {:?}", self.words.what, self.name));
+                    self.reporter.report(format_args!("gave up waiting for {} {:?}", self.words.what, self.name));
                     self.close().await;
-                    return Err(Failure::silent(code_of(signal)));
+                    return Err(Failure::silent(exit_code_for(signal)));
                 }
             }
         }
     }
 
     /// Returns the result of a try, or fails with exit code 75.
-    pub async fn take<G: Into<Held>>(
+    pub async fn finish_try<G: Into<Held>>(
         &self,
         tried: std::result::Result<Option<G>, Error>,
     ) -> Result<Held> {
         if let Ok(Some(guard)) = tried {
-            return Ok(self.tell_of(guard.into()));
+            return Ok(self.report_acquired(guard.into()));
         }
-        let front = self.front().await.unwrap_or_default();
+        let blockers = self.blockers().await.unwrap_or_default();
         self.close().await;
         tried?;
         Err(Failure::new(
             NOT_OBTAINED,
             format!(
                 "{} {:?} is not free{}",
-                self.words.what, self.name, front.text
+                self.words.what, self.name, blockers.text
             ),
         ))
     }
 
-    fn tell_of(&self, held: Held) -> Held {
-        self.story.tell(format_args!(
+    fn report_acquired(&self, held: Held) -> Held {
+        self.reporter.report(format_args!(
             "{} {:?} with token {}",
-            self.words.got,
+            self.words.acquired,
             self.name,
             held.grant().token()
         ));
         held
     }
 
-    async fn tell_of_line(&self, told: &mut String) {
-        let Some(front) = self.front().await else {
+    async fn report_blockers(&self, reported: &mut String) {
+        let Some(blockers) = self.blockers().await else {
             return;
         };
         let text = format!(
             "waiting for {} {:?}{}",
-            self.words.what, self.name, front.text
+            self.words.what, self.name, blockers.text
         );
-        if *told != text {
+        if *reported != text {
             // A foreign key may block the queue forever, so report it even with `--quiet`.
-            let story = Reporter {
-                quiet: self.story.quiet && !front.is_blocked,
+            let reporter = Reporter {
+                quiet: self.reporter.quiet && !blockers.is_blocked,
             };
-            story.tell(&text);
-            *told = text;
+            reporter.report(&text);
+            *reported = text;
         }
     }
 }

@@ -13,7 +13,7 @@ const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A description of the holders and waiters ahead.
 #[derive(Debug, Default)]
-pub struct Front {
+pub struct Blockers {
     /// The suffix to append to a message.
     pub text: String,
     /// Whether a foreign key is among them.
@@ -22,39 +22,39 @@ pub struct Front {
 
 impl Holding<'_> {
     /// Describes the holders and waiters ahead, if any.
-    pub async fn front(&self) -> Option<Front> {
+    pub async fn blockers(&self) -> Option<Blockers> {
         // Diagnostics must not delay the acquisition.
-        tokio::time::timeout(DIAGNOSTICS_TIMEOUT, self.look())
+        tokio::time::timeout(DIAGNOSTICS_TIMEOUT, self.read_blockers())
             .await
             .ok()?
     }
 
-    async fn look(&self) -> Option<Front> {
+    async fn read_blockers(&self) -> Option<Blockers> {
         if let Some(semaphore) = &self.semaphore {
-            let line = semaphore.inspect().await.ok()?;
-            let taken: u32 = line.holders.iter().map(|holder| holder.permits).sum();
-            let holder = line.holders.first()?;
+            let queue = semaphore.inspect().await.ok()?;
+            let taken: u32 = queue.holders.iter().map(|holder| holder.permits).sum();
+            let holder = queue.holders.first()?;
             let who = match on_one_line(&holder.label) {
                 label if label.is_empty() => format!("session {}", holder.session),
                 label => label,
             };
-            let others = match line.holders.len() {
+            let others = match queue.holders.len() {
                 1 => String::new(),
                 count => format!(" and {} more", count - 1),
             };
             let text = format!(
                 ": {taken} of {} permits are taken by {who}{others}",
-                line.limit
+                queue.limit
             );
-            return Some(Front {
+            return Some(Blockers {
                 text,
                 is_blocked: false,
             });
         }
-        let line = LockInfo::read(&self.context.client, &self.name.into()).await;
-        let line = line.ok()?;
-        let front: Vec<&Waiter> = line.in_front_of(self.session.id()).collect();
-        let [holder, between @ ..] = &front[..] else {
+        let queue = LockInfo::read(&self.context.client, &self.name.into()).await;
+        let queue = queue.ok()?;
+        let ahead: Vec<&Waiter> = queue.in_front_of(self.session.id()).collect();
+        let [holder, between @ ..] = &ahead[..] else {
             return None;
         };
         let mut parts = Vec::new();
@@ -66,15 +66,15 @@ impl Holding<'_> {
             };
             parts.push(format!(
                 "held by {} (token {}){between}",
-                who(holder),
+                describe_waiter(holder),
                 holder.token
             ));
         }
-        let stray = front.iter().find(|waiter| waiter.session.is_none());
+        let stray = ahead.iter().find(|waiter| waiter.session.is_none());
         if let Some(stray) = stray {
             parts.push(stray::about(self.context, self.name, stray).await);
         }
-        Some(Front {
+        Some(Blockers {
             text: format!(": {}", parts.join("; ")),
             is_blocked: stray.is_some(),
         })
@@ -82,7 +82,7 @@ impl Holding<'_> {
 }
 
 /// Describes a holder or waiter.
-pub fn who(waiter: &Waiter) -> String {
+pub fn describe_waiter(waiter: &Waiter) -> String {
     match (on_one_line(&waiter.label), waiter.session) {
         (label, None) if label.is_empty() => format!("no session: the key {:?}", waiter.key),
         (label, None) => format!("{label}: the key {:?}", waiter.key),

@@ -10,7 +10,7 @@ use futures_util::StreamExt;
 use super::{HAND_OVER, Held, Holding};
 use crate::error::{Failure, LOST, Result};
 use crate::output::{Reply, on_one_line};
-use crate::supervise::{self, Exit, Task, report_renewals, why};
+use crate::supervise::{self, Exit, Task, describe_loss, report_renewals};
 use crate::supervisor::HoldKind;
 
 /// Delay before a holder watches for release requests.
@@ -25,7 +25,7 @@ enum Request {
 
 impl Holding<'_> {
     /// Runs the command or, without one, prints the key and waits for a signal. Then releases the hold.
-    pub async fn use_it(
+    pub async fn run_and_release(
         self,
         held: Held,
         command: &[OsString],
@@ -40,7 +40,7 @@ impl Holding<'_> {
         }
         let what = format!("{} {:?}", self.words.what, self.name);
         let mut request = None;
-        let asked = self.asked(held.grant().clone());
+        let requested = self.requested(held.grant().clone());
         let task = Task {
             command,
             environment,
@@ -51,13 +51,13 @@ impl Holding<'_> {
             stdin: None,
             stdout: None,
             what: what.clone(),
-            under: self.words.under,
-            asked: Box::pin(async { request = Some(asked.await) }),
+            kind: self.words.kind,
+            requested: Box::pin(async { request = Some(requested.await) }),
         };
         let lost = held.grant().lost();
-        let end = supervise::run(&self.session, lost, task, self.story, self.signals).await;
+        let end = supervise::run(&self.session, lost, task, self.reporter, self.signals).await;
         match end {
-            Ok(Exit::ByItself(code)) => {
+            Ok(Exit::Completed(code)) => {
                 self.release(held).await;
                 if code == 0 {
                     Ok(())
@@ -66,17 +66,20 @@ impl Holding<'_> {
                 }
             }
             Ok(Exit::Stopped(None)) if let Some(request) = request => {
-                let given = self.give(held, request).await;
+                let message = self.yield_hold(held, request).await;
                 Err(Failure::new(
                     LOST,
-                    format!("{given}; the command was stopped"),
+                    format!("{message}; the command was stopped"),
                 ))
             }
             Ok(Exit::Stopped(reason)) => {
                 self.release_quietly(held).await;
                 Err(Failure::new(
                     LOST,
-                    format!("lost {what}: {}; the command was stopped", why(reason)),
+                    format!(
+                        "lost {what}: {}; the command was stopped",
+                        describe_loss(reason)
+                    ),
                 ))
             }
             Err(failure) => {
@@ -97,7 +100,7 @@ impl Holding<'_> {
         let mut lost = held.grant().lost();
         let mut in_jeopardy = false;
         let what = format!("{} {:?}", self.words.what, self.name);
-        let mut asked = Box::pin(self.asked(held.grant().clone()));
+        let mut requested = Box::pin(self.requested(held.grant().clone()));
         loop {
             tokio::select! {
                 biased;
@@ -105,10 +108,10 @@ impl Holding<'_> {
                     self.release_quietly(held).await;
                     return Err(Failure::error(format!("session expired: {reason}")));
                 }
-                request = &mut asked => return Err(Failure::new(LOST, self.give(held, request).await)),
+                request = &mut requested => return Err(Failure::new(LOST, self.yield_hold(held, request).await)),
                 Ok(()) = state.changed() => {
                     let state = *state.borrow_and_update();
-                    report_renewals(self.story, state, &what, &mut in_jeopardy);
+                    report_renewals(self.reporter, state, &what, &mut in_jeopardy);
                 }
                 _ = self.signals.end() => {
                     self.release(held).await;
@@ -119,8 +122,10 @@ impl Holding<'_> {
     }
 
     /// Reports release requests, and resolves with the first one to act on.
-    fn asked(&self, grant: Grant) -> impl Future<Output = Request> + Send + use<> {
-        let Self { words, story, .. } = *self;
+    fn requested(&self, grant: Grant) -> impl Future<Output = Request> + Send + use<> {
+        let Self {
+            words, reporter, ..
+        } = *self;
         let (session, name) = (self.session.clone(), self.name.to_owned());
         let yields = self.yields;
         async move {
@@ -133,18 +138,18 @@ impl Holding<'_> {
                 let successor = request
                     .strip_prefix(HAND_OVER)
                     .and_then(|session| session.parse::<SessionId>().ok())
-                    .filter(|_| words.under == HoldKind::Lead);
+                    .filter(|_| words.kind == HoldKind::Lead);
                 if let Some(successor) = successor {
                     if can_succeed(&session.election(&*name), successor).await {
                         return Request::HandOver(successor);
                     }
                     continue;
                 }
-                let why = match request.is_empty() {
+                let suffix = match request.is_empty() {
                     true => String::new(),
                     false => format!(": {request}"),
                 };
-                story.tell(format_args!("somebody asks for {what}{why}"));
+                reporter.report(format_args!("somebody asks for {what}{suffix}"));
                 if yields {
                     return Request::Release;
                 }
@@ -154,7 +159,7 @@ impl Holding<'_> {
     }
 
     /// Releases or hands over as requested, and returns the message to print.
-    async fn give(self, held: Held, request: Request) -> String {
+    async fn yield_hold(self, held: Held, request: Request) -> String {
         let what = format!("{} {:?}", self.words.what, self.name);
         if let (Request::HandOver(to), Held::Lead(leadership)) = (request, &held) {
             let limit = self.context.flags.command_timeout;
@@ -171,10 +176,10 @@ impl Holding<'_> {
 
 /// Whether a handover to this candidate can succeed. Otherwise the leader keeps its command running.
 async fn can_succeed(election: &Election, successor: SessionId) -> bool {
-    let (line, waiting) = tokio::join!(election.candidates(), election.successors());
-    let (Ok(line), Ok(waiting)) = (line, waiting) else {
+    let (queue, waiting) = tokio::join!(election.candidates(), election.successors());
+    let (Ok(queue), Ok(waiting)) = (queue, waiting) else {
         return false;
     };
     let mut waiting = waiting.iter();
-    line.len() == 1 && waiting.any(|candidate| candidate.session == successor)
+    queue.len() == 1 && waiting.any(|candidate| candidate.session == successor)
 }
