@@ -16,14 +16,14 @@ fn text(bytes: &[u8]) -> &str {
 }
 
 #[test]
-fn the_version_goes_to_stdout_and_begins_with_that_of_etcd() {
+fn version_prints_the_etcd_version_first_on_stdout() {
     let output = batond(&["--version"]);
     assert_eq!(output.status.code(), Some(0));
     assert!(text(&output.stdout).starts_with("etcd Version: 3.7.1\n"));
 }
 
 #[test]
-fn the_version_names_the_commit_and_the_build() {
+fn version_prints_the_commit_and_the_build() {
     let output = batond(&["--version"]);
     let lines = text(&output.stdout).lines();
     let lines: BTreeMap<_, _> = lines.filter_map(|line| line.split_once(": ")).collect();
@@ -47,7 +47,7 @@ fn help_goes_to_stdout() {
 }
 
 #[test]
-fn an_unknown_flag_exits_with_2_and_names_the_nearest_one_on_stderr() {
+fn an_unknown_flag_exits_with_2_and_suggests_the_closest_flag() {
     let output = batond(&["--listen-client-url=x"]);
     assert_eq!(output.status.code(), Some(2));
     let message = text(&output.stderr);
@@ -59,7 +59,7 @@ fn an_unknown_flag_exits_with_2_and_names_the_nearest_one_on_stderr() {
 }
 
 #[test]
-fn a_start_that_is_refused_exits_with_1_and_one_json_line() {
+fn a_startup_error_exits_with_1_and_logs_one_json_line() {
     let output = batond(&["--proxy=on"]);
     assert_eq!(output.status.code(), Some(1));
     let line: serde_json::Value = serde_json::from_slice(&output.stderr).expect("a line of JSON");
@@ -69,7 +69,7 @@ fn a_start_that_is_refused_exits_with_1_and_one_json_line() {
 }
 
 #[test]
-fn a_taken_port_is_named() {
+fn a_bind_error_names_the_address() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("an address");
     let directory = tempfile::tempdir().expect("a directory");
@@ -90,7 +90,7 @@ fn a_taken_port_is_named() {
 }
 
 #[test]
-fn inspecting_a_directory_without_a_member_fails_and_says_so_in_json() {
+fn inspecting_an_empty_directory_fails_with_a_json_error() {
     let directory = tempfile::tempdir().expect("a directory");
     let path = directory.path().display().to_string();
     let output = batond(&["inspect", &path]);
@@ -111,16 +111,16 @@ fn inspecting_takes_exactly_one_directory() {
 }
 
 #[test]
-fn fault_points_and_planted_bugs_are_in_no_build_but_those_made_for_campaigns() {
-    let program = std::fs::read(env!("CARGO_BIN_EXE_batond")).expect("it can be read");
+fn only_chaos_builds_contain_failpoints_and_mutants() {
+    let program = std::fs::read(env!("CARGO_BIN_EXE_batond")).expect("the binary is readable");
     for name in [
         "BATON_CHAOS_POINTS",
         "BATON_CHAOS_MUTANT",
         "log.before_sync",
     ] {
-        let is_there = program
+        let present = program
             .windows(name.len())
             .any(|found| found == name.as_bytes());
-        assert_eq!(is_there, cfg!(feature = "chaos"), "{name}");
+        assert_eq!(present, cfg!(feature = "chaos"), "{name}");
     }
 }

@@ -21,8 +21,8 @@ use tonic::Status;
 
 use processes::{Result, TIMEOUT, batond, retry, revision, status};
 
-/// A server that forgets its log as soon as it may.
-fn forgetful() -> Program {
+/// A server that purges its Raft log as early as possible.
+fn eager_purge() -> Program {
     batond()
         .flag("--snapshot-count=100")
         .flag("--snapshot-catchup-entries=10")
@@ -65,7 +65,7 @@ async fn count_keys(client: &Client) -> Result<i64> {
     Ok(response.count)
 }
 
-/// Puts `count` keys one after the other.
+/// Puts `count` keys sequentially.
 async fn fill(member: &Member, prefix: &str, count: usize) -> Result {
     let client = member.client();
     for number in 0..count {
@@ -74,19 +74,19 @@ async fn fill(member: &Member, prefix: &str, count: usize) -> Result {
     Ok(())
 }
 
-/// Puts `count` keys, many at a time.
-async fn fill_fast(member: &Member, prefix: &str, count: usize) -> Result {
+/// Puts `count` keys concurrently.
+async fn fill_concurrently(member: &Member, prefix: &str, count: usize) -> Result {
     let client = member.client();
     let puts = (0..count).map(|number| put(&client, format!("{prefix}{number}"), "value"));
     futures_util::future::try_join_all(puts).await?;
     Ok(())
 }
 
-/// Puts keys until the member has purged a part of its log, which it does in the background.
+/// Puts keys until the member has purged part of its Raft log, which happens in the background.
 async fn fill_until_purged(member: &Member) -> Result {
     let filled = async {
         for round in 0.. {
-            fill_fast(member, &format!("key{round}-"), 100).await?;
+            fill_concurrently(member, &format!("key{round}-"), 100).await?;
             if !inspect(&member.data_directory(), false)["log"]["purged"].is_null() {
                 break;
             }
@@ -96,7 +96,7 @@ async fn fill_until_purged(member: &Member) -> Result {
     tokio::time::timeout(TIMEOUT, filled).await?
 }
 
-/// Hash of everything, read from a member that has caught up with what was acknowledged.
+/// Returns the member's `HashKV` at a revision that includes every acknowledged write.
 async fn hash(member: &Member) -> Result<pb::HashKvResponse> {
     let client = member.client();
     Ok(client.hash_kv(revision(&client).await?).await?)
@@ -131,11 +131,11 @@ fn remove_state(member: &Member) -> Result {
     Ok(())
 }
 
-/// Writes over the beginning of every file below `path`.
-fn garble(path: &Path) -> Result {
+/// Corrupts the first bytes of every file under `path`.
+fn corrupt(path: &Path) -> Result {
     if path.is_dir() {
         for entry in fs::read_dir(path)? {
-            garble(&entry?.path())?;
+            corrupt(&entry?.path())?;
         }
         return Ok(());
     }
@@ -152,16 +152,16 @@ fn first_segment(member: &Member) -> PathBuf {
     segments.min().expect("a segment")
 }
 
-/// Starts the member again without what describes a first start.
-fn without_initial_flags(member: &Member) -> Command {
+/// Returns the member's command without the `--initial-cluster*` flags.
+fn command_without_bootstrap_flags(member: &Member) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_batond"));
     let arguments = member.arguments().into_iter();
     command.args(arguments.filter(|flag| !flag.starts_with("--initial-cluster")));
     command
 }
 
-/// The reason in the last line of a start, which has to be refused.
-async fn refusal(command: Command) -> Result<String> {
+/// Runs a command that must fail at startup, and returns the error from its last log line.
+async fn startup_error(command: Command) -> Result<String> {
     let mut command = tokio::process::Command::from(command);
     let output = command.kill_on_drop(true).output();
     let output = tokio::time::timeout(TIMEOUT, output).await??;
@@ -173,14 +173,14 @@ async fn refusal(command: Command) -> Result<String> {
     Ok(line["error"].as_str().expect("an error").to_owned())
 }
 
-fn assert_says(reason: &str, parts: &[&str]) {
+fn assert_contains_all(reason: &str, parts: &[&str]) {
     for part in parts {
         assert!(reason.contains(part), "{part:?} is not in {reason:?}");
     }
 }
 
-/// A single member with some keys, stopped hard.
-async fn stopped_single(program: &Program) -> Result<Cluster> {
+/// Returns a single-member cluster that has some keys and was killed.
+async fn killed_single_member(program: &Program) -> Result<Cluster> {
     let mut cluster = Cluster::start(program, 1).await?;
     fill(&cluster.members[0], "key", 20).await?;
     cluster.members[0].kill();
@@ -201,13 +201,13 @@ async fn a_lost_state_is_rebuilt_from_the_log() -> Result {
 }
 
 #[tokio::test]
-async fn a_garbled_state_is_rebuilt_from_the_log() -> Result {
+async fn a_corrupt_state_is_rebuilt_from_the_log() -> Result {
     let mut cluster = Cluster::start(&batond(), 1).await?;
     fill(&cluster.members[0], "key", 20).await?;
     let before = hash(&cluster.members[0]).await?.hash;
     cluster.members[0].kill();
     for path in in_member_dir(&cluster.members[0], "state-") {
-        garble(&path)?;
+        corrupt(&path)?;
     }
     cluster.members[0].start()?;
     cluster.ready().await?;
@@ -216,58 +216,58 @@ async fn a_garbled_state_is_rebuilt_from_the_log() -> Result {
 }
 
 #[tokio::test]
-async fn a_single_member_without_state_whose_log_was_purged_says_to_restore_a_backup() -> Result {
-    let mut cluster = Cluster::start(&forgetful(), 1).await?;
+async fn a_single_member_with_a_lost_state_and_a_purged_log_advises_a_restore() -> Result {
+    let mut cluster = Cluster::start(&eager_purge(), 1).await?;
     fill_until_purged(&cluster.members[0]).await?;
     cluster.members[0].terminate().await?;
     remove_state(&cluster.members[0])?;
-    let reason = refusal(cluster.members[0].command()).await?;
-    assert_says(&reason, &["the applied state is gone", "restore a backup"]);
+    let reason = startup_error(cluster.members[0].command()).await?;
+    assert_contains_all(&reason, &["the applied state is gone", "restore a backup"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn the_damaged_state_of_a_single_member_whose_log_was_purged_is_left_alone() -> Result {
-    let mut cluster = Cluster::start(&forgetful(), 1).await?;
+async fn a_single_member_with_a_purged_log_leaves_its_corrupt_state_untouched() -> Result {
+    let mut cluster = Cluster::start(&eager_purge(), 1).await?;
     fill_until_purged(&cluster.members[0]).await?;
     cluster.members[0].terminate().await?;
     let state = in_member_dir(&cluster.members[0], "state-").remove(0);
-    garble(&state)?;
-    let marks = || fs::read(state.join("version"));
-    let before = marks()?;
-    let reason = refusal(cluster.members[0].command()).await?;
-    assert_says(&reason, &["is damaged", "Nothing was changed", "backup"]);
-    assert_eq!(marks()?, before);
+    corrupt(&state)?;
+    let version_file = || fs::read(state.join("version"));
+    let before = version_file()?;
+    let reason = startup_error(cluster.members[0].command()).await?;
+    assert_contains_all(&reason, &["is damaged", "Nothing was changed", "backup"]);
+    assert_eq!(version_file()?, before);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_state_whose_creation_was_cut_short_is_created_anew() -> Result {
-    let mut cluster = stopped_single(&batond()).await?;
+async fn a_partially_created_state_is_recreated() -> Result {
+    let mut cluster = killed_single_member(&batond()).await?;
     let state = in_member_dir(&cluster.members[0], "state-").remove(0);
-    // Everything but what is written last.
+    // The version file is written last.
     fs::remove_file(state.join("version"))?;
     cluster.members[0].start()?;
     cluster.ready().await
 }
 
 #[tokio::test]
-async fn a_damaged_state_beyond_a_purged_log_is_kept_until_it_is_rebuilt() -> Result {
-    let mut cluster = Cluster::start(&forgetful(), 3).await?;
+async fn a_corrupt_state_is_kept_until_a_peer_has_replaced_it() -> Result {
+    let mut cluster = Cluster::start(&eager_purge(), 3).await?;
     fill_until_purged(&cluster.members[2]).await?;
     for member in &mut cluster.members {
         member.kill();
     }
-    garble(&in_member_dir(&cluster.members[2], "state-").remove(0))?;
+    corrupt(&in_member_dir(&cluster.members[2], "state-").remove(0))?;
     cluster.members[2].start()?;
-    let asks_in_vain = async {
+    let fetch_fails = async {
         while !cluster.members[2].log_tail().contains("cannot fetch") {
             poll_again().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, asks_in_vain).await?;
+    tokio::time::timeout(TIMEOUT, fetch_fails).await?;
     let kept = in_member_dir(&cluster.members[2], "damaged-state");
-    assert_eq!(kept.len(), 1, "it may be the last copy");
+    assert_eq!(kept.len(), 1, "the corrupt state may be the last copy");
     cluster.members[0].start()?;
     cluster.members[1].start()?;
     cluster.ready().await?;
@@ -276,8 +276,8 @@ async fn a_damaged_state_beyond_a_purged_log_is_kept_until_it_is_rebuilt() -> Re
 }
 
 #[tokio::test]
-async fn whom_to_ask_for_a_lost_state_stands_in_the_data_directory() -> Result {
-    let mut cluster = Cluster::start(&forgetful(), 3).await?;
+async fn a_lost_state_is_fetched_from_the_peers_recorded_in_the_data_directory() -> Result {
+    let mut cluster = Cluster::start(&eager_purge(), 3).await?;
     fill_until_purged(&cluster.members[2]).await?;
     cluster.members[2].kill();
     remove_state(&cluster.members[2])?;
@@ -287,42 +287,42 @@ async fn whom_to_ask_for_a_lost_state_stands_in_the_data_directory() -> Result {
 }
 
 #[tokio::test]
-async fn a_garbled_log_is_refused_by_file_and_offset() -> Result {
-    let cluster = stopped_single(&batond()).await?;
+async fn a_corrupt_wal_is_reported_with_file_and_offset() -> Result {
+    let cluster = killed_single_member(&batond()).await?;
     let segment = first_segment(&cluster.members[0]);
     let mut content = fs::read(&segment)?;
     content[600] ^= 1;
     fs::write(&segment, content)?;
-    let reason = refusal(cluster.members[0].command()).await?;
+    let reason = startup_error(cluster.members[0].command()).await?;
     let name = segment.file_name().expect("a name").to_string_lossy();
-    assert_says(&reason, &[&name, "at byte 512", "Nothing was changed"]);
+    assert_contains_all(&reason, &[&name, "at byte 512", "Nothing was changed"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_missing_log_is_refused() -> Result {
-    let cluster = stopped_single(&batond()).await?;
+async fn a_missing_wal_prevents_startup() -> Result {
+    let cluster = killed_single_member(&batond()).await?;
     let log = cluster.members[0].data_directory().join("member/log");
     fs::remove_dir_all(log)?;
-    let reason = refusal(cluster.members[0].command()).await?;
-    assert_says(&reason, &["the log is gone", "restore any copy"]);
+    let reason = startup_error(cluster.members[0].command()).await?;
+    assert_contains_all(&reason, &["the log is gone", "restore any copy"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_single_member_goes_on_without_the_file_that_says_who_it_is() -> Result {
-    let mut cluster = stopped_single(&batond()).await?;
+async fn a_single_member_starts_once_its_corrupt_identity_file_is_removed() -> Result {
+    let mut cluster = killed_single_member(&batond()).await?;
     let meta = cluster.members[0].data_directory().join("member/meta.json");
     fs::write(&meta, "{")?;
-    let reason = refusal(cluster.members[0].command()).await?;
-    assert_says(&reason, &["meta.json", "remove the file"]);
+    let reason = startup_error(cluster.members[0].command()).await?;
+    assert_contains_all(&reason, &["meta.json", "remove the file"]);
     fs::remove_file(&meta)?;
     cluster.members[0].start()?;
     cluster.ready().await
 }
 
 #[tokio::test]
-async fn a_first_start_that_was_cut_short_needs_the_same_flags_again() -> Result {
+async fn an_interrupted_bootstrap_requires_the_same_flags() -> Result {
     let cluster = Cluster::new(&batond(), 1)?;
     let mut data_dir = DataDir::open(cluster.members[0].data_directory())?;
     drop(Log::open(
@@ -335,37 +335,37 @@ async fn a_first_start_that_was_cut_short_needs_the_same_flags_again() -> Result
         member_id: 2,
     })?;
     drop(data_dir);
-    let reason = refusal(cluster.members[0].command()).await?;
-    assert_says(&reason, &["belongs to member 2", "--initial-cluster-token"]);
+    let reason = startup_error(cluster.members[0].command()).await?;
+    assert_contains_all(&reason, &["belongs to member 2", "--initial-cluster-token"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_directory_of_a_later_format_is_refused() -> Result {
-    let cluster = stopped_single(&batond()).await?;
+async fn a_data_directory_of_a_newer_format_is_rejected() -> Result {
+    let cluster = killed_single_member(&batond()).await?;
     let meta = cluster.members[0].data_directory().join("member/meta.json");
     let mut content: serde_json::Value = serde_json::from_slice(&fs::read(&meta)?)?;
     content["format"] = 1000.into();
     fs::write(&meta, content.to_string())?;
-    let reason = refusal(cluster.members[0].command()).await?;
-    assert_says(&reason, &["format 1000", "start the version that wrote it"]);
+    let reason = startup_error(cluster.members[0].command()).await?;
+    assert_contains_all(&reason, &["format 1000", "start the version that wrote it"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_second_process_on_a_directory_is_refused() -> Result {
+async fn a_second_process_on_the_same_data_directory_is_rejected() -> Result {
     let one = Cluster::start(&batond(), 1).await?;
     let two = Cluster::new(&batond(), 1)?;
     let mut command = two.members[0].command();
     let data = one.members[0].data_directory();
     command.arg(format!("--data-dir={}", data.display()));
-    let reason = refusal(command).await?;
-    assert_says(&reason, &["in use by another process"]);
+    let reason = startup_error(command).await?;
+    assert_contains_all(&reason, &["in use by another process"]);
     Ok(())
 }
 
 #[tokio::test]
-async fn a_cluster_restarts_without_the_flags_of_its_first_start() -> Result {
+async fn a_cluster_restarts_without_its_bootstrap_flags() -> Result {
     for count in [1, 3] {
         let mut cluster = Cluster::start(&batond(), count).await?;
         fill(&cluster.members[0], "key", 5).await?;
@@ -375,7 +375,7 @@ async fn a_cluster_restarts_without_the_flags_of_its_first_start() -> Result {
         }
         let mut processes = Vec::new();
         for member in &cluster.members {
-            let mut command = without_initial_flags(member);
+            let mut command = command_without_bootstrap_flags(member);
             processes.push(command.stderr(Stdio::null()).spawn()?);
         }
         let served = tokio::time::timeout(TIMEOUT, async {
@@ -397,13 +397,13 @@ async fn a_cluster_restarts_without_the_flags_of_its_first_start() -> Result {
 }
 
 #[tokio::test]
-async fn a_member_whose_data_is_gone_is_refused_while_others_remember_it() -> Result {
+async fn a_member_that_lost_its_data_directory_cannot_rejoin_under_its_id() -> Result {
     let mut cluster = Cluster::start(&batond(), 3).await?;
     fill(&cluster.members[0], "key", 5).await?;
     cluster.members[2].kill();
     fs::remove_dir_all(cluster.members[2].data_directory())?;
-    let reason = refusal(cluster.members[2].command()).await?;
-    assert_says(
+    let reason = startup_error(cluster.members[2].command()).await?;
+    assert_contains_all(
         &reason,
         &["already served in this cluster", "batonctl member replace"],
     );
@@ -422,18 +422,17 @@ async fn a_member_that_never_started_joins_late() -> Result {
     assert_same_content(&cluster.members[0], &cluster.members[2]).await
 }
 
-/// Tells the revisions of all events from `next` on, as a client of one member gets them that takes its watch up again
-/// wherever it breaks off.
+/// Streams the revision of every event from `next` on. Resumes the watch on the same member whenever it breaks.
 fn watch(client: Client, mut next: i64) -> UnboundedReceiver<i64> {
-    let (told, revisions) = mpsc::unbounded_channel();
+    let (sender, revisions) = mpsc::unbounded_channel();
     tokio::spawn(async move {
-        while !told.is_closed() {
+        while !sender.is_closed() {
             if let Ok(mut stream) = Stream::of_everything(&client, next).await {
                 while let Ok(Some(response)) = stream.responses.message().await {
                     for kv in response.events.into_iter().filter_map(|event| event.kv) {
                         next = kv.mod_revision + 1;
-                        // Nobody listens once the test is over.
-                        let _ = told.send(kv.mod_revision);
+                        // The receiver is dropped when the test ends.
+                        let _ = sender.send(kv.mod_revision);
                     }
                 }
             }
@@ -443,7 +442,7 @@ fn watch(client: Client, mut next: i64) -> UnboundedReceiver<i64> {
     revisions
 }
 
-/// Every revision from `first` to `end` comes in order and once.
+/// Asserts that every revision from `first` to `end` arrives exactly once and in order.
 async fn assert_every_revision_once(
     mut seen: UnboundedReceiver<i64>,
     first: i64,
@@ -457,15 +456,15 @@ async fn assert_every_revision_once(
 }
 
 #[tokio::test]
-async fn a_member_far_behind_catches_up_by_snapshot_and_its_watchers_miss_nothing() -> Result {
-    let mut cluster = Cluster::start(&forgetful(), 3).await?;
+async fn a_lagging_member_catches_up_by_snapshot_and_its_watchers_miss_nothing() -> Result {
+    let mut cluster = Cluster::start(&eager_purge(), 3).await?;
     let behind = (cluster.leader().await? + 1) % 3;
     let writer = (behind + 1) % 3;
     let first = revision(&cluster.members[writer].client()).await? + 1;
     let seen = watch(cluster.members[behind].client(), first);
     fill(&cluster.members[writer], "before", 20).await?;
     cluster.members[behind].kill();
-    fill_fast(&cluster.members[writer], "meanwhile", 600).await?;
+    fill_concurrently(&cluster.members[writer], "meanwhile", 600).await?;
     cluster.members[behind].start()?;
     fill(&cluster.members[writer], "after", 20).await?;
     cluster.ready().await?;
@@ -476,7 +475,7 @@ async fn a_member_far_behind_catches_up_by_snapshot_and_its_watchers_miss_nothin
 
 #[tokio::test]
 async fn a_member_that_was_stalled_while_the_log_was_purged_keeps_its_watchers() -> Result {
-    let mut cluster = Cluster::start(&forgetful(), 3).await?;
+    let mut cluster = Cluster::start(&eager_purge(), 3).await?;
     let behind = (cluster.leader().await? + 1) % 3;
     let writer = (behind + 1) % 3;
     let first = revision(&cluster.members[writer].client()).await? + 1;
@@ -484,7 +483,7 @@ async fn a_member_that_was_stalled_while_the_log_was_purged_keeps_its_watchers()
     fill(&cluster.members[writer], "before", 20).await?;
     cluster.members[behind].signal(rustix::process::Signal::STOP);
     for round in 0..6 {
-        fill_fast(&cluster.members[writer], &format!("meanwhile{round}-"), 200).await?;
+        fill_concurrently(&cluster.members[writer], &format!("meanwhile{round}-"), 200).await?;
     }
     cluster.members[behind].signal(rustix::process::Signal::CONT);
     cluster.ready().await?;
@@ -495,7 +494,7 @@ async fn a_member_that_was_stalled_while_the_log_was_purged_keeps_its_watchers()
 }
 
 #[tokio::test]
-async fn a_state_is_on_disk_once_however_often_it_is_defragmented() -> Result {
+async fn repeated_defragmentation_does_not_grow_the_state_store() -> Result {
     let mut cluster = Cluster::start(&batond(), 1).await?;
     let value = vec![b'x'; 100_000];
     for number in 0..80 {
@@ -517,14 +516,14 @@ async fn a_state_is_on_disk_once_however_often_it_is_defragmented() -> Result {
     Ok(())
 }
 
-/// The message of a put that has to fail.
-async fn refused_put(member: &Member) -> String {
+/// Returns the error message of a put that must fail.
+async fn rejected_put(member: &Member) -> String {
     let outcome = put(&member.client(), "one more", "value").await;
     outcome.expect_err("a put").message().to_owned()
 }
 
 #[tokio::test]
-async fn a_spent_quota_refuses_writes_until_space_is_made_and_the_alarm_disarmed() -> Result {
+async fn an_exceeded_quota_rejects_writes_until_space_is_freed_and_the_alarm_disarmed() -> Result {
     const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
     let program = batond().flag("--quota-backend-bytes=200000");
     let cluster = Cluster::start(&program, 1).await?;
@@ -551,7 +550,11 @@ async fn a_spent_quota_refuses_writes_until_space_is_made_and_the_alarm_disarmed
     };
     client.kv().delete_range(everything).await?;
     compact(&client, revision(&client).await?).await?;
-    assert_eq!(refused_put(member).await, NO_SPACE, "the alarm stands");
+    assert_eq!(
+        rejected_put(member).await,
+        NO_SPACE,
+        "the alarm is still raised"
+    );
 
     let disarm = pb::AlarmRequest {
         action: pb::alarm_request::AlarmAction::Deactivate.into(),
@@ -559,7 +562,7 @@ async fn a_spent_quota_refuses_writes_until_space_is_made_and_the_alarm_disarmed
         alarm: pb::AlarmType::Nospace.into(),
     };
     client.maintenance().alarm(disarm).await?;
-    // Compaction makes its space in the background.
+    // Compaction frees space in the background.
     let written = async {
         while client.put("one more", "value").await.is_err() {
             client.maintenance().alarm(disarm).await?;
@@ -570,9 +573,9 @@ async fn a_spent_quota_refuses_writes_until_space_is_made_and_the_alarm_disarmed
     tokio::time::timeout(TIMEOUT, written).await?
 }
 
-/// Has syncs fail that `strace` is told of, until that has ended the process, and starts it again. Nothing where there is no
-/// `strace`.
-async fn outlive_failed_syncs(cluster: &mut Cluster, which: &[String]) -> Result<bool> {
+/// Runs the member under `strace` with injected fsync errors until it exits, restarts it, and checks that no acknowledged write is
+/// lost. Returns false if `strace` is not installed.
+async fn restart_after_failed_fsync(cluster: &mut Cluster, strace_args: &[String]) -> Result<bool> {
     let Some(strace) = Program::installed("BATON_STRACE", "strace") else {
         skip("strace is not installed");
         return Ok(false);
@@ -580,7 +583,7 @@ async fn outlive_failed_syncs(cluster: &mut Cluster, which: &[String]) -> Result
     let member = &mut cluster.members[0];
     let mut process = tokio::process::Command::new(strace)
         .args(["-f", "-qq", "-o", "/dev/null"])
-        .args(which)
+        .args(strace_args)
         .arg(env!("CARGO_BIN_EXE_batond"))
         .args(member.arguments())
         .stderr(Stdio::null())
@@ -609,45 +612,45 @@ async fn outlive_failed_syncs(cluster: &mut Cluster, which: &[String]) -> Result
 }
 
 #[tokio::test]
-async fn a_sync_that_fails_ends_the_process_and_loses_nothing_that_was_acknowledged() -> Result {
+async fn a_failed_wal_fsync_stops_the_process_and_loses_no_acknowledged_write() -> Result {
     let mut cluster = Cluster::new(&batond(), 1)?;
-    let of_the_log = [
+    let wal_fault = [
         "-e",
         "trace=fdatasync",
         "-e",
         "inject=fdatasync:error=EIO:when=30",
     ];
-    outlive_failed_syncs(&mut cluster, &of_the_log.map(str::to_owned)).await?;
+    restart_after_failed_fsync(&mut cluster, &wal_fault.map(str::to_owned)).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_state_whose_sync_failed_is_written_anew() -> Result {
-    let mut cluster = Cluster::new(&forgetful(), 1)?;
+async fn the_state_store_is_rewritten_after_a_failed_fsync() -> Result {
+    let mut cluster = Cluster::new(&eager_purge(), 1)?;
     let state = |number| {
         let data = cluster.members[0].data_directory();
         data.join(format!("member/state-{number}"))
     };
     let (before, after) = (state(1), state(2));
-    let of_the_state = [
+    let state_fault = [
         "-P".to_owned(),
         before.join("0.jnl").display().to_string(),
         "-e".to_owned(),
         "trace=fsync".to_owned(),
         "-e".to_owned(),
-        // The first three are those of opening it.
+        // Opening the store issues the first three.
         "inject=fsync:error=EIO:when=4+".to_owned(),
     ];
-    if outlive_failed_syncs(&mut cluster, &of_the_state).await? {
+    if restart_after_failed_fsync(&mut cluster, &state_fault).await? {
         assert!(!before.exists());
         assert!(after.exists());
     }
     Ok(())
 }
 
-/// Mounts a small file system at `$1`, runs the rest there twice, and makes room in between. The mounts are seen by
-/// nobody else and go with the process. Exits with 77 where that is not allowed.
-const TWICE_ON_A_SMALL_DISK: &str = r#"
+/// Mounts a small file system at `$1` and runs a command twice, growing the file system in between. The first exit status goes to
+/// the file `$2`. The mount is private to the process. Exits with 77 if mounting is not permitted.
+const RUN_TWICE_ON_SMALL_DISK: &str = r#"
     mount -t tmpfs -o size=16m none "$1" || exit 77
     disk="$1" status="$2"
     shift 2
@@ -658,13 +661,13 @@ const TWICE_ON_A_SMALL_DISK: &str = r#"
 "#;
 
 #[tokio::test]
-async fn a_full_disk_ends_the_process_and_loses_nothing_that_was_acknowledged() -> Result {
+async fn a_full_disk_stops_the_process_and_loses_no_acknowledged_write() -> Result {
     let cluster = Cluster::new(&batond(), 1)?;
     let member = &cluster.members[0];
     let status = cluster.directory().join("status");
     fs::create_dir_all(member.data_directory())?;
     let spawned = Command::new("unshare")
-        .args(["--mount", "sh", "-c", TWICE_ON_A_SMALL_DISK, "sh"])
+        .args(["--mount", "sh", "-c", RUN_TWICE_ON_SMALL_DISK, "sh"])
         .args([&member.data_directory(), &status])
         .arg(env!("CARGO_BIN_EXE_batond"))
         .args(member.arguments())
@@ -706,11 +709,11 @@ async fn a_full_disk_ends_the_process_and_loses_nothing_that_was_acknowledged() 
 }
 
 #[tokio::test]
-async fn a_member_gives_disk_space_back_by_itself_after_a_compaction() -> Result {
+async fn disk_space_is_reclaimed_automatically_after_a_compaction() -> Result {
     let mut cluster = Cluster::start(&batond(), 1).await?;
     let client = cluster.members[0].client();
     fill(&cluster.members[0], "older", 5).await?;
-    // It does not get shorter when it is compressed.
+    // Random bytes are incompressible.
     let mut value = vec![0; 1 << 20];
     StdRng::seed_from_u64(1).fill_bytes(&mut value);
     let value = Bytes::from(value);

@@ -26,20 +26,20 @@ async fn put(core: &Core, key: &str) -> Result<(), ProposeError> {
     core.propose(INTERNAL_CALLER, put).await.map(|_| ())
 }
 
-/// The leader and its term, as the member sees them.
-fn led_by(cluster: &Cluster, member: u64) -> (u64, u64) {
+/// Returns the leader and the term as seen by `member`.
+fn leader_and_term(cluster: &Cluster, member: u64) -> (u64, u64) {
     let status = cluster.core(member).unwrap().raft_status();
     (status.leader, status.term)
 }
 
 #[test]
-fn a_member_that_was_cut_off_does_not_unseat_the_leader_when_it_returns() {
+fn a_rejoining_member_does_not_disrupt_the_leader() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             let leader = cluster.leader();
             let term = cluster.core(leader).unwrap().raft_status().term;
-            let away = leader % MEMBERS + 1;
-            cluster.isolate(away);
+            let isolated = leader % MEMBERS + 1;
+            cluster.isolate(isolated);
             tokio::time::sleep(20 * ELECTION).await;
             cluster.heal();
             tokio::time::sleep(5 * ELECTION).await;
@@ -52,7 +52,7 @@ fn a_member_that_was_cut_off_does_not_unseat_the_leader_when_it_returns() {
 }
 
 #[test]
-fn a_leader_that_can_speak_but_not_hear_is_replaced() {
+fn a_leader_that_can_send_but_not_receive_is_replaced() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             let deaf = cluster.leader();
@@ -65,13 +65,16 @@ fn a_leader_that_can_speak_but_not_hear_is_replaced() {
             other.read_barrier().await.expect("the others serve reads");
             let core = cluster.core(deaf).unwrap();
             let read = core.read_barrier().await;
-            assert!(read.is_err(), "a deaf member cannot know what is committed");
+            assert!(
+                read.is_err(),
+                "a member that receives nothing cannot confirm a read index"
+            );
         });
     }
 }
 
 #[test]
-fn a_member_that_is_cut_off_as_soon_as_it_is_elected_does_not_take_itself_for_a_leader() {
+fn a_leader_partitioned_right_after_its_election_steps_down() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             cluster.crash(cluster.leader()).await;
@@ -84,15 +87,15 @@ fn a_member_that_is_cut_off_as_soon_as_it_is_elected_does_not_take_itself_for_a_
             };
             cluster.isolate(elected);
             let mut leadership = cluster.core(elected).unwrap().leadership();
-            let given_up = leadership.wait_for(|l| l.leader != elected);
-            let given_up = tokio::time::timeout(5 * ELECTION, given_up).await;
-            assert!(given_up.is_ok(), "seed {seed}: member {elected}");
+            let stepped_down = leadership.wait_for(|l| l.leader != elected);
+            let stepped_down = tokio::time::timeout(5 * ELECTION, stepped_down).await;
+            assert!(stepped_down.is_ok(), "seed {seed}: member {elected}");
         });
     }
 }
 
 #[test]
-fn leadership_that_went_to_another_member_than_was_asked_is_no_success() {
+fn a_leadership_transfer_fails_if_another_member_is_elected() {
     with_cluster(1, |cluster| async move {
         let old = cluster.leader();
         let target = old % MEMBERS + 1;
@@ -111,18 +114,18 @@ fn leadership_that_went_to_another_member_than_was_asked_is_no_success() {
         let next = elected.await.expect("another leader").leader;
         assert_ne!(next, target);
         cluster.isolate(target);
-        let moved = moving.await.expect("an answer");
-        moved.expect_err("another leads");
+        let moved = moving.await.expect("a response");
+        moved.expect_err("a different member became leader");
     });
 }
 
 #[test]
-fn a_leader_that_only_a_bridging_member_reaches_gives_way() {
+fn a_leader_that_reaches_only_one_member_is_replaced() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             let old = cluster.leader();
             let bridge = old % MEMBERS + 1;
-            // Everyone reaches the bridge; the old leader reaches nobody else.
+            // Every member reaches the bridge, and the old leader reaches only the bridge.
             cluster
                 .net
                 .cut(|a, b| (a == old || b == old) && a != bridge && b != bridge);
@@ -132,32 +135,36 @@ fn a_leader_that_only_a_bridging_member_reaches_gives_way() {
             });
             assert!(
                 served.await.is_ok(),
-                "seed {seed}: the connected majority serves"
+                "seed {seed}: the connected quorum must serve reads"
             );
         });
     }
 }
 
 #[test]
-fn a_leader_that_nobody_can_connect_to_serves_all_the_same() {
+fn a_leader_that_accepts_no_connections_still_serves() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             let leader = cluster.leader();
-            let before = led_by(&cluster, leader);
+            let before = leader_and_term(&cluster, leader);
             cluster.net.cut_addresses(BTreeSet::from([leader]));
             for (id, core) in cluster.cores() {
                 let written = tokio::time::timeout(3 * ELECTION, put(&core, "key"));
                 written.await.expect("in time").expect("a put");
                 let read = tokio::time::timeout(ELECTION, core.read_barrier());
                 read.await.expect("in time").expect("a read");
-                assert_eq!(led_by(&cluster, id), before, "seed {seed}, member {id}");
+                assert_eq!(
+                    leader_and_term(&cluster, id),
+                    before,
+                    "seed {seed}, member {id}"
+                );
             }
         });
     }
 }
 
 #[test]
-fn leases_are_renewed_at_a_leader_that_nobody_can_connect_to() {
+fn renewals_reach_a_leader_that_accepts_no_connections() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             let leader = cluster.leader();
@@ -171,29 +178,29 @@ fn leases_are_renewed_at_a_leader_that_nobody_can_connect_to() {
                 });
                 tokio::time::timeout(ELECTION, join_all(renewals))
             };
-            for answer in renewals().await.expect("in time") {
-                answer.expect("an answer");
+            for response in renewals().await.expect("in time") {
+                response.expect("a response");
             }
             cluster.net.cut_addresses(BTreeSet::from([leader]));
-            for answer in renewals().await.expect("in time, too") {
-                answer.expect("an answer");
+            for response in renewals().await.expect("in time, too") {
+                response.expect("a response");
             }
         });
     }
 }
 
 #[test]
-fn a_member_that_is_cut_off_from_the_leader_alone_serves_through_a_third() {
+fn a_member_partitioned_only_from_the_leader_serves_through_a_relay() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             let leader = cluster.leader();
-            let before = led_by(&cluster, leader);
+            let before = leader_and_term(&cluster, leader);
             let member = leader % MEMBERS + 1;
             let pair = [leader, member];
             cluster
                 .net
                 .cut(|a, b| pair.contains(&a) && pair.contains(&b));
-            // Whatever was under way on the cut link has to be given up first.
+            // Requests in flight on the cut link must time out first.
             tokio::time::sleep(10 * ELECTION).await;
             let core = cluster.core(member).unwrap();
             for key in ["1", "2", "3"] {
@@ -201,32 +208,32 @@ fn a_member_that_is_cut_off_from_the_leader_alone_serves_through_a_third() {
                 written.await.expect("in time").expect("a put");
                 core.read_barrier().await.expect("a read");
             }
-            assert_eq!(led_by(&cluster, member), before, "seed {seed}");
+            assert_eq!(leader_and_term(&cluster, member), before, "seed {seed}");
         });
     }
 }
 
 #[test]
-fn members_far_apart_keep_their_leader() {
+fn high_latency_causes_no_election() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             let leader = cluster.leader();
-            let before = led_by(&cluster, leader);
-            // More than the heartbeat interval, there and back.
-            let way = ELECTION / 10;
-            cluster.net.set_delay((way, way * 11 / 10));
+            let before = leader_and_term(&cluster, leader);
+            // The round trip is longer than the heartbeat interval.
+            let one_way = ELECTION / 10;
+            cluster.net.set_delay((one_way, one_way * 11 / 10));
             for n in 0..30 {
                 let core = cluster.core(n % MEMBERS + 1).unwrap();
                 put(&core, &format!("{n}")).await.expect("a put");
                 tokio::time::sleep(ELECTION).await;
-                assert_eq!(led_by(&cluster, leader), before, "seed {seed}");
+                assert_eq!(leader_and_term(&cluster, leader), before, "seed {seed}");
             }
         });
     }
 }
 
 #[test]
-fn a_leader_that_dies_is_replaced_while_disks_are_slow() {
+fn a_crashed_leader_is_replaced_while_disks_are_slow() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             for id in 1..=MEMBERS {
@@ -237,13 +244,13 @@ fn a_leader_that_dies_is_replaced_while_disks_are_slow() {
             let core = cluster.core(lost % MEMBERS + 1).unwrap();
             let served = async { while put(&core, "key").await.is_err() {} };
             let served = tokio::time::timeout(20 * ELECTION, served).await;
-            assert!(served.is_ok(), "seed {seed}: nobody leads");
+            assert!(served.is_ok(), "seed {seed}: no leader was elected");
         });
     }
 }
 
 #[test]
-fn a_leader_whose_process_has_ended_is_not_waited_for() {
+fn a_crashed_leader_is_replaced_before_the_election_timeout() {
     for seed in 0..20 {
         with_cluster(seed, |cluster| async move {
             let lost = cluster.leader();
@@ -257,28 +264,28 @@ fn a_leader_whose_process_has_ended_is_not_waited_for() {
 }
 
 #[test]
-fn moving_the_leader_to_a_member_that_is_down_costs_nothing() {
+fn a_leadership_transfer_to_a_stopped_member_fails_without_disruption() {
     with_cluster(2, |cluster| async move {
         let leader = cluster.leader();
-        let before = led_by(&cluster, leader);
+        let before = leader_and_term(&cluster, leader);
         let target_id = leader % MEMBERS + 1;
         cluster.crash(target_id).await;
         tokio::time::sleep(2 * ELECTION).await;
         let mut client = MaintenanceClient::new(services(&cluster, leader));
-        let refused = client.move_leader(MoveLeaderRequest { target_id });
-        let refused = tokio::time::timeout(Duration::from_millis(1), refused).await;
-        let refusal = refused.expect("at once").expect_err("nobody is there");
-        assert_eq!(refusal.code(), Code::FailedPrecondition);
-        assert_eq!(refusal.message(), "etcdserver: bad leader transferee");
+        let transfer = client.move_leader(MoveLeaderRequest { target_id });
+        let transfer = tokio::time::timeout(Duration::from_millis(1), transfer).await;
+        let error = transfer.expect("at once").expect_err("the target is down");
+        assert_eq!(error.code(), Code::FailedPrecondition);
+        assert_eq!(error.message(), "etcdserver: bad leader transferee");
         let core = cluster.core(leader).unwrap();
         let written = tokio::time::timeout(ELECTION / 10, put(&core, "key"));
         written.await.expect("at once").expect("a put");
-        assert_eq!(led_by(&cluster, leader), before);
+        assert_eq!(leader_and_term(&cluster, leader), before);
     });
 }
 
 #[test]
-fn what_a_member_proposes_has_an_outcome_though_its_connections_break() {
+fn forwarded_proposals_succeed_across_connection_resets() {
     for seed in 0..5 {
         with_cluster(seed, |cluster| async move {
             let leader = cluster.leader();
@@ -291,8 +298,8 @@ fn what_a_member_proposes_has_an_outcome_though_its_connections_break() {
                     cluster.net.reset(leader);
                 }
             };
-            let (answers, ()) = tokio::join!(puts, resets);
-            assert_eq!(answers, vec![Ok(()); keys.len()], "seed {seed}");
+            let (responses, ()) = tokio::join!(puts, resets);
+            assert_eq!(responses, vec![Ok(()); keys.len()], "seed {seed}");
             let written = sim_cluster::all_keys(&core).len();
             assert_eq!(written, keys.len());
         });
@@ -300,7 +307,7 @@ fn what_a_member_proposes_has_an_outcome_though_its_connections_break() {
 }
 
 #[test]
-fn a_leader_that_stops_finishes_what_it_was_given() {
+fn a_stopping_leader_finishes_its_pending_proposals() {
     for seed in 0..5 {
         with_cluster(seed, |cluster: Arc<Cluster>| async move {
             let leader = cluster.leader();

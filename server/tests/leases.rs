@@ -79,7 +79,7 @@ impl KeepAlive {
         })
     }
 
-    /// Renews once and returns the time to live that was promised.
+    /// Renews once and returns the TTL in the response.
     async fn renew(&mut self, id: i64) -> Result<i64> {
         self.requests.send(pb::LeaseKeepAliveRequest { id }).await?;
         let response = self.responses.message().await?;
@@ -87,9 +87,9 @@ impl KeepAlive {
     }
 }
 
-/// Renews over and over, on one member after the other where one fails, until told to stop, and returns how
-/// often the lease was renewed. A lease that is gone is an error.
-async fn hold(
+/// Renews a lease until `stop` is set, failing over between `clients`. Returns the number of renewals, or an error if the lease no
+/// longer exists.
+async fn keep_renewing(
     clients: Vec<Client>,
     id: i64,
     stop: tokio::sync::watch::Receiver<bool>,
@@ -105,7 +105,7 @@ async fn hold(
                 return Ok(renewed);
             }
             match tokio::time::timeout(Duration::from_millis(500), stream.renew(id)).await {
-                Ok(Ok(0)) => bail!("the lease ended after {renewed} renewals"),
+                Ok(Ok(0)) => bail!("the lease expired after {renewed} renewals"),
                 Ok(Ok(_)) => renewed += 1,
                 _ => break,
             }
@@ -115,7 +115,7 @@ async fn hold(
     Ok(renewed)
 }
 
-/// Waits for the deletion of a key on everything `stream` sees.
+/// Returns the deleted keys of the next watch response that has any.
 async fn deletions(stream: &mut Stream) -> Result<Vec<String>> {
     loop {
         let response = stream.responses.message().await?;
@@ -132,37 +132,37 @@ async fn deletions(stream: &mut Stream) -> Result<Vec<String>> {
     }
 }
 
-/// A cluster of three, its leader and the two others.
-async fn three() -> Result<(Cluster, usize, [usize; 2])> {
+/// Starts three members. Returns the cluster and the indexes of its leader and followers.
+async fn three_members() -> Result<(Cluster, usize, [usize; 2])> {
     let mut cluster = Cluster::start(&batond(), 3).await?;
     let leader = cluster.leader().await?;
     Ok((cluster, leader, [(leader + 1) % 3, (leader + 2) % 3]))
 }
 
 #[tokio::test]
-async fn leases_never_end_early() -> Result {
+async fn leases_never_expire_early() -> Result {
     let cluster = Cluster::start(&batond(), 1).await?;
     let client = cluster.members[0].client();
     let mut watch = Stream::of_everything(&client, 1).await?;
     let mut granted = std::collections::BTreeMap::new();
     for number in 0..50 {
         let key = format!("key{number}");
-        let called = put_with_short_lease(&client, &key).await?;
-        granted.insert(key, called);
+        let before_grant = put_with_short_lease(&client, &key).await?;
+        granted.insert(key, before_grant);
     }
     while !granted.is_empty() {
         for key in deletions(&mut watch).await? {
-            let called = granted.remove(&key).context("deleted twice")?;
-            let lived = called.elapsed();
-            assert!(lived >= MIN_TTL, "{key} lived {lived:?}");
+            let before_grant = granted.remove(&key).context("deleted twice")?;
+            let lifetime = before_grant.elapsed();
+            assert!(lifetime >= MIN_TTL, "{key} lived {lifetime:?}");
         }
     }
     Ok(())
 }
 
 #[tokio::test]
-async fn keepalives_write_nothing_to_the_log() -> Result {
-    // A full comparison of the members writes an entry.
+async fn keepalives_append_nothing_to_the_raft_log() -> Result {
+    // A divergence check appends an entry.
     let mut cluster = Cluster::start(&batond().flag("--divergence-check=false"), 3).await?;
     let leader = cluster.leader().await?;
     let follower = (leader + 1) % 3;
@@ -193,7 +193,7 @@ async fn keepalives_write_nothing_to_the_log() -> Result {
 }
 
 /// Renews a short lease through the members in `holder` during `fault`, and checks that the lease survives.
-async fn held_through(
+async fn assert_lease_survives(
     cluster: &mut Cluster,
     holder: [usize; 2],
     fault: impl AsyncFnOnce(&mut Cluster) -> Result,
@@ -204,14 +204,14 @@ async fn held_through(
     let client = clients[0].clone();
     let lease = grant(&client, TTL).await?;
     let (stop, stopped) = tokio::sync::watch::channel(false);
-    let holding = tokio::spawn(hold(clients, lease, stopped));
+    let renewer = tokio::spawn(keep_renewing(clients, lease, stopped));
     put_with_lease(&client, "held", lease).await?;
     fault(cluster).await?;
     // Long enough for a new leader to expire the lease: the TTL, plus the election timeout that a new leader adds.
     tokio::time::sleep(Duration::from_secs(5)).await;
     let response = time_to_live(&client, lease).await?;
     stop.send_replace(true);
-    let renewed = holding.await??;
+    let renewed = renewer.await??;
     assert!(renewed > 0);
     assert_eq!(response.granted_ttl, TTL, "{response:?}");
     assert_eq!(response.keys, ["held"]);
@@ -219,9 +219,9 @@ async fn held_through(
 }
 
 #[tokio::test]
-async fn a_held_lease_survives_the_death_of_the_leader() -> Result {
-    let (mut cluster, leader, followers) = three().await?;
-    held_through(&mut cluster, followers, async |cluster| {
+async fn a_renewed_lease_survives_a_leader_crash() -> Result {
+    let (mut cluster, leader, followers) = three_members().await?;
+    assert_lease_survives(&mut cluster, followers, async |cluster| {
         cluster.members[leader].kill();
         Ok(())
     })
@@ -229,9 +229,9 @@ async fn a_held_lease_survives_the_death_of_the_leader() -> Result {
 }
 
 #[tokio::test]
-async fn a_held_lease_survives_the_leaving_of_the_leader() -> Result {
-    let (mut cluster, leader, followers) = three().await?;
-    held_through(&mut cluster, followers, async |cluster| {
+async fn a_renewed_lease_survives_a_graceful_leader_shutdown() -> Result {
+    let (mut cluster, leader, followers) = three_members().await?;
+    assert_lease_survives(&mut cluster, followers, async |cluster| {
         cluster.members[leader].terminate().await?;
         Ok(())
     })
@@ -239,11 +239,11 @@ async fn a_held_lease_survives_the_leaving_of_the_leader() -> Result {
 }
 
 #[tokio::test]
-async fn a_leader_that_stalled_does_not_end_what_its_successor_extended() -> Result {
-    let (mut cluster, leader, followers) = three().await?;
-    held_through(&mut cluster, followers, async |cluster| {
+async fn a_stalled_leader_does_not_expire_a_lease_that_its_successor_renewed() -> Result {
+    let (mut cluster, leader, followers) = three_members().await?;
+    assert_lease_survives(&mut cluster, followers, async |cluster| {
         cluster.members[leader].signal(Signal::STOP);
-        // Longer than the lease lives by the clock of the one that stalls.
+        // Long enough for the lease to expire by the stalled leader's clock.
         tokio::time::sleep(Duration::from_secs(4)).await;
         cluster.members[leader].signal(Signal::CONT);
         Ok(())
@@ -252,9 +252,9 @@ async fn a_leader_that_stalled_does_not_end_what_its_successor_extended() -> Res
 }
 
 #[tokio::test]
-async fn a_lease_that_nobody_holds_ends_after_the_death_of_the_leader() -> Result {
+async fn an_abandoned_lease_expires_after_a_leader_crash() -> Result {
     for _ in 0..ATTEMPTS {
-        let (mut cluster, leader, [follower, _]) = three().await?;
+        let (mut cluster, leader, [follower, _]) = three_members().await?;
         let client = cluster.members[follower].client();
         let mut watch = Stream::of_everything(&client, 1).await?;
         let granted = put_with_short_lease(&client, "key").await?;
@@ -276,7 +276,7 @@ async fn a_lease_that_nobody_holds_ends_after_the_death_of_the_leader() -> Resul
 
 #[tokio::test]
 async fn no_keepalive_renews_a_lease_whose_revocation_was_acknowledged() -> Result {
-    let (cluster, ..) = three().await?;
+    let (cluster, ..) = three_members().await?;
     let clients: Vec<Client> = cluster.members.iter().map(|m| m.client()).collect();
     let mut streams = Vec::new();
     for client in &clients {
@@ -290,7 +290,7 @@ async fn no_keepalive_renews_a_lease_whose_revocation_was_acknowledged() -> Resu
         }
         revoke(&clients[(round / 3) % 3], lease).await?;
         for stream in &mut streams {
-            // What was asked before the revocation may have either answer.
+            // The keepalive that raced with the revocation may have either outcome.
             stream.responses.message().await?;
             let ttl = stream.renew(lease).await?;
             assert_eq!(ttl, 0, "renewed after revocation in round {round}");
@@ -300,8 +300,8 @@ async fn no_keepalive_renews_a_lease_whose_revocation_was_acknowledged() -> Resu
 }
 
 #[tokio::test]
-async fn every_member_tells_the_time_a_lease_has_left_and_its_keys() -> Result {
-    let (cluster, ..) = three().await?;
+async fn every_member_reports_the_remaining_ttl_and_the_keys_of_a_lease() -> Result {
+    let (cluster, ..) = three_members().await?;
     let lease = grant(&cluster.members[0].client(), 1000).await?;
     put_with_lease(&cluster.members[0].client(), "key", lease).await?;
     for member in &cluster.members {
@@ -315,11 +315,11 @@ async fn every_member_tells_the_time_a_lease_has_left_and_its_keys() -> Result {
 
 #[tokio::test]
 async fn every_member_lists_the_leases() -> Result {
-    let (cluster, ..) = three().await?;
+    let (cluster, ..) = three_members().await?;
     let lease = grant(&cluster.members[0].client(), 1000).await?;
     for member in &cluster.members {
         let client = member.client();
-        // Answered from what the member has applied: wait until that includes the grant.
+        // The list is served from local state, so wait until the member has applied the grant.
         revision(&client).await?;
         let mut service = client.lease();
         let response = service.lease_leases(pb::LeaseLeasesRequest {}).await?;
@@ -330,7 +330,7 @@ async fn every_member_lists_the_leases() -> Result {
 }
 
 #[tokio::test]
-async fn times_to_live_are_raised_to_two_seconds_and_refused_above_nine_billion() -> Result {
+async fn ttls_are_raised_to_two_seconds_and_rejected_above_nine_billion() -> Result {
     let cluster = Cluster::start(&batond(), 1).await?;
     let mut lease = cluster.members[0].client().lease();
     for (ttl, granted) in [

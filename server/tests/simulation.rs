@@ -36,12 +36,12 @@ use tonic::Streaming;
 
 use sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, config, services, with_cluster};
 
-fn alone(name: &str, lease: i64) -> Vec<Position> {
+fn exclusive(name: &str, lease: i64) -> Vec<Position> {
     vec![Position::exclusive(name.as_bytes(), lease)]
 }
 
 /// The caller while authentication is disabled.
-static NOBODY: Caller = Caller {
+static ANONYMOUS: Caller = Caller {
     user: String::new(),
     auth_revision: 0,
     fencing_tokens: Vec::new(),
@@ -50,11 +50,11 @@ static NOBODY: Caller = Caller {
 };
 
 #[test]
-fn the_end_of_a_lease_is_proposed_once_while_its_leader_has_no_majority() {
+fn lease_expiry_is_proposed_once_while_the_leader_has_no_quorum() {
     for seed in 0..2 {
         with_cluster(seed, |cluster| async move {
-            let leading = cluster.leader();
-            let leader = cluster.core(leading).unwrap();
+            let leader_id = cluster.leader();
+            let leader = cluster.core(leader_id).unwrap();
             let term = leader.raft_status().term;
             let grant = LeaseGrantRequest { id: 7, ttl: 2 };
             leader
@@ -62,28 +62,28 @@ fn the_end_of_a_lease_is_proposed_once_while_its_leader_has_no_majority() {
                 .await
                 .expect("a grant");
             let before = leader.raft_status().applied;
-            // Its end is proposed while nobody can tell yet that the others are gone.
+            // The expiry is proposed before the leader can notice that it has lost quorum.
             tokio::time::sleep(Duration::from_millis(1500)).await;
-            for id in (1..=MEMBERS).filter(|id| *id != leading) {
+            for id in (1..=MEMBERS).filter(|id| *id != leader_id) {
                 cluster.crash(id).await;
             }
-            // Longer than a request may take.
+            // Longer than the request timeout.
             tokio::time::sleep(9 * ELECTION).await;
-            for id in (1..=MEMBERS).filter(|id| *id != leading) {
+            for id in (1..=MEMBERS).filter(|id| *id != leader_id) {
                 cluster.start_member(id).await;
             }
             tokio::time::sleep(5 * ELECTION).await;
             let status = leader.raft_status();
             assert!(leader.state().read().lease(7).is_none());
-            // Every new term that has a leader begins with an entry of its own.
-            let others = status.term - term;
-            assert!(status.applied - before <= 1 + others, "seed {seed}");
+            // Each new leader appends one blank entry.
+            let new_terms = status.term - term;
+            assert!(status.applied - before <= 1 + new_terms, "seed {seed}");
         });
     }
 }
 
 #[test]
-fn a_keepalive_that_a_leader_takes_along_is_answered_by_the_next_one() {
+fn a_keepalive_in_flight_to_a_lost_leader_is_served_by_its_successor() {
     for seed in 0..2 {
         with_cluster(seed, |cluster| async move {
             let lost = cluster.leader();
@@ -101,20 +101,22 @@ fn a_keepalive_that_a_leader_takes_along_is_answered_by_the_next_one() {
 
             cluster.isolate(lost);
             requests.send(renew).await.unwrap();
-            let answer = tokio::spawn(async move { renewals.message().await });
+            let response = tokio::spawn(async move { renewals.message().await });
             let mut leadership = core.leadership();
             let replaced = leadership.wait_for(|l| l.leader != 0 && l.leader != lost);
             replaced.await.expect("another leader");
-            let answer = tokio::time::timeout(ELECTION, answer).await;
-            let answer = answer.expect("nobody waits for the lost one").unwrap();
-            let renewed = answer.expect("no error").expect("an open stream");
+            let response = tokio::time::timeout(ELECTION, response).await;
+            let response = response
+                .expect("the keepalive does not wait for the old leader")
+                .unwrap();
+            let renewed = response.expect("no error").expect("an open stream");
             assert_eq!(renewed.ttl, 60);
         });
     }
 }
 
 impl Cluster {
-    /// Puts until this many are acknowledged, a few at a time.
+    /// Commits `count` puts, ten at a time.
     async fn put(&self, count: u64) {
         let core = self.core(self.leader()).unwrap();
         let puts = stream::iter(0..count).map(|n| {
@@ -130,7 +132,7 @@ impl Cluster {
         }
     }
 
-    /// Puts so many again and again.
+    /// Spawns a task that commits `count` puts after every `pause`.
     fn keep_putting(self: &Arc<Self>, count: u64, pause: Duration) {
         let cluster = Arc::clone(self);
         tokio::spawn(seeded(1, async move {
@@ -141,15 +143,15 @@ impl Cluster {
         }));
     }
 
-    /// The last entry that is gone from the log of a member.
+    /// Returns the index of the last entry purged from a member's log.
     fn purged(&self, member: u64) -> Option<u64> {
         Some(survey(&self.disks(member).log).state.purged?.index)
     }
 
-    /// Puts until the leader's log no longer has what a member lacks that is cut off.
-    async fn outrun(&self, member: u64) {
-        let has = self.core(member).unwrap().raft_status().applied;
-        while self.purged(self.leader()) <= Some(has) {
+    /// Writes until the leader has purged entries that the partitioned `member` needs.
+    async fn purge_beyond(&self, member: u64) {
+        let applied_index = self.core(member).unwrap().raft_status().applied;
+        while self.purged(self.leader()) <= Some(applied_index) {
             self.put(100).await;
             tokio::time::sleep(ELECTION).await;
         }
@@ -157,32 +159,32 @@ impl Cluster {
 }
 
 #[test]
-fn a_member_without_its_state_gets_it_from_members_whose_snapshots_are_older_than_its_log() {
+fn a_lost_state_is_fetched_from_peers_whose_snapshots_are_older_than_the_local_log() {
     with_cluster(3, |cluster| async move {
-        let loser = cluster.leader() % MEMBERS + 1;
-        // A restart between two snapshots: from then on this member takes its own before the others.
+        let victim = cluster.leader() % MEMBERS + 1;
+        // After a restart between two snapshots, this member takes its snapshots earlier than the others.
         cluster.put(350).await;
-        cluster.crash(loser).await;
-        cluster.start_member(loser).await;
+        cluster.crash(victim).await;
+        cluster.start_member(victim).await;
         cluster.put(230).await;
         tokio::time::sleep(ELECTION).await;
-        cluster.crash(loser).await;
-        assert!(cluster.purged(loser).is_some());
-        cluster.disks(loser).state.wipe();
-        let started = cluster.start_member(loser);
+        cluster.crash(victim).await;
+        assert!(cluster.purged(victim).is_some());
+        cluster.disks(victim).state.wipe();
+        let started = cluster.start_member(victim);
         let started = tokio::time::timeout(30 * ELECTION, started).await;
         assert!(
             started.is_ok(),
-            "nobody writes, and yet it must get its state"
+            "the member must fetch its state in an idle cluster"
         );
-        let core = cluster.core(loser).unwrap();
-        core.read_barrier().await.expect("it serves reads");
+        let core = cluster.core(victim).unwrap();
+        core.read_barrier().await.expect("a linearizable read");
         assert_eq!(all_keys(&core).len(), 350);
     });
 }
 
 #[test]
-fn a_log_is_purged_though_the_disk_of_another_member_hangs() {
+fn the_log_is_purged_while_a_follower_disk_hangs() {
     with_cluster(9, |cluster| async move {
         let leader = cluster.leader();
         cluster.disks(leader % MEMBERS + 1).hang(true);
@@ -193,12 +195,12 @@ fn a_log_is_purged_though_the_disk_of_another_member_hangs() {
 }
 
 #[test]
-fn a_member_whose_disk_hung_has_acknowledged_no_snapshot_that_it_lacks_after_a_restart() {
+fn a_member_whose_disk_hung_acknowledges_no_snapshot_that_a_restart_loses() {
     with_cluster(12, |cluster| async move {
         let hung = cluster.leader() % MEMBERS + 1;
         cluster.disks(hung).hang(true);
-        // It is given all of this, then the log is purged of it, then it is sent a snapshot. Before each step the leader waits
-        // for an answer: half a minute, up to twice.
+        // The member receives these entries, the leader purges them, and then sends a snapshot. Before each step, the leader waits
+        // 30 s for a response, up to twice.
         for count in [180, 30] {
             cluster.put(count).await;
             tokio::time::sleep(60 * ELECTION).await;
@@ -207,12 +209,12 @@ fn a_member_whose_disk_hung_has_acknowledged_no_snapshot_that_it_lacks_after_a_r
         cluster.crash(hung).await;
         cluster.start_member(hung).await;
         let core = cluster.core(hung).unwrap();
-        core.read_barrier().await.expect("it gets what it lacks");
+        core.read_barrier().await.expect("the member catches up");
     });
 }
 
 #[test]
-fn what_others_propose_through_the_leader_waits_while_its_state_store_is_behind() {
+fn forwarded_proposals_wait_for_the_flush_backlog_of_the_leader() {
     with_cluster(13, |cluster| async move {
         let leader = cluster.leader();
         let other = cluster.core(leader % MEMBERS + 1).unwrap();
@@ -224,7 +226,7 @@ fn what_others_propose_through_the_leader_waits_while_its_state_store_is_behind(
             other.propose(INTERNAL_CALLER, put)
         };
         cluster.disks(leader).hang(true);
-        put().await.expect("a few rows may be behind");
+        put().await.expect("a short flush backlog is tolerated");
         let rows = RowChange {
             table: Table::Rev,
             key: vec![0; usize::try_from(QUEUE_BYTES_MAX).unwrap()].into(),
@@ -237,7 +239,7 @@ fn what_others_propose_through_the_leader_waits_while_its_state_store_is_behind(
 }
 
 #[test]
-fn a_log_is_purged_though_another_member_takes_it_too_slowly() {
+fn the_log_is_purged_while_a_follower_replicates_too_slowly() {
     with_cluster(9, |cluster| async move {
         let leader = cluster.leader();
         cluster.net.set_rate(leader % MEMBERS + 1, Some(200));
@@ -250,8 +252,8 @@ fn a_log_is_purged_though_another_member_takes_it_too_slowly() {
 }
 
 impl Cluster {
-    /// Cuts a member off that will need a snapshot of a megabyte.
-    async fn leave_far_behind(&self) -> u64 {
+    /// Partitions a member until it needs a snapshot of about 1 MB, and returns its ID.
+    async fn leave_behind_large_snapshot(&self) -> u64 {
         let leader = self.core(self.leader()).unwrap();
         for n in 0..30 {
             let large = PutRequest {
@@ -261,66 +263,66 @@ impl Cluster {
             };
             leader.propose(INTERNAL_CALLER, large).await.expect("a put");
         }
-        let far = self.leader() % MEMBERS + 1;
-        self.isolate(far);
-        self.outrun(far).await;
-        far
+        let lagging = self.leader() % MEMBERS + 1;
+        self.isolate(lagging);
+        self.purge_beyond(lagging).await;
+        lagging
     }
 
-    /// How many entries it has not applied that the leader has.
-    fn lacks(&self, member: u64) -> u64 {
+    /// Returns how many entries a member's applied index is behind the leader's.
+    fn lag(&self, member: u64) -> u64 {
         let [leader, member] = [self.leader(), member].map(|id| self.core(id).unwrap());
         leader.raft_status().applied - member.raft_status().applied
     }
 }
 
 #[test]
-fn a_member_on_a_slow_link_catches_up_after_one_snapshot_though_others_write() {
+fn a_member_on_a_slow_link_catches_up_with_one_snapshot_under_load() {
     with_cluster(10, |cluster| async move {
-        let far = cluster.leave_far_behind().await;
-        // The state takes seconds, in which more is written than is kept of the log.
-        cluster.net.set_rate(far, Some(200_000));
+        let lagging = cluster.leave_behind_large_snapshot().await;
+        // The snapshot takes seconds, during which more entries are written than the log retains.
+        cluster.net.set_rate(lagging, Some(200_000));
         cluster.keep_putting(20, ELECTION / 10);
         cluster.heal();
         tokio::time::sleep(15 * ELECTION).await;
         assert_eq!(cluster.net.snapshots(), 1);
-        let lacks = cluster.lacks(far);
-        assert!(lacks < 50, "it lacks {lacks} entries");
+        let lag = cluster.lag(lagging);
+        assert!(lag < 50, "the member is {lag} entries behind");
     });
 }
 
 #[test]
-fn a_snapshot_that_takes_many_minutes_is_not_in_vain() {
+fn a_snapshot_transfer_of_many_minutes_is_not_repeated() {
     with_cluster(14, |cluster| async move {
-        let far = cluster.leave_far_behind().await;
-        cluster.net.set_rate(far, Some(2_400));
+        let lagging = cluster.leave_behind_large_snapshot().await;
+        cluster.net.set_rate(lagging, Some(2_400));
         cluster.keep_putting(4, ELECTION);
         cluster.heal();
         while cluster.net.snapshots() == 0 {
             tokio::time::sleep(ELECTION).await;
         }
-        cluster.net.set_rate(far, None);
+        cluster.net.set_rate(lagging, None);
         tokio::time::sleep(10 * ELECTION).await;
         assert_eq!(cluster.net.snapshots(), 1);
-        let lacks = cluster.lacks(far);
-        assert!(lacks < 5, "it lacks {lacks} entries");
+        let lag = cluster.lag(lagging);
+        assert!(lag < 5, "the member is {lag} entries behind");
     });
 }
 
 fn copy(from: &MemStore, to: &MemStore) {
     let state = from.snapshot();
     let copied = to.replace(&mut AllRows::of(&*state));
-    copied.expect("a store in memory takes rows");
+    copied.expect("the in-memory store accepts rows");
 }
 
 impl Cluster {
-    /// Crashes a member whose log ends in entries that only it has, where the others have one of a later term.
-    async fn crash_with_entries_of_its_own(&self) -> u64 {
+    /// Crashes a former leader whose log ends in uncommitted entries that conflict with a later term. Returns its ID.
+    async fn crash_with_uncommitted_entries(&self) -> u64 {
         self.put(450).await;
-        let alone = self.leader();
-        self.isolate(alone);
+        let old_leader = self.leader();
+        self.isolate(old_leader);
         let writes = (0..10).map(|n| {
-            let core = self.core(alone).unwrap();
+            let core = self.core(old_leader).unwrap();
             let put = PutRequest {
                 key: format!("alone/{n}").into(),
                 ..PutRequest::default()
@@ -330,97 +332,97 @@ impl Cluster {
             }))
         });
         let writes: Vec<_> = writes.collect();
-        let other = self.core(alone % MEMBERS + 1).unwrap();
+        let other = self.core(old_leader % MEMBERS + 1).unwrap();
         let mut leadership = other.leadership();
-        let replaced = leadership.wait_for(|l| l.leader != 0 && l.leader != alone);
-        drop(replaced.await.expect("a member that runs"));
+        let replaced = leadership.wait_for(|l| l.leader != 0 && l.leader != old_leader);
+        drop(replaced.await.expect("the member is running"));
         let put = PutRequest {
             key: "0".into(),
             ..PutRequest::default()
         };
         let put = other.propose(INTERNAL_CALLER, put).await;
-        put.expect("the majority takes writes in another term");
+        put.expect("the quorum commits in a new term");
         tokio::time::sleep(ELECTION).await;
-        self.crash(alone).await;
+        self.crash(old_leader).await;
         for write in writes {
             let written = write.await.unwrap();
-            assert!(written.is_err(), "no majority has it");
+            assert!(written.is_err(), "the entry did not reach a quorum");
         }
-        assert!(self.purged(alone).is_some());
+        assert!(self.purged(old_leader).is_some());
         self.heal();
-        alone
+        old_leader
     }
 
-    async fn starts_and_has_all(&self, member: u64) {
+    async fn assert_restarts_with_all_keys(&self, member: u64) {
         self.start_member(member).await;
         let core = self.core(member).unwrap();
-        core.read_barrier().await.expect("it serves reads");
+        core.read_barrier().await.expect("a linearizable read");
         assert_eq!(all_keys(&core).len(), 450);
     }
 }
 
 #[test]
-fn a_member_without_its_state_gives_up_entries_that_only_it_has_and_starts() {
+fn a_member_with_a_lost_state_discards_its_uncommitted_entries_and_starts() {
     with_cluster(4, |cluster| async move {
-        let alone = cluster.crash_with_entries_of_its_own().await;
-        cluster.disks(alone).state.wipe();
-        cluster.starts_and_has_all(alone).await;
+        let old_leader = cluster.crash_with_uncommitted_entries().await;
+        cluster.disks(old_leader).state.wipe();
+        cluster.assert_restarts_with_all_keys(old_leader).await;
     });
 }
 
 #[test]
-fn a_member_that_cannot_store_the_state_of_another_keeps_the_entries_it_acknowledged() {
+fn a_member_that_cannot_store_a_fetched_state_keeps_its_acknowledged_entries() {
     with_cluster(4, |cluster| async move {
-        let alone = cluster.crash_with_entries_of_its_own().await;
-        let disks = cluster.disks(alone);
+        let old_leader = cluster.crash_with_uncommitted_entries().await;
+        let disks = cluster.disks(old_leader);
         disks.state.wipe();
         let acknowledged = survey(&disks.log).entries;
         disks.state.fail(true);
-        let started = cluster.try_start_member(alone).await;
-        started.expect_err("the store takes nothing");
+        let started = cluster.try_start_member(old_leader).await;
+        started.expect_err("the state store fails");
         assert_eq!(survey(&disks.log).entries, acknowledged);
         disks.state.fail(false);
-        cluster.starts_and_has_all(alone).await;
+        cluster.assert_restarts_with_all_keys(old_leader).await;
     });
 }
 
 #[test]
-fn a_member_that_crashed_after_storing_the_state_of_another_starts() {
+fn a_member_that_crashed_after_storing_a_fetched_state_starts() {
     with_cluster(4, |cluster| async move {
-        let alone = cluster.crash_with_entries_of_its_own().await;
+        let old_leader = cluster.crash_with_uncommitted_entries().await;
         copy(
-            &cluster.disks(alone % MEMBERS + 1).state,
-            &cluster.disks(alone).state,
+            &cluster.disks(old_leader % MEMBERS + 1).state,
+            &cluster.disks(old_leader).state,
         );
-        cluster.starts_and_has_all(alone).await;
+        cluster.assert_restarts_with_all_keys(old_leader).await;
     });
 }
 
 #[test]
-fn a_member_that_lost_what_it_acknowledged_stops_and_its_leader_goes_on() {
+fn a_member_that_lost_acknowledged_entries_stops_without_disrupting_the_leader() {
     with_cluster(11, |cluster| async move {
         let leader = cluster.leader();
-        let loser = leader % MEMBERS + 1;
+        let victim = leader % MEMBERS + 1;
         cluster.put(20).await;
-        let disks = cluster.disks(loser);
+        let disks = cluster.disks(victim);
         let (log, state) = (disks.log.copy(), MemStore::new());
         copy(&disks.state, &state);
         cluster.put(20).await;
         tokio::time::sleep(ELECTION).await;
-        cluster.crash(loser).await;
+        cluster.crash(victim).await;
         {
             let mut members = cluster.members.lock();
-            let member = members.get_mut(&loser).unwrap();
+            let member = members.get_mut(&victim).unwrap();
             member.disks.log = log;
             member.disks.state = state;
         }
         let term = cluster.core(leader).unwrap().raft_status().term;
-        cluster.start_member(loser).await;
+        cluster.start_member(victim).await;
         cluster.put(1).await;
         tokio::time::sleep(ELECTION).await;
-        assert!(cluster.has_lost_entries(loser));
+        assert!(cluster.has_lost_entries(victim));
         let core = cluster.core(leader).unwrap();
-        core.read_barrier().await.expect("it serves reads");
+        core.read_barrier().await.expect("a linearizable read");
         assert_eq!(core.raft_status().term, term);
     });
 }
@@ -433,10 +435,9 @@ async fn grant_leases(core: &Core, ids: &[i64]) {
     }
 }
 
-/// A call on one member whose proposal is under way to the leader for a while, and whose caller goes away
-/// meanwhile; then `meanwhile` on the leader's line, and the proposal arrives. Gives the create revision of
-/// the key in the end.
-fn with_delayed_entrance<F: Future<Output = ()>>(
+/// Delays an enqueue proposal between a follower and the leader, and cancels its caller. Runs `meanwhile` on the leader, then lets
+/// the proposal arrive. Returns the final create revision of the waiter's key.
+fn with_delayed_enqueue<F: Future<Output = ()>>(
     meanwhile: impl FnOnce(WaitQueues, Core) -> F,
 ) -> Option<i64> {
     with_cluster(6, |cluster| async move {
@@ -445,49 +446,56 @@ fn with_delayed_entrance<F: Future<Output = ()>>(
         grant_leases(&core, &[1, 2]).await;
         let holder = cluster
             .wait_queues(leader)
-            .enter(&NOBODY, alone("job", 2), 2, None)
+            .enter(&ANONYMOUS, exclusive("job", 2), 2, None)
             .await
             .unwrap();
         holder.keep();
-        let far = leader % MEMBERS + 1;
-        let line = cluster.wait_queues(far);
-        cluster.net.cut(|a, b| a == far && b == leader);
-        let entering = tokio::spawn(async move {
-            line.enter(&NOBODY, alone("job", 1), 1, None)
+        let lagging = leader % MEMBERS + 1;
+        let queues = cluster.wait_queues(lagging);
+        cluster.net.cut(|a, b| a == lagging && b == leader);
+        let enqueue = tokio::spawn(async move {
+            queues
+                .enter(&ANONYMOUS, exclusive("job", 1), 1, None)
                 .await
                 .map(drop)
         });
         tokio::time::sleep(ELECTION / 4).await;
-        entering.abort();
+        enqueue.abort();
         meanwhile(cluster.wait_queues(leader), core.clone()).await;
         cluster.heal();
         tokio::time::sleep(20 * ELECTION).await;
-        core.read_barrier().await.expect("it serves reads");
+        core.read_barrier().await.expect("a linearizable read");
         core.state().read().create_revision(b"job/1")
     })
 }
 
 #[test]
-fn an_entrance_that_comes_late_takes_nothing_from_a_caller_that_entered_elsewhere() {
-    let entered = Arc::new(Mutex::new(None));
-    let waiting = entered.clone();
-    let found = with_delayed_entrance(|line, _| async move {
-        let place = line.enter(&NOBODY, alone("job", 1), 1, None).await.unwrap();
-        *waiting.lock() = Some(place);
+fn a_delayed_enqueue_does_not_displace_a_retry_on_another_member() {
+    let shared = Arc::new(Mutex::new(None));
+    let waiting = shared.clone();
+    let found = with_delayed_enqueue(|queues, _| async move {
+        let waiter = queues
+            .enter(&ANONYMOUS, exclusive("job", 1), 1, None)
+            .await
+            .unwrap();
+        *waiting.lock() = Some(waiter);
     });
-    let entered = entered.lock().as_ref().map(|place| place.create_revision);
+    let revision = shared.lock().as_ref().map(|waiter| waiter.create_revision);
     assert!(found.is_some());
-    assert_eq!(found, entered);
+    assert_eq!(found, revision);
 }
 
 #[test]
-fn an_entrance_that_comes_when_its_key_was_removed_elsewhere_leaves_none() {
-    let found = with_delayed_entrance(|line, core| async move {
-        let place = line.enter(&NOBODY, alone("job", 1), 1, None).await.unwrap();
-        place.keep();
+fn a_delayed_enqueue_after_a_release_on_another_member_leaves_no_key() {
+    let found = with_delayed_enqueue(|queues, core| async move {
+        let waiter = queues
+            .enter(&ANONYMOUS, exclusive("job", 1), 1, None)
+            .await
+            .unwrap();
+        waiter.keep();
         let release = baton_recipes_core::wait_queue::txn::delete_if_created(
-            place.key(),
-            place.create_revision,
+            waiter.key(),
+            waiter.create_revision,
         );
         core.propose(INTERNAL_CALLER, release)
             .await
@@ -497,64 +505,64 @@ fn an_entrance_that_comes_when_its_key_was_removed_elsewhere_leaves_none() {
 }
 
 #[test]
-fn a_call_that_was_never_heard_of_again_does_not_keep_the_key_of_a_later_one() {
+fn a_lost_enqueue_does_not_keep_the_key_of_a_later_call() {
     with_cluster(8, |cluster| async move {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
         grant_leases(&core, &[1, 2]).await;
         let holder = cluster
             .wait_queues(leader)
-            .enter(&NOBODY, alone("job", 2), 2, None)
+            .enter(&ANONYMOUS, exclusive("job", 2), 2, None)
             .await
             .unwrap();
         let term = core.raft_status().term;
-        let far = leader % MEMBERS + 1;
-        cluster.net.cut(|a, b| a == far && b == leader);
-        let line = cluster.wait_queues(far);
-        let entering = line.enter(&NOBODY, alone("job", 1), 1, None);
+        let lagging = leader % MEMBERS + 1;
+        cluster.net.cut(|a, b| a == lagging && b == leader);
+        let queues = cluster.wait_queues(lagging);
+        let enqueue = queues.enter(&ANONYMOUS, exclusive("job", 1), 1, None);
         assert!(
-            tokio::time::timeout(ELECTION / 4, entering).await.is_err(),
-            "nothing gets through"
+            tokio::time::timeout(ELECTION / 4, enqueue).await.is_err(),
+            "the link is cut"
         );
-        // Long enough for the stream to break with the proposal in it.
+        // Long enough for the stream to break with the proposal in flight.
         tokio::time::sleep(Duration::from_secs(4)).await;
         cluster.heal();
         let again = async {
-            let entering = line.enter(&NOBODY, alone("job", 1), 1, None);
-            tokio::time::timeout(60 * ELECTION, entering).await
+            let enqueue = queues.enter(&ANONYMOUS, exclusive("job", 1), 1, None);
+            tokio::time::timeout(60 * ELECTION, enqueue).await
         };
-        let waiting = again.await.expect("it gets through").unwrap();
+        let waiting = again.await.expect("the link is restored").unwrap();
         assert_eq!(core.raft_status().term, term, "the leader still leads");
         drop(waiting);
         tokio::time::sleep(20 * ELECTION).await;
-        core.read_barrier().await.expect("it serves reads");
+        core.read_barrier().await.expect("a linearizable read");
         assert_eq!(core.state().read().create_revision(b"job/1"), None);
         drop(holder);
     });
 }
 
 #[test]
-fn calls_that_end_while_there_is_no_leader_leave_nothing_behind() {
+fn calls_cancelled_without_a_leader_leak_no_tasks_or_keys() {
     with_cluster(7, |cluster| async move {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
         grant_leases(&core, &[1]).await;
         cluster.net.cut(|_, _| true);
-        let away = leader % MEMBERS + 1;
-        let mut leadership = cluster.core(away).unwrap().leadership();
+        let isolated = leader % MEMBERS + 1;
+        let mut leadership = cluster.core(isolated).unwrap().leadership();
         leadership.wait_for(|l| l.leader == 0).await.unwrap();
         let tasks = tokio::runtime::Handle::current().metrics();
         let running = tasks.num_alive_tasks();
-        let line = cluster.wait_queues(away);
+        let queues = cluster.wait_queues(isolated);
         for number in 0..1000 {
-            let (line, name) = (line.clone(), format!("job-{number}"));
-            let entering = line.enter(&NOBODY, alone(&name, 1), 1, None);
-            let patience = Duration::from_millis(1);
-            assert!(tokio::time::timeout(patience, entering).await.is_err());
+            let (queues, name) = (queues.clone(), format!("job-{number}"));
+            let enqueue = queues.enter(&ANONYMOUS, exclusive(&name, 1), 1, None);
+            let timeout = Duration::from_millis(1);
+            assert!(tokio::time::timeout(timeout, enqueue).await.is_err());
         }
         tokio::time::sleep(ELECTION).await;
         let left = tasks.num_alive_tasks().saturating_sub(running);
-        assert!(left < 100, "{left} tasks go on for nobody");
+        assert!(left < 100, "{left} tasks leaked");
         let before = core.state().read().revision();
         cluster.heal();
         tokio::time::sleep(20 * ELECTION).await;
@@ -564,37 +572,41 @@ fn calls_that_end_while_there_is_no_leader_leave_nothing_behind() {
 }
 
 #[test]
-fn a_waiter_whose_turn_came_in_a_snapshot_is_told_so() {
+fn a_waiter_wakes_when_a_snapshot_makes_it_the_holder() {
     with_cluster(5, |cluster| async move {
         let leader = cluster.leader();
         let core = cluster.core(leader).unwrap();
         grant_leases(&core, &[1, 2]).await;
         let holder = cluster
             .wait_queues(leader)
-            .enter(&NOBODY, alone("job", 1), 1, None)
+            .enter(&ANONYMOUS, exclusive("job", 1), 1, None)
             .await
             .unwrap();
-        let away = leader % MEMBERS + 1;
-        let line = cluster.wait_queues(away);
-        let place = line.enter(&NOBODY, alone("job", 2), 2, None).await.unwrap();
-        let waiting = tokio::spawn(async move { line.wait(&place).await });
-        cluster.isolate(away);
+        let isolated = leader % MEMBERS + 1;
+        let queues = cluster.wait_queues(isolated);
+        let waiter = queues
+            .enter(&ANONYMOUS, exclusive("job", 2), 2, None)
+            .await
+            .unwrap();
+        let waiting = tokio::spawn(async move { queues.wait(&waiter).await });
+        cluster.isolate(isolated);
         drop(holder);
-        cluster.outrun(away).await;
+        cluster.purge_beyond(isolated).await;
         cluster.heal();
-        let told = tokio::time::timeout(60 * ELECTION, waiting).await;
-        told.expect("it is told")
+        let outcome = tokio::time::timeout(60 * ELECTION, waiting).await;
+        outcome
+            .expect("the waiter wakes")
             .unwrap()
-            .expect("its key is there");
-        assert!(cluster.net.snapshots() > 0, "it needed no snapshot");
+            .expect("the waiter acquires the lock");
+        assert!(cluster.net.snapshots() > 0, "no snapshot was sent");
     });
 }
 
-/// The candidates of an election, who lead one after the other.
+/// Client that adds and removes the candidates of an election.
 struct Candidates(KvClient<AuthInterceptor>);
 
 impl Candidates {
-    async fn comes(&mut self, number: u8) {
+    async fn campaign(&mut self, number: u8) {
         let put = PutRequest {
             key: format!("post/{number}").into(),
             value: vec![number].into(),
@@ -603,8 +615,8 @@ impl Candidates {
         self.0.put(put).await.expect("a put");
     }
 
-    /// Gives the revision.
-    async fn goes(&mut self, number: u8) -> i64 {
+    /// Returns the revision of the deletion.
+    async fn resign(&mut self, number: u8) -> i64 {
         let delete = DeleteRangeRequest {
             key: format!("post/{number}").into(),
             ..DeleteRangeRequest::default()
@@ -629,56 +641,56 @@ async fn observe(cluster: &Cluster, member: u64) -> Streaming<LeaderResponse> {
     observed.expect("a stream").into_inner()
 }
 
-/// The number of the candidate that is told of next.
-async fn told(observed: &mut Streaming<LeaderResponse>) -> u8 {
+/// Returns the number of the next leader that the observer receives.
+async fn next_leader(observed: &mut Streaming<LeaderResponse>) -> u8 {
     let response = observed.message().await.expect("no error");
     response.expect("an open stream").kv.expect("a pair").value[0]
 }
 
 #[test]
-fn an_observer_is_told_leaders_of_compacted_revisions_that_are_recent() {
+fn an_observer_sees_the_leaders_of_recently_compacted_revisions() {
     with_cluster(8, |cluster| async move {
         let mut candidates = Candidates(KvClient::new(services(&cluster, cluster.leader())));
-        candidates.comes(1).await;
+        candidates.campaign(1).await;
         let mut observed = observe(&cluster, cluster.leader()).await;
-        assert_eq!(told(&mut observed).await, 1);
-        candidates.comes(2).await;
-        candidates.goes(1).await;
-        candidates.comes(3).await;
-        let gone_at = candidates.goes(2).await;
-        candidates.compact(gone_at).await;
-        assert_eq!(told(&mut observed).await, 2);
-        assert_eq!(told(&mut observed).await, 3);
+        assert_eq!(next_leader(&mut observed).await, 1);
+        candidates.campaign(2).await;
+        candidates.resign(1).await;
+        candidates.campaign(3).await;
+        let resigned_at = candidates.resign(2).await;
+        candidates.compact(resigned_at).await;
+        assert_eq!(next_leader(&mut observed).await, 2);
+        assert_eq!(next_leader(&mut observed).await, 3);
     });
 }
 
 #[test]
-fn an_observer_that_a_snapshot_overtook_is_told_every_leader_since_the_compaction() {
+fn an_observer_sees_every_leader_since_the_compaction_after_a_snapshot() {
     with_cluster(9, |cluster| async move {
         let leader = cluster.leader();
-        let away = leader % MEMBERS + 1;
+        let isolated = leader % MEMBERS + 1;
         let mut candidates = Candidates(KvClient::new(services(&cluster, leader)));
-        candidates.comes(1).await;
-        let mut observed = observe(&cluster, away).await;
-        assert_eq!(told(&mut observed).await, 1);
-        cluster.isolate(away);
-        candidates.comes(2).await;
-        candidates.goes(1).await;
-        candidates.comes(3).await;
-        let gone_at = candidates.goes(2).await;
-        candidates.comes(4).await;
-        candidates.goes(3).await;
-        candidates.compact(gone_at).await;
-        cluster.outrun(away).await;
+        candidates.campaign(1).await;
+        let mut observed = observe(&cluster, isolated).await;
+        assert_eq!(next_leader(&mut observed).await, 1);
+        cluster.isolate(isolated);
+        candidates.campaign(2).await;
+        candidates.resign(1).await;
+        candidates.campaign(3).await;
+        let resigned_at = candidates.resign(2).await;
+        candidates.campaign(4).await;
+        candidates.resign(3).await;
+        candidates.compact(resigned_at).await;
+        cluster.purge_beyond(isolated).await;
         cluster.heal();
-        assert_eq!(told(&mut observed).await, 3);
-        assert_eq!(told(&mut observed).await, 4);
-        assert!(cluster.net.snapshots() > 0, "it needed no snapshot");
+        assert_eq!(next_leader(&mut observed).await, 3);
+        assert_eq!(next_leader(&mut observed).await, 4);
+        assert!(cluster.net.snapshots() > 0, "no snapshot was sent");
     });
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_state_that_cannot_be_read_is_left_alone_where_nothing_can_take_its_place() {
+async fn an_unreadable_state_is_left_untouched_if_it_cannot_be_rebuilt() {
     let disks = Disks::new(1);
     let log = Log::open(disks.log.clone(), LogOptions::default(), Driver::Thread);
     let log = log.expect("a new log opens");
@@ -702,12 +714,12 @@ async fn a_state_that_cannot_be_read_is_left_alone_where_nothing_can_take_its_pl
         row(Table::Meta, APPLIED_KEY, applied.encode_to_vec()),
     ];
     let written = disks.state.write(rows);
-    written.expect("a store in memory takes rows");
+    written.expect("the in-memory store accepts rows");
 
     let net = SimNet::new(1, (Duration::ZERO, Duration::ZERO));
     let options = sim::options(&config(), 1, 1, 1);
     let started = sim::start(&options, &disks, &net, Arc::new(|_| {})).await;
-    assert!(started.is_err(), "nobody has what the log lacks");
+    assert!(started.is_err(), "no peer has the purged entries");
     let left = disks.state.scan(Table::Rev, Bound::Unbounded, 10).unwrap();
-    assert_eq!(left.len(), 1, "it may be the last copy");
+    assert_eq!(left.len(), 1, "the unreadable state may be the last copy");
 }

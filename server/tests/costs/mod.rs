@@ -25,9 +25,9 @@ use tonic::Streaming;
 
 use crate::sim_cluster::{Cluster, MEMBERS, services};
 
-/// What each costs today. If a change is worth more, or makes one cheaper, put in what the test found. How many puts share a
-/// sync depends on chance: with other seeds, 1,000 puts take 58 to 94 syncs.
-const KEPT: [(&str, f64); 9] = [
+/// Current costs. Update them from the test's output when a change justifies an increase or brings a decrease. Group commit
+/// depends on the seed: with other seeds, 1,000 puts take 58 to 94 fsyncs.
+const BASELINE: [(&str, f64); 9] = [
     ("allocations for a put", 120.8),
     ("bytes for a put", 60_424.0),
     ("allocations for a get", 42.7),
@@ -38,34 +38,37 @@ const KEPT: [(&str, f64); 9] = [
     ("bytes for a renewal", 11_644.6),
     ("syncs of the leader's log for 1,000 puts", 72.0),
 ];
-/// How much more is a coincidence.
+/// Factor by which a cost may exceed its baseline.
 const TOLERANCE: f64 = 1.1;
 
 const SEED: u64 = 1;
 const KEYS: usize = 200;
-/// Clients at a time.
+/// Number of concurrent clients.
 const CLIENTS: usize = 64;
 
 #[test]
-fn no_request_costs_more_than_it_did() {
+fn no_request_costs_more_than_its_baseline() {
     let found = costs();
     let mut table = String::new();
     let mut has_grown = false;
-    for ((what, kept), found) in KEPT.iter().zip(found) {
-        has_grown |= found > kept * TOLERANCE;
-        let _ = writeln!(table, "    (\"{what}\", {found:.1}), // it was {kept:.1}");
+    for ((what, baseline), found) in BASELINE.iter().zip(found) {
+        has_grown |= found > baseline * TOLERANCE;
+        let _ = writeln!(
+            table,
+            "    (\"{what}\", {found:.1}), // it was {baseline:.1}"
+        );
     }
-    assert!(!has_grown, "something costs more than it did:\n{table}");
+    assert!(!has_grown, "a cost exceeds its baseline:\n{table}");
 }
 
-/// In the order of [`KEPT`].
+/// Measures the costs, in the order of [`BASELINE`].
 fn costs() -> [f64; 9] {
     let runtime = runtime(SEED);
     let cluster = run(&runtime, Cluster::start(SEED));
     let leader = cluster.leader();
     let member = services(&cluster, leader % MEMBERS + 1);
 
-    // Buffers and tables grow before anything is counted.
+    // Warm up, so that buffers and tables have grown before the measurement.
     run(&runtime, puts(member.clone(), KEYS, CLIENTS));
     let log = cluster.disks(leader);
     let syncs = log.syncs();
@@ -73,16 +76,16 @@ fn costs() -> [f64; 9] {
     let syncs = (log.syncs() - syncs) as f64 * 2.0;
     let get = cost(&runtime, 500, gets(member.clone(), 500));
 
-    // Events are what the same puts cost more when somebody watches.
-    let unheard = cost(&runtime, 20 * 20, puts(member.clone(), 20, 1));
+    // The cost of events is the difference between puts with and without watchers.
+    let unwatched = cost(&runtime, 20 * 20, puts(member.clone(), 20, 1));
     let mut watchers = run(&runtime, watchers(member.clone(), 20));
-    let heard = cost(&runtime, 20 * 20, async {
+    let watched = cost(&runtime, 20 * 20, async {
         puts(member.clone(), 20, 1).await;
         for watcher in &mut watchers {
-            follow(watcher, 20).await;
+            receive_events(watcher, 20).await;
         }
     });
-    let event = [0, 1].map(|index| heard[index] - unheard[index]);
+    let event = [0, 1].map(|index| watched[index] - unwatched[index]);
 
     let mut leases = run(&runtime, leases(member, 64));
     run(&runtime, renewals(&mut leases, 1));
@@ -97,7 +100,7 @@ fn run<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
     runtime.block_on(seeded(SEED, work))
 }
 
-/// Allocations and their bytes for each of `count` requests.
+/// Returns the allocations and allocated bytes per request, for `count` requests.
 fn cost(runtime: &Runtime, count: u32, work: impl Future<Output = ()>) -> [f64; 2] {
     let all = measure(|| run(runtime, work));
     [all.count_total, all.bytes_total].map(|all| all as f64 / f64::from(count))
@@ -127,15 +130,15 @@ async fn gets(member: AuthInterceptor, count: usize) {
                 key: format!("key/{:03}", number % KEYS).into(),
                 ..RangeRequest::default()
             };
-            let answer = client.range(get).await.expect("a get").into_inner();
-            assert_eq!(answer.kvs.len(), 1);
+            let response = client.range(get).await.expect("a get").into_inner();
+            assert_eq!(response.kvs.len(), 1);
         }
     };
     let gets = stream::iter(0..count).map(get);
     gets.buffer_unordered(CLIENTS).collect::<()>().await;
 }
 
-/// Watches all keys, each time on a stream of its own.
+/// Opens `count` watches of all keys, each on its own stream.
 async fn watchers(member: AuthInterceptor, count: usize) -> Vec<Streaming<WatchResponse>> {
     let mut watchers = Vec::new();
     for _ in 0..count {
@@ -156,22 +159,22 @@ async fn watchers(member: AuthInterceptor, count: usize) -> Vec<Streaming<WatchR
     watchers
 }
 
-async fn follow(watcher: &mut Streaming<WatchResponse>, events: usize) {
+async fn receive_events(watcher: &mut Streaming<WatchResponse>, events: usize) {
     let mut seen = 0;
     while seen < events {
-        let answer = watcher.message().await.expect("an event");
-        seen += answer.expect("an open stream").events.len();
+        let response = watcher.message().await.expect("an event");
+        seen += response.expect("an open stream").events.len();
     }
 }
 
-/// A lease, and the stream on which it is renewed.
-struct Renewed {
+/// A lease and its keepalive stream.
+struct KeepAlive {
     lease: i64,
     requests: mpsc::Sender<LeaseKeepAliveRequest>,
-    answers: Streaming<LeaseKeepAliveResponse>,
+    responses: Streaming<LeaseKeepAliveResponse>,
 }
 
-async fn leases(member: AuthInterceptor, count: i64) -> Vec<Renewed> {
+async fn leases(member: AuthInterceptor, count: i64) -> Vec<KeepAlive> {
     let mut leases = Vec::new();
     let mut client = LeaseClient::new(member);
     for lease in 1..=count {
@@ -181,24 +184,24 @@ async fn leases(member: AuthInterceptor, count: i64) -> Vec<Renewed> {
         };
         client.lease_grant(grant).await.expect("a lease");
         let (requests, queue) = mpsc::channel(1);
-        let answers = client.lease_keep_alive(ReceiverStream::new(queue)).await;
-        let answers = answers.expect("a stream").into_inner();
-        leases.push(Renewed {
+        let responses = client.lease_keep_alive(ReceiverStream::new(queue)).await;
+        let responses = responses.expect("a stream").into_inner();
+        leases.push(KeepAlive {
             lease,
             requests,
-            answers,
+            responses,
         });
     }
     leases
 }
 
-async fn renewals(leases: &mut [Renewed], times: usize) {
+async fn renewals(leases: &mut [KeepAlive], times: usize) {
     let renewed = leases.iter_mut().map(async |renewed| {
         for _ in 0..times {
             let renew = LeaseKeepAliveRequest { id: renewed.lease };
             renewed.requests.send(renew).await.expect("an open stream");
-            let answer = renewed.answers.message().await.expect("a renewal");
-            assert_eq!(answer.map(|answer| answer.ttl), Some(600));
+            let response = renewed.responses.message().await.expect("a renewal");
+            assert_eq!(response.map(|response| response.ttl), Some(600));
         }
     });
     join_all(renewed).await;

@@ -3,34 +3,38 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;
 use pb::request_op::Request as Op;
-use pb::response_op::Response;
+use pb::response_op::Response as OpResponse;
 
 use crate::intended;
-use crate::request::{Answer, Outcome, Request, shortened};
+use crate::request::{Outcome, Request, Response, truncated};
 
-/// The same answer in the form in which equal answers are equal; see [`intended::NORMALISED`].
+/// Returns an outcome in canonical form. See [`intended::NORMALISED`].
 pub fn canonical(request: &Request, outcome: &Outcome) -> Outcome {
     let mut outcome = outcome.clone();
-    if let Ok(answer) = &mut outcome {
-        intended::forget_identity(answer);
-        match (request, answer) {
-            (Request::Range(request), Answer::Range(answer)) => settle(request, answer),
-            (Request::Txn(request), Answer::Txn(answer)) => settle_within(request, answer),
-            (Request::LeaseLeases, Answer::LeaseLeases(answer)) => {
-                answer.leases.sort_by_key(|lease| lease.id)
+    if let Ok(response) = &mut outcome {
+        intended::normalize_fields(response);
+        match (request, response) {
+            (Request::Range(request), Response::Range(response)) => {
+                normalize_range(request, response)
             }
-            (Request::LeaseTimeToLive(_), Answer::LeaseTimeToLive(answer)) => answer.keys.sort(),
+            (Request::Txn(request), Response::Txn(response)) => normalize_txn(request, response),
+            (Request::LeaseLeases, Response::LeaseLeases(response)) => {
+                response.leases.sort_by_key(|lease| lease.id)
+            }
+            (Request::LeaseTimeToLive(_), Response::LeaseTimeToLive(response)) => {
+                response.keys.sort()
+            }
             _ => {}
         }
     }
     outcome
 }
 
-/// `None` if the answers agree or differ as intended, else a description of the difference.
+/// Describes the difference between two outcomes, or returns `None` if they agree or differ as intended.
 pub fn difference(request: &Request, baton: &Outcome, etcd: &Outcome) -> Option<String> {
     let mut ours = canonical(request, baton);
     let theirs = canonical(request, etcd);
-    if let (Ok(Answer::LeaseTimeToLive(ours)), Ok(Answer::LeaseTimeToLive(theirs))) =
+    if let (Ok(Response::LeaseTimeToLive(ours)), Ok(Response::LeaseTimeToLive(theirs))) =
         (&mut ours, &theirs)
         && ours.ttl.abs_diff(theirs.ttl) <= 10
         && (ours.ttl < 0) == (theirs.ttl < 0)
@@ -42,20 +46,20 @@ pub fn difference(request: &Request, baton: &Outcome, etcd: &Outcome) -> Option<
     }
     Some(format!(
         "{request:?}\n  Baton: {}\n  etcd:  {}",
-        shortened(&format!("{ours:?}")),
-        shortened(&format!("{theirs:?}"))
+        truncated(&format!("{ours:?}")),
+        truncated(&format!("{theirs:?}"))
     ))
 }
 
-fn settle(request: &pb::RangeRequest, answer: &mut pb::RangeResponse) {
+fn normalize_range(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
     if request.keys_only {
-        answer.kvs.iter_mut().for_each(|kv| kv.lease = 0);
+        response.kvs.iter_mut().for_each(|kv| kv.lease = 0);
     }
-    order_ties(request, answer);
+    order_ties(request, response);
 }
 
-/// Orders elements that are equal under the sort target by key, and forgets which of them a limit left out.
-fn order_ties(request: &pb::RangeRequest, answer: &mut pb::RangeResponse) {
+/// Sorts ties under the sort target by key, and blanks the ties that a limit may have cut differently.
+fn order_ties(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
     let target = request.sort_target;
     if target == 0 {
         return;
@@ -67,12 +71,12 @@ fn order_ties(request: &pb::RangeRequest, answer: &mut pb::RangeResponse) {
         4 => (0, kv.value.to_vec()),
         _ => (0, Vec::new()),
     };
-    // With `keys_only` the values that were sorted by are gone, so any order could be right.
+    // With `keys_only`, the values that determine the order are missing, so any order may be correct.
     let by_hidden_value = target == 4 && request.keys_only;
-    if answer.more
-        && let Some(last) = answer.kvs.last().map(rank)
+    if response.more
+        && let Some(last) = response.kvs.last().map(rank)
     {
-        for kv in answer
+        for kv in response
             .kvs
             .iter_mut()
             .filter(|kv| by_hidden_value || rank(kv) == last)
@@ -81,34 +85,34 @@ fn order_ties(request: &pb::RangeRequest, answer: &mut pb::RangeResponse) {
         }
     }
     if by_hidden_value {
-        answer.kvs.sort_by(|a, b| a.key.cmp(&b.key));
+        response.kvs.sort_by(|a, b| a.key.cmp(&b.key));
         return;
     }
     let mut start = 0;
-    while start < answer.kvs.len() {
-        let of_run = rank(&answer.kvs[start]);
-        let length = answer.kvs[start..]
+    while start < response.kvs.len() {
+        let run_rank = rank(&response.kvs[start]);
+        let length = response.kvs[start..]
             .iter()
-            .take_while(|kv| rank(kv) == of_run)
+            .take_while(|kv| rank(kv) == run_rank)
             .count();
-        answer.kvs[start..start + length].sort_by(|a, b| a.key.cmp(&b.key));
+        response.kvs[start..start + length].sort_by(|a, b| a.key.cmp(&b.key));
         start += length;
     }
 }
 
-fn settle_within(request: &pb::TxnRequest, answer: &mut pb::TxnResponse) {
-    let branch = if answer.succeeded {
+fn normalize_txn(request: &pb::TxnRequest, response: &mut pb::TxnResponse) {
+    let branch = if response.succeeded {
         &request.success
     } else {
         &request.failure
     };
-    for (op, response) in branch.iter().zip(&mut answer.responses) {
-        match (&op.request, &mut response.response) {
-            (Some(Op::RequestRange(request)), Some(Response::ResponseRange(answer))) => {
-                settle(request, answer)
+    for (op, op_response) in branch.iter().zip(&mut response.responses) {
+        match (&op.request, &mut op_response.response) {
+            (Some(Op::RequestRange(request)), Some(OpResponse::ResponseRange(response))) => {
+                normalize_range(request, response)
             }
-            (Some(Op::RequestTxn(request)), Some(Response::ResponseTxn(answer))) => {
-                settle_within(request, answer)
+            (Some(Op::RequestTxn(request)), Some(OpResponse::ResponseTxn(response))) => {
+                normalize_txn(request, response)
             }
             _ => {}
         }
@@ -121,7 +125,7 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use crate::request::Refusal;
+    use crate::request::RpcError;
 
     fn kv(key: &str, version: i64) -> KeyValue {
         KeyValue {
@@ -131,14 +135,14 @@ mod tests {
         }
     }
 
-    fn answer(kvs: Vec<KeyValue>, more: bool) -> Outcome {
+    fn range_outcome(kvs: Vec<KeyValue>, more: bool) -> Outcome {
         let header = pb::ResponseHeader {
             cluster_id: 1,
             member_id: 2,
             revision: 3,
             raft_term: 4,
         };
-        Ok(Answer::Range(pb::RangeResponse {
+        Ok(Response::Range(pb::RangeResponse {
             header: Some(header),
             count: kvs.len() as i64,
             kvs,
@@ -153,60 +157,61 @@ mod tests {
         })
     }
 
-    /// Applies a change to etcd's answer and says whether it is noticed.
-    fn noticed(change: impl FnOnce(&mut pb::RangeResponse)) -> bool {
-        let ours = answer(vec![kv("a", 1), kv("b", 2)], false);
+    /// Modifies etcd's response and returns whether the difference is detected.
+    fn detected(change: impl FnOnce(&mut pb::RangeResponse)) -> bool {
+        let ours = range_outcome(vec![kv("a", 1), kv("b", 2)], false);
         let mut theirs = ours.clone();
-        if let Ok(Answer::Range(theirs)) = &mut theirs {
+        if let Ok(Response::Range(theirs)) = &mut theirs {
             change(theirs);
         }
         difference(&Request::Range(pb::RangeRequest::default()), &ours, &theirs).is_some()
     }
 
-    fn header(answer: &mut pb::RangeResponse) -> &mut pb::ResponseHeader {
-        answer.header.as_mut().expect("the answer has one")
+    fn header(response: &mut pb::RangeResponse) -> &mut pb::ResponseHeader {
+        response.header.as_mut().expect("a header")
     }
 
     #[test]
-    fn every_planted_difference_in_an_answer_is_noticed() {
-        assert!(noticed(|answer| header(answer).revision += 1));
-        assert!(noticed(|answer| answer.header = None));
-        assert!(noticed(|answer| answer.more = true));
-        assert!(noticed(|answer| answer.count += 1));
-        assert!(noticed(|answer| answer.kvs[0].version += 1));
-        assert!(noticed(|answer| answer.kvs[0].lease = 1));
-        assert!(noticed(
-            |answer| answer.kvs[1].value = Bytes::from_static(b"x")
+    fn every_injected_difference_in_a_response_is_detected() {
+        assert!(detected(|response| header(response).revision += 1));
+        assert!(detected(|response| response.header = None));
+        assert!(detected(|response| response.more = true));
+        assert!(detected(|response| response.count += 1));
+        assert!(detected(|response| response.kvs[0].version += 1));
+        assert!(detected(|response| response.kvs[0].lease = 1));
+        assert!(detected(
+            |response| response.kvs[1].value = Bytes::from_static(b"x")
         ));
-        assert!(noticed(|answer| answer.kvs.swap(0, 1)));
-        assert!(noticed(|answer| drop(answer.kvs.pop())));
+        assert!(detected(|response| response.kvs.swap(0, 1)));
+        assert!(detected(|response| drop(response.kvs.pop())));
     }
 
     #[test]
-    fn the_identity_of_the_server_is_no_difference() {
-        assert!(!noticed(|answer| *header(answer) = pb::ResponseHeader {
-            cluster_id: 5,
-            member_id: 6,
-            revision: 3,
-            raft_term: 7
-        }));
+    fn the_identity_of_the_server_is_ignored() {
+        assert!(!detected(|response| *header(response) =
+            pb::ResponseHeader {
+                cluster_id: 5,
+                member_id: 6,
+                revision: 3,
+                raft_term: 7
+            }));
     }
 
     #[test]
-    fn an_error_with_another_code_or_text_is_noticed() {
-        let refusal = |code, message: &str| {
-            Err(Refusal {
+    fn a_different_error_code_or_message_is_detected() {
+        let error = |code, message: &str| {
+            Err(RpcError {
                 code,
                 message: message.to_owned(),
             })
         };
         let request = Request::Put(pb::PutRequest::default());
-        let ours = refusal(Code::InvalidArgument, "etcdserver: key is not provided");
+        let ours = error(Code::InvalidArgument, "etcdserver: key is not provided");
         assert!(
             difference(
                 &request,
                 &ours,
-                &refusal(Code::Unknown, "etcdserver: key is not provided")
+                &error(Code::Unknown, "etcdserver: key is not provided")
             )
             .is_some()
         );
@@ -214,7 +219,7 @@ mod tests {
             difference(
                 &request,
                 &ours,
-                &refusal(Code::InvalidArgument, "key is not provided")
+                &error(Code::InvalidArgument, "key is not provided")
             )
             .is_some()
         );
@@ -223,29 +228,29 @@ mod tests {
 
     #[test]
     fn ties_under_the_sort_target_may_come_in_any_order() {
-        let ours = answer(vec![kv("a", 1), kv("b", 1), kv("c", 2)], false);
-        let theirs = answer(vec![kv("b", 1), kv("a", 1), kv("c", 2)], false);
+        let ours = range_outcome(vec![kv("a", 1), kv("b", 1), kv("c", 2)], false);
+        let theirs = range_outcome(vec![kv("b", 1), kv("a", 1), kv("c", 2)], false);
         assert!(difference(&by_version(), &ours, &theirs).is_none());
     }
 
     #[test]
-    fn a_wrong_order_of_elements_that_do_not_tie_is_noticed() {
-        let ours = answer(vec![kv("a", 1), kv("c", 2)], false);
-        let theirs = answer(vec![kv("c", 2), kv("a", 1)], false);
+    fn a_wrong_order_of_unequal_elements_is_detected() {
+        let ours = range_outcome(vec![kv("a", 1), kv("c", 2)], false);
+        let theirs = range_outcome(vec![kv("c", 2), kv("a", 1)], false);
         assert!(difference(&by_version(), &ours, &theirs).is_some());
     }
 
     #[test]
-    fn a_limit_may_leave_out_any_of_those_that_tie_for_the_last_place() {
-        let ours = answer(vec![kv("a", 1), kv("b", 2)], true);
-        let theirs = answer(vec![kv("a", 1), kv("c", 2)], true);
+    fn a_limit_may_omit_any_of_the_elements_tied_for_last() {
+        let ours = range_outcome(vec![kv("a", 1), kv("b", 2)], true);
+        let theirs = range_outcome(vec![kv("a", 1), kv("c", 2)], true);
         assert!(difference(&by_version(), &ours, &theirs).is_none());
     }
 
     #[test]
-    fn a_limit_that_leaves_out_what_should_come_first_is_noticed() {
-        let ours = answer(vec![kv("a", 1), kv("b", 2)], true);
-        let theirs = answer(vec![kv("d", 1), kv("b", 2)], true);
+    fn a_limit_that_omits_the_first_element_is_detected() {
+        let ours = range_outcome(vec![kv("a", 1), kv("b", 2)], true);
+        let theirs = range_outcome(vec![kv("d", 1), kv("b", 2)], true);
         assert!(difference(&by_version(), &ours, &theirs).is_some());
     }
 }

@@ -12,12 +12,12 @@ use rand::{Rng, SeedableRng};
 
 use crate::request::Request;
 
-/// What the next request may refer to, learned from etcd's answers.
+/// The state that the next request may refer to, learned from etcd's responses.
 #[derive(Debug, Default)]
-pub struct World {
+pub struct KnownState {
     /// The store's revision.
     pub revision: i64,
-    /// The revision compacted to, 0 at first.
+    /// The compact revision, initially 0.
     pub compacted: i64,
     /// Leases that exist.
     pub leases: BTreeSet<i64>,
@@ -39,10 +39,10 @@ pub enum Step {
     },
 }
 
-/// Streams a watcher can be opened on.
+/// Number of watch streams.
 pub const STREAMS: usize = 3;
 
-/// How deep transactions nest.
+/// Maximum nesting depth of transactions.
 const NESTING: u32 = 3;
 
 pub struct Generator {
@@ -70,40 +70,40 @@ impl Generator {
         }
     }
 
-    pub fn next(&mut self, world: &World) -> Step {
+    pub fn next(&mut self, known: &KnownState) -> Step {
         if let Some(step) = self.planned.pop_front() {
             return step;
         }
         let call = match self.random.random_range(0..1000) {
-            0..300 => Request::Put(self.put(world)),
-            300..510 => Request::Range(self.range(world)),
+            0..300 => Request::Put(self.put(known)),
+            300..510 => Request::Range(self.range(known)),
             510..590 => Request::DeleteRange(self.delete()),
-            590..800 => Request::Txn(self.txn(world)),
-            800..812 => Request::Compact(self.compact(world)),
-            812..850 => return self.lease_grant(world),
+            590..800 => Request::Txn(self.txn(known)),
+            800..812 => Request::Compact(self.compact(known)),
+            812..850 => return self.lease_grant(known),
             850..870 => Request::LeaseRevoke(pb::LeaseRevokeRequest {
-                id: self.lease(world),
+                id: self.lease(known),
             }),
             870..885 => Request::LeaseKeepAlive(pb::LeaseKeepAliveRequest {
-                id: self.lease(world),
+                id: self.lease(known),
             }),
             885..905 => {
                 let keys = self.random.random_bool(0.7);
                 Request::LeaseTimeToLive(pb::LeaseTimeToLiveRequest {
-                    id: self.lease(world),
+                    id: self.lease(known),
                     keys,
                 })
             }
             905..910 => Request::LeaseLeases,
             910..930 => Request::HashKv(pb::HashKvRequest {
-                revision: self.hash_revision(world),
+                revision: self.hash_revision(known),
             }),
             930..934 => self.alarm(),
             934..936 => self.oversize(),
             936..970 => {
                 return Step::Watch {
                     stream: self.random.random_range(0..STREAMS),
-                    create: self.watch(world),
+                    create: self.watch(known),
                 };
             }
             _ => {
@@ -116,7 +116,7 @@ impl Generator {
         Step::Call(call)
     }
 
-    /// A key; rarely the empty one, which most calls refuse.
+    /// Returns a key. Rarely it is empty, which most calls reject.
     fn key(&mut self) -> Bytes {
         if self.random.random_bool(0.01) {
             return Bytes::new();
@@ -132,7 +132,7 @@ impl Generator {
             0..4 => Bytes::new(),
             4..6 => Bytes::from_static(b"\0"),
             6..8 => successor_of_prefix(key),
-            // Also below the key: an empty range.
+            // May be below the key, which makes the range empty.
             _ => self.key(),
         }
     }
@@ -143,7 +143,7 @@ impl Generator {
             1 => self.random.random_range(100..2000),
             _ => self.random.random_range(1..6),
         };
-        // Few different bytes, so that values tie and compare equal now and then.
+        // A small alphabet, so that values are sometimes equal.
         Bytes::from(
             (0..length)
                 .map(|_| self.random.random_range(b'a'..=b'c'))
@@ -151,41 +151,41 @@ impl Generator {
         )
     }
 
-    fn lease(&mut self, world: &World) -> i64 {
-        let known: Vec<i64> = world.leases.iter().copied().collect();
+    fn lease(&mut self, known: &KnownState) -> i64 {
+        let known: Vec<i64> = known.leases.iter().copied().collect();
         match self.random.random_range(0..10) {
             0 => self.random.random_range(-2..30),
             _ => known.choose(&mut self.random).copied().unwrap_or(1),
         }
     }
 
-    fn revision(&mut self, world: &World) -> i64 {
-        let newest = world.revision;
+    fn revision(&mut self, known: &KnownState) -> i64 {
+        let newest = known.revision;
         match self.random.random_range(0..100) {
             0..55 => 0,
             55..58 => -self.random.random_range(1..3),
             58..65 => newest + self.random.random_range(-1..3),
-            65..75 => world.compacted + self.random.random_range(-1..2),
+            65..75 => known.compacted + self.random.random_range(-1..2),
             75..95 => newest - self.random.random_range(0..40).min(newest),
             _ => self.random.random_range(0..=newest.max(1)),
         }
     }
 
-    fn hash_revision(&mut self, world: &World) -> i64 {
+    fn hash_revision(&mut self, known: &KnownState) -> i64 {
         if self.random.random_bool(0.4) {
             0
         } else {
-            self.revision(world)
+            self.revision(known)
         }
     }
 
-    fn range(&mut self, world: &World) -> pb::RangeRequest {
+    fn range(&mut self, known: &KnownState) -> pb::RangeRequest {
         let key = self.key();
         let range_end = self.range_end(&key);
         let mut request = pb::RangeRequest {
             key,
             range_end,
-            revision: self.revision(world),
+            revision: self.revision(known),
             ..Default::default()
         };
         let random = &mut self.random;
@@ -203,7 +203,7 @@ impl Generator {
             request.sort_order = random.random_range(3..9);
         }
         if random.random_bool(0.15) {
-            let newest = world.revision;
+            let newest = known.revision;
             let mut bound = || {
                 if random.random_bool(0.5) {
                     0
@@ -219,14 +219,14 @@ impl Generator {
         request
     }
 
-    fn put(&mut self, world: &World) -> pb::PutRequest {
+    fn put(&mut self, known: &KnownState) -> pb::PutRequest {
         let mut request = pb::PutRequest {
             key: self.key(),
             value: self.value(),
             ..Default::default()
         };
         if self.random.random_bool(0.2) {
-            request.lease = self.lease(world);
+            request.lease = self.lease(known);
         }
         request.prev_kv = self.random.random_bool(0.2);
         if self.random.random_bool(0.06) {
@@ -246,7 +246,7 @@ impl Generator {
 
     fn delete(&mut self) -> pb::DeleteRangeRequest {
         let key = self.key();
-        // Mostly single keys, else the store is always empty.
+        // Mostly single keys, or the store would always be empty.
         let range_end = if self.random.random_bool(0.7) {
             Bytes::new()
         } else {
@@ -259,40 +259,40 @@ impl Generator {
         }
     }
 
-    fn txn(&mut self, world: &World) -> pb::TxnRequest {
+    fn txn(&mut self, known: &KnownState) -> pb::TxnRequest {
         if self.random.random_bool(0.01) {
             return self.long_txn();
         }
-        self.txn_of_depth(world, 0)
+        self.txn_of_depth(known, 0)
     }
 
-    fn txn_of_depth(&mut self, world: &World, depth: u32) -> pb::TxnRequest {
+    fn txn_of_depth(&mut self, known: &KnownState, depth: u32) -> pb::TxnRequest {
         let mut request = pb::TxnRequest::default();
         for _ in 0..self.random.random_range(0..3) {
-            request.compare.push(self.compare(world));
+            request.compare.push(self.compare(known));
         }
         for _ in 0..self.random.random_range(0..4) {
-            request.success.push(self.op(world, depth));
+            request.success.push(self.op(known, depth));
         }
         for _ in 0..self.random.random_range(0..4) {
-            request.failure.push(self.op(world, depth));
+            request.failure.push(self.op(known, depth));
         }
         request
     }
 
-    fn op(&mut self, world: &World, depth: u32) -> pb::RequestOp {
+    fn op(&mut self, known: &KnownState, depth: u32) -> pb::RequestOp {
         let op = match self.random.random_range(0..100) {
-            0..40 => Some(Op::RequestPut(self.put(world))),
-            40..70 => Some(Op::RequestRange(self.range(world))),
+            0..40 => Some(Op::RequestPut(self.put(known))),
+            40..70 => Some(Op::RequestRange(self.range(known))),
             70..85 => Some(Op::RequestDeleteRange(self.delete())),
-            85..99 if depth < NESTING => Some(Op::RequestTxn(self.txn_of_depth(world, depth + 1))),
-            85..99 => Some(Op::RequestPut(self.put(world))),
+            85..99 if depth < NESTING => Some(Op::RequestTxn(self.txn_of_depth(known, depth + 1))),
+            85..99 => Some(Op::RequestPut(self.put(known))),
             _ => None,
         };
         pb::RequestOp { request: op }
     }
 
-    fn compare(&mut self, world: &World) -> pb::Compare {
+    fn compare(&mut self, known: &KnownState) -> pb::Compare {
         let key = self.key();
         let range_end = if self.random.random_bool(0.8) {
             Bytes::new()
@@ -300,14 +300,14 @@ impl Generator {
             self.range_end(&key)
         };
         let value = self.value();
-        let lease = self.lease(world);
+        let lease = self.lease(known);
         let random = &mut self.random;
         let mut result = random.random_range(0..4);
         if random.random_bool(0.01) {
             result = 9;
         }
         let target = random.random_range(0..5);
-        // Now and then the union does not hold what the target names, or nothing.
+        // Occasionally the union does not match the target, or is missing.
         let union = if random.random_bool(0.95) {
             target
         } else {
@@ -316,10 +316,10 @@ impl Generator {
         let target_union = match union {
             0 => Some(TargetUnion::Version(random.random_range(0..4))),
             1 => Some(TargetUnion::CreateRevision(
-                random.random_range(0..=world.revision),
+                random.random_range(0..=known.revision),
             )),
             2 => Some(TargetUnion::ModRevision(
-                random.random_range(0..=world.revision),
+                random.random_range(0..=known.revision),
             )),
             3 => Some(TargetUnion::Value(value)),
             4 => Some(TargetUnion::Lease(lease)),
@@ -334,7 +334,7 @@ impl Generator {
         }
     }
 
-    /// A transaction about as long as is allowed, sometimes with part of its length in a nested one.
+    /// Returns a transaction near the operation limit, sometimes with part of its operations in a nested one.
     fn long_txn(&mut self) -> pb::TxnRequest {
         let put = |number: usize| {
             let key = Bytes::from(format!("long/{number}"));
@@ -360,7 +360,7 @@ impl Generator {
                 request: Some(Op::RequestTxn(nested)),
             });
         }
-        // The keys are gone again with the next step.
+        // The next step deletes the keys.
         let delete = pb::DeleteRangeRequest {
             key: Bytes::from_static(b"long/"),
             range_end: Bytes::from_static(b"long0"),
@@ -371,27 +371,27 @@ impl Generator {
         request
     }
 
-    /// See `intended::AVOIDED` for the revisions it does not compact to.
-    fn compact(&mut self, world: &World) -> pb::CompactionRequest {
+    /// Returns a compaction, except to the revisions that `intended::AVOIDED` lists.
+    fn compact(&mut self, known: &KnownState) -> pb::CompactionRequest {
         let physical = self.random.random_bool(0.3);
         let mut revision = match self.random.random_range(0..10) {
-            0 => world.revision + self.random.random_range(0..3),
-            1 => world.compacted + self.random.random_range(-1..2),
+            0 => known.revision + self.random.random_range(0..3),
+            1 => known.compacted + self.random.random_range(-1..2),
             2 => -1,
             _ => {
-                world.compacted
+                known.compacted
                     + self
                         .random
-                        .random_range(0..=(world.revision - world.compacted).max(1))
+                        .random_range(0..=(known.revision - known.compacted).max(1))
             }
         };
-        while world.deletions.contains(&revision) {
+        while known.deletions.contains(&revision) {
             revision -= 1;
         }
         pb::CompactionRequest { revision, physical }
     }
 
-    fn lease_grant(&mut self, world: &World) -> Step {
+    fn lease_grant(&mut self, known: &KnownState) -> Step {
         let ttl = match self.random.random_range(0..10) {
             0 => self.random.random_range(-1..4),
             1 => *[9_000_000_000, 9_000_000_001, i64::MAX]
@@ -400,13 +400,13 @@ impl Generator {
             _ => self.random.random_range(100_000..1_000_000),
         };
         let id = match self.random.random_range(0..10) {
-            0 => self.lease(world),
+            0 => self.lease(known),
             1 => -self.random.random_range(1..100),
             _ => self.random.random_range(1..30),
         };
-        // 0 asks the server for an id, which is another one on each.
+        // With ID 0, each server would choose a different ID.
         let id = if id == 0 { 31 } else { id };
-        // One that could expire during the run is revoked at once, as expiry is not in lockstep.
+        // A lease that could expire during the run is revoked at once, because expiry is not in lockstep.
         if ttl < 100_000 {
             self.planned
                 .push_back(Step::Call(Request::LeaseRevoke(pb::LeaseRevokeRequest {
@@ -436,20 +436,20 @@ impl Generator {
                 alarm: which,
             });
         }
-        let world = World {
+        let known = KnownState {
             revision: 1,
             ..Default::default()
         };
         for _ in 0..self.random.random_range(1..15) {
             let step = match self.random.random_range(0..5) {
-                0 => Request::Put(self.put(&world)),
-                1 => Request::Txn(self.txn_of_depth(&world, NESTING)),
+                0 => Request::Put(self.put(&known)),
+                1 => Request::Txn(self.txn_of_depth(&known, NESTING)),
                 2 => Request::DeleteRange(self.delete()),
                 3 => Request::LeaseGrant(pb::LeaseGrantRequest {
                     ttl: 500_000,
                     id: self.random.random_range(1..30),
                 }),
-                _ => Request::Range(self.range(&world)),
+                _ => Request::Range(self.range(&known)),
             };
             self.planned.push_back(Step::Call(step));
         }
@@ -459,7 +459,7 @@ impl Generator {
         alarm(ACTIVATE)
     }
 
-    /// Above the server's limit for a request, or above the limit for a message.
+    /// Returns a put that exceeds the request size limit or the gRPC message size limit.
     fn oversize(&mut self) -> Request {
         let length = *[1_600_000, 2_200_000]
             .choose(&mut self.random)
@@ -472,10 +472,10 @@ impl Generator {
         })
     }
 
-    fn watch(&mut self, world: &World) -> pb::WatchCreateRequest {
+    fn watch(&mut self, known: &KnownState) -> pb::WatchCreateRequest {
         let key = self.key();
         let range_end = self.range_end(&key);
-        let start_revision = self.revision(world).max(0);
+        let start_revision = self.revision(known).max(0);
         let random = &mut self.random;
         let filters = match random.random_range(0..10) {
             0 => vec![0],
@@ -490,7 +490,7 @@ impl Generator {
             progress_notify: random.random_bool(0.2),
             filters,
             prev_kv: random.random_bool(0.5),
-            // 0 lets the server choose; a small one collides now and then.
+            // 0 lets the server choose. Small IDs occasionally collide.
             watch_id: if random.random_bool(0.7) {
                 0
             } else {
@@ -501,7 +501,7 @@ impl Generator {
     }
 }
 
-/// The first key after every key that begins with `prefix`; `\0`, which means no end, if there is none.
+/// Returns the range end of `prefix`, or `\0` (unbounded) if it has none.
 fn successor_of_prefix(prefix: &Bytes) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {

@@ -4,28 +4,28 @@ use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
 use tonic::Code;
 
-use crate::request::{Answer, Outcome, Request};
+use crate::request::{Outcome, Request, Response};
 
-/// A difference in answers that is as it should be.
+/// An expected difference between responses.
 pub struct Difference {
     /// What differs.
     pub what: &'static str,
-    /// Why Baton does it its way.
+    /// The reason for Baton's behaviour.
     pub why: &'static str,
-    /// Whether this is what stands between the answers of Baton and etcd.
+    /// Whether this difference explains the two outcomes.
     pub explains: fn(&Request, baton: &Outcome, etcd: &Outcome) -> bool,
 }
 
-/// Differences of whole answers.
+/// Differences that affect a whole response.
 pub const INTENDED: &[Difference] = &[
     Difference {
         what: "an unknown sort order is refused",
         why: "etcd refuses it since 3.6; the etcd compared with is an older one that ignores it",
         explains: |request, baton, _| {
             matches!(request, Request::Range(range) if sort_order_is_unknown(range))
-                && baton.as_ref().is_err_and(|refusal| {
-                    refusal.code == Code::InvalidArgument
-                        && refusal.message == "etcdserver: invalid sort option"
+                && baton.as_ref().is_err_and(|error| {
+                    error.code == Code::InvalidArgument
+                        && error.message == "etcdserver: invalid sort option"
                 })
         },
     },
@@ -42,7 +42,7 @@ pub const INTENDED: &[Difference] = &[
             let is_fault = |outcome: &Outcome| {
                 outcome
                     .as_ref()
-                    .is_err_and(|refusal| FAULTS.contains(&refusal.message.as_str()))
+                    .is_err_and(|error| FAULTS.contains(&error.message.as_str()))
             };
             matches!(request, Request::Txn(_)) && is_fault(baton) && is_fault(etcd)
         },
@@ -51,29 +51,29 @@ pub const INTENDED: &[Difference] = &[
         what: "history can be hashed up to the compacted revision itself",
         why: "etcd does so since 3.6, and answers with the hashes it made at its last compactions; older ones call all of that compacted",
         explains: |request, baton, etcd| {
-            let Request::HashKv(asked) = request else {
+            let Request::HashKv(request) = request else {
                 return false;
             };
             let compact_revision = |outcome: &Outcome| match outcome {
-                Ok(Answer::HashKv(answer)) => Some(answer.compact_revision),
+                Ok(Response::HashKv(response)) => Some(response.compact_revision),
                 _ => None,
             };
             let is_compacted = |outcome: &Outcome| {
-                let refusal = outcome.as_ref().err();
-                refusal.is_some_and(|refusal| refusal.message.ends_with("has been compacted"))
+                let error = outcome.as_ref().err();
+                error.is_some_and(|error| error.message.ends_with("has been compacted"))
             };
-            let is_of_compaction = compact_revision(etcd).is_some_and(|at| at < asked.revision);
-            (compact_revision(baton) == Some(asked.revision) || is_compacted(baton))
+            let is_of_compaction = compact_revision(etcd).is_some_and(|at| at < request.revision);
+            (compact_revision(baton) == Some(request.revision) || is_compacted(baton))
                 && (is_of_compaction || is_compacted(etcd))
         },
     },
 ];
 
-/// Fields that are made equal before answers are compared, in `compare::canonical`.
+/// Fields that `compare::canonical` normalizes before responses are compared.
 pub const NORMALISED: &[(&str, &str)] = &[
     (
         "cluster_id, member_id and raft_term of headers",
-        "they are the identity of the server that answered",
+        "they identify the responding server",
     ),
     ("HashKVResponse.hash_revision", "etcd has it since 3.6"),
     ("AlarmResponse.header", "etcd 3.4 sends none, later ones do"),
@@ -83,7 +83,7 @@ pub const NORMALISED: &[(&str, &str)] = &[
     ),
     (
         "the lease of a key that is asked for without its value",
-        "etcd has not told it since 3.7; Baton and older ones do",
+        "etcd omits it since 3.7; Baton and older versions return it",
     ),
     (
         "order of equal elements under a sort target other than the key",
@@ -111,7 +111,7 @@ pub const NORMALISED: &[(&str, &str)] = &[
     ),
 ];
 
-/// Requests that are never made, because the answers would leave the two stores in different states.
+/// Requests that are never sent, because they would leave the two stores in different states.
 pub const AVOIDED: &[(&str, &str)] = &[
     (
         "compaction to a revision that deleted something",
@@ -136,11 +136,11 @@ pub const AVOIDED: &[(&str, &str)] = &[
     ),
     (
         "progress requests",
-        "older etcds answer them before the events they stand for; other tests cover them",
+        "older etcd versions respond before sending the events that the response covers; other tests cover them",
     ),
 ];
 
-/// Whether the request itself is an avoided one.
+/// Whether [`AVOIDED`] excludes the request.
 pub fn is_avoided(request: &Request) -> bool {
     let Request::Txn(txn) = request else {
         return false;
@@ -153,13 +153,13 @@ pub fn is_avoided(request: &Request) -> bool {
     let needs_the_key = ops
         .iter()
         .any(|op| matches!(op, Op::RequestPut(put) if put.ignore_value || put.ignore_lease));
-    let sorts_oddly = ops
+    let has_unknown_sort_order = ops
         .iter()
         .any(|op| matches!(op, Op::RequestRange(range) if sort_order_is_unknown(range)));
-    sorts_oddly || (deletes_to_the_end && needs_the_key)
+    has_unknown_sort_order || (deletes_to_the_end && needs_the_key)
 }
 
-/// Every operation of a transaction and of those nested in it.
+/// Collects the operations of a transaction, including nested ones.
 fn collect_ops<'a>(txn: &'a pb::TxnRequest, ops: &mut Vec<&'a Op>) {
     for op in txn
         .success
@@ -178,7 +178,7 @@ fn sort_order_is_unknown(range: &pb::RangeRequest) -> bool {
     !(0..=2).contains(&range.sort_order)
 }
 
-/// The entry of [`INTENDED`] that explains a difference.
+/// Returns the entry of [`INTENDED`] that explains a difference.
 pub fn explanation(
     request: &Request,
     baton: &Outcome,
@@ -189,16 +189,16 @@ pub fn explanation(
         .find(|difference| (difference.explains)(request, baton, etcd))
 }
 
-/// Makes what [`NORMALISED`] lists about single fields equal.
-pub fn forget_identity(answer: &mut Answer) {
-    if let Some(header) = answer.header() {
+/// Clears the individual fields that [`NORMALISED`] lists.
+pub fn normalize_fields(response: &mut Response) {
+    if let Some(header) = response.header() {
         header.cluster_id = 0;
         header.member_id = 0;
         header.raft_term = 0;
     }
-    match answer {
-        Answer::HashKv(answer) => answer.hash_revision = 0,
-        Answer::Alarm(answer) => answer.header = None,
+    match response {
+        Response::HashKv(response) => response.hash_revision = 0,
+        Response::Alarm(response) => response.header = None,
         _ => {}
     }
 }

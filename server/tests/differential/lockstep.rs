@@ -11,14 +11,14 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::compare;
-use crate::generate::{Generator, STREAMS, Step, World};
+use crate::generate::{Generator, KnownState, STREAMS, Step};
 use crate::intended;
-use crate::request::{Answer, Caller, Outcome, Request};
+use crate::request::{Caller, Outcome, Request, Response};
 use crate::streams::{Reader, revision_of};
 
-/// A falsification of what the judged server said, to see that it is noticed.
+/// A difference injected into the responses of the server under test, to check that it is detected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Plant {
+pub enum Tamper {
     /// Leave everything as it is.
     Nothing,
     /// Raise the count of a range.
@@ -41,15 +41,15 @@ fn watch_all(start_revision: i64) -> pb::WatchCreateRequest {
     }
 }
 
-struct Side {
+struct Server {
     caller: Caller,
     client: baton_test_cluster::client::Client,
-    /// Sees every event, with previous values.
+    /// Watches all keys, with previous values.
     witness: Reader,
     streams: [Option<Reader>; STREAMS],
 }
 
-impl Side {
+impl Server {
     async fn new(cluster: &Cluster) -> Result<Self, String> {
         let client = cluster.members[0].client();
         let mut witness = Reader::open(&client, watch_all(1)).await?;
@@ -62,7 +62,7 @@ impl Side {
         })
     }
 
-    /// Creates a watcher and returns the answer to that.
+    /// Creates a watcher and returns the create response.
     async fn watch(
         &mut self,
         stream: usize,
@@ -92,17 +92,21 @@ impl Side {
 }
 
 /// An event without its values: (revision, key, type).
-type Outline = (i64, Bytes, i32);
+type EventSummary = (i64, Bytes, i32);
 
 struct Watcher {
     create: pb::WatchCreateRequest,
     from: i64,
-    /// What it has to deliver next.
-    expected: Vec<Outline>,
+    /// Events that the watcher has yet to deliver.
+    expected: Vec<EventSummary>,
 }
 
-/// Whether a watcher created so, starting at `from`, is to be sent the event.
-fn wants(create: &pb::WatchCreateRequest, from: i64, (revision, key, kind): &Outline) -> bool {
+/// Whether a watcher with this request and start revision must receive the event.
+fn matches_watcher(
+    create: &pb::WatchCreateRequest,
+    from: i64,
+    (revision, key, kind): &EventSummary,
+) -> bool {
     let zero = Bytes::from_static(b"\0");
     let start = if create.key.is_empty() {
         &zero
@@ -120,20 +124,20 @@ fn wants(create: &pb::WatchCreateRequest, from: i64, (revision, key, kind): &Out
 
 /// A run over two single-member clusters.
 pub struct Lockstep {
-    baton: Side,
-    etcd: Side,
-    world: World,
-    /// Everything that ever happened.
-    truth: Vec<Outline>,
+    baton: Server,
+    etcd: Server,
+    known: KnownState,
+    /// All events so far.
+    history: Vec<EventSummary>,
     watchers: BTreeMap<(usize, i64), Watcher>,
-    /// Ids of watchers that a compaction ended, which etcd does not give again.
-    spent_ids: BTreeSet<(usize, i64)>,
+    /// IDs of watchers that a compaction cancelled. etcd does not reuse them.
+    retired_ids: BTreeSet<(usize, i64)>,
     /// Expiry time of each lease at the earliest, ignoring renewals.
     lease_deadlines: BTreeMap<i64, Instant>,
-    plant: Plant,
+    tamper: Tamper,
 }
 
-/// Puts `count` random requests to both and returns how many watchers were created on the way.
+/// Sends `count` random requests to both servers, and returns the number of watchers created.
 ///
 /// # Errors
 /// The first difference that is not intended.
@@ -142,27 +146,27 @@ pub async fn run(
     etcd: &Program,
     seed: u64,
     count: usize,
-    plant: Plant,
+    tamper: Tamper,
 ) -> Result<usize, String> {
     let clusters = tokio::try_join!(Cluster::start(baton, 1), Cluster::start(etcd, 1));
     let (baton, etcd) = clusters.map_err(|error| format!("{error:#}"))?;
     let mut lockstep = Lockstep {
-        baton: Side::new(&baton).await?,
-        etcd: Side::new(&etcd).await?,
-        world: World {
+        baton: Server::new(&baton).await?,
+        etcd: Server::new(&etcd).await?,
+        known: KnownState {
             revision: 1,
             ..Default::default()
         },
-        truth: Vec::new(),
+        history: Vec::new(),
         watchers: BTreeMap::new(),
-        spent_ids: BTreeSet::new(),
+        retired_ids: BTreeSet::new(),
         lease_deadlines: BTreeMap::new(),
-        plant,
+        tamper,
     };
     let mut generator = Generator::new(seed);
     let mut created = 0;
     for number in 0..count {
-        let step = generator.next(&lockstep.world);
+        let step = generator.next(&lockstep.known);
         created += usize::from(matches!(step, Step::Watch { .. }));
         let outcome = lockstep.step(step).await;
         let outcome = match outcome {
@@ -195,9 +199,9 @@ impl Lockstep {
 
     async fn call(&mut self, request: Request) -> Result<(), String> {
         if let Request::Compact(compact) = &request {
-            // History that a watcher has not been sent yet would be gone for the slower server only.
-            self.settle().await?;
-            if self.world.deletions.contains(&compact.revision) {
+            // Otherwise the compaction could remove undelivered events on only the slower server.
+            self.compare_watchers().await?;
+            if self.known.deletions.contains(&compact.revision) {
                 return Ok(());
             }
         }
@@ -206,7 +210,7 @@ impl Lockstep {
             self.baton.caller.call(request.clone()),
             self.etcd.caller.call(request.clone())
         );
-        if let Ok(Answer::LeaseGrant(grant)) = &etcd {
+        if let Ok(Response::LeaseGrant(grant)) = &etcd {
             let ttl = Duration::from_secs(grant.ttl.unsigned_abs());
             self.lease_deadlines.insert(grant.id, sent + ttl);
         }
@@ -216,10 +220,10 @@ impl Lockstep {
             && [&baton, &etcd].into_iter().all(is_revoked_or_expired)
         {
             // After a stall, a short lease may have expired on either server before its immediate revocation.
-            self.world.leases.remove(&revoke.id);
+            self.known.leases.remove(&revoke.id);
             return Ok(());
         }
-        falsify(self.plant, &mut baton);
+        tamper_with_response(self.tamper, &mut baton);
         if let Some(difference) = compare::difference(&request, &baton, &etcd) {
             return match &request {
                 Request::HashKv(hash) if self.is_empty_at(hash.revision).await => Ok(()),
@@ -239,18 +243,18 @@ impl Lockstep {
             count_only: true,
             ..Default::default()
         };
-        matches!(self.etcd.caller.call(Request::Range(count)).await, Ok(Answer::Range(answer)) if answer.count == 0)
+        matches!(self.etcd.caller.call(Request::Range(count)).await, Ok(Response::Range(response)) if response.count == 0)
     }
 
     fn learn(&mut self, request: &Request, outcome: Outcome) {
-        let Ok(mut answer) = outcome else { return };
-        if let Some(header) = answer.header() {
-            self.world.revision = self.world.revision.max(header.revision);
+        let Ok(mut response) = outcome else { return };
+        if let Some(header) = response.header() {
+            self.known.revision = self.known.revision.max(header.revision);
         }
         match request {
-            Request::Compact(compact) => self.world.compacted = compact.revision,
-            Request::LeaseGrant(grant) => drop(self.world.leases.insert(grant.id)),
-            Request::LeaseRevoke(revoke) => drop(self.world.leases.remove(&revoke.id)),
+            Request::Compact(compact) => self.known.compacted = compact.revision,
+            Request::LeaseGrant(grant) => drop(self.known.leases.insert(grant.id)),
+            Request::LeaseRevoke(revoke) => drop(self.known.leases.remove(&revoke.id)),
             _ => {}
         }
     }
@@ -260,12 +264,12 @@ impl Lockstep {
         stream: usize,
         mut create: pb::WatchCreateRequest,
     ) -> Result<(), String> {
-        self.settle().await?;
-        let is_old = (1..=self.world.revision).contains(&create.start_revision);
+        self.compare_watchers().await?;
+        let is_old = (1..=self.known.revision).contains(&create.start_revision);
         let nothing_is_due = !self
-            .truth
+            .history
             .iter()
-            .any(|event| wants(&create, create.start_revision, event));
+            .any(|event| matches_watcher(&create, create.start_revision, event));
         // etcd catches up unsynced watchers every 100 ms, and a compaction before that cancels them. A watcher's first event
         // shows that it has caught up. One without events needs a sentinel, which is slow, so that case is kept rare.
         let wait = is_old && nothing_is_due && create.start_revision % 8 == 0;
@@ -274,25 +278,25 @@ impl Lockstep {
             create.range_end = Bytes::from_static(b"\0");
             create.filters.clear();
         }
-        let ends_at_once = (1..self.world.compacted).contains(&create.start_revision);
-        if ends_at_once || self.spent_ids.contains(&(stream, create.watch_id)) {
+        let ends_at_once = (1..self.known.compacted).contains(&create.start_revision);
+        if ends_at_once || self.retired_ids.contains(&(stream, create.watch_id)) {
             create.watch_id = 0;
         }
         let (baton, etcd) = tokio::try_join!(
             self.baton.watch(stream, create.clone()),
             self.etcd.watch(stream, create.clone())
         )?;
-        same("answer to", &create, &baton, &etcd)?;
+        same("response to", &create, &baton, &etcd)?;
         if etcd.canceled {
             return Ok(());
         }
-        if create.start_revision > 0 && create.start_revision < self.world.compacted {
+        if create.start_revision > 0 && create.start_revision < self.known.compacted {
             let (baton, etcd) = tokio::try_join!(
                 self.baton.stream(stream)?.control(),
                 self.etcd.stream(stream)?.control()
             )?;
-            self.spent_ids.insert((stream, etcd.watch_id));
-            return same("end of", &create, &baton, &etcd);
+            self.retired_ids.insert((stream, etcd.watch_id));
+            return same("cancellation of", &create, &baton, &etcd);
         }
         let now = etcd
             .header
@@ -304,9 +308,9 @@ impl Lockstep {
             now + 1
         };
         let expected = self
-            .truth
+            .history
             .iter()
-            .filter(|event| wants(&create, from, event))
+            .filter(|event| matches_watcher(&create, from, event))
             .cloned()
             .collect();
         self.watchers.insert(
@@ -318,7 +322,7 @@ impl Lockstep {
             },
         );
         if wait {
-            let revision = self.world.revision;
+            let revision = self.known.revision;
             tokio::try_join!(
                 self.baton.sync_watchers(revision),
                 self.etcd.sync_watchers(revision)
@@ -334,17 +338,17 @@ impl Lockstep {
             .filter(|(of, _)| *of == stream)
             .map(|(_, id)| *id)
             .collect();
-        // Few watchers are cancelled while there are few, so that they live to see something.
+        // Keep a few watchers alive, so that they receive events.
         if ids.len() < 4 {
             if choice.is_multiple_of(10) && self.baton.streams[stream].is_some() {
-                // Nothing answers this; that nothing breaks shows in what follows.
+                // Cancelling an unknown watcher has no response. Later steps show that the stream still works.
                 self.baton.stream(stream)?.cancel(9_999).await?;
                 self.etcd.stream(stream)?.cancel(9_999).await?;
             }
             return Ok(());
         }
         let id = ids[choice % ids.len()];
-        self.settle().await?;
+        self.compare_watchers().await?;
         self.end_watcher(stream, id).await
     }
 
@@ -358,8 +362,8 @@ impl Lockstep {
         let Some(watcher) = self.watchers.remove(&(stream, id)) else {
             return Ok(());
         };
-        same("end of", &watcher.create, &baton, &etcd)?;
-        // Whatever came between the last comparison and the end was not due.
+        same("cancellation of", &watcher.create, &baton, &etcd)?;
+        // Any event since the last comparison is unexpected.
         let (baton, etcd) = tokio::try_join!(
             self.baton.stream(stream)?.events(id, 0),
             self.etcd.stream(stream)?.events(id, 0)
@@ -373,8 +377,8 @@ impl Lockstep {
     }
 
     /// Waits until every watcher of both servers has delivered everything up to the newest revision and compares it.
-    async fn settle(&mut self) -> Result<(), String> {
-        let revision = self.world.revision;
+    async fn compare_watchers(&mut self) -> Result<(), String> {
+        let revision = self.known.revision;
         if revision > 1 {
             let (baton, etcd) = tokio::join!(
                 self.baton.witness.events_to(0, revision),
@@ -384,16 +388,16 @@ impl Lockstep {
             let etcd = etcd.map_err(|error| format!("etcd: {error}"))?;
             same_events("a watch of everything", &baton, &etcd)?;
             for event in etcd {
-                let outline = outline(&event);
-                if outline.2 == 1 {
-                    self.world.deletions.insert(outline.0);
+                let summary = summarize(&event);
+                if summary.2 == 1 {
+                    self.known.deletions.insert(summary.0);
                 }
                 for watcher in self.watchers.values_mut() {
-                    if wants(&watcher.create, watcher.from, &outline) {
-                        watcher.expected.push(outline.clone());
+                    if matches_watcher(&watcher.create, watcher.from, &summary) {
+                        watcher.expected.push(summary.clone());
                     }
                 }
-                self.truth.push(outline);
+                self.history.push(summary);
             }
         }
         for ((stream, id), watcher) in &mut self.watchers {
@@ -403,14 +407,14 @@ impl Lockstep {
             let context = || {
                 format!(
                     "{:?}, due {:?}, compacted {}",
-                    watcher.create, watcher.expected, self.world.compacted
+                    watcher.create, watcher.expected, self.known.compacted
                 )
             };
             let mut baton = baton.map_err(|error| format!("Baton: {} {error}", context()))?;
             let etcd = etcd.map_err(|error| format!("etcd: {} {error}", context()))?;
-            falsify_events(self.plant, &mut baton);
+            tamper_with_events(self.tamper, &mut baton);
             same_events(&context(), &baton, &etcd)?;
-            let got: Vec<Outline> = etcd.iter().map(outline).collect();
+            let got: Vec<EventSummary> = etcd.iter().map(summarize).collect();
             if got != watcher.expected {
                 return Err(format!(
                     "both delivered {got:?} to {}, due was {:?}",
@@ -424,7 +428,7 @@ impl Lockstep {
     }
 
     async fn compare_state(&mut self) -> Result<(), String> {
-        self.settle().await?;
+        self.compare_watchers().await?;
         self.call(Request::HashKv(pb::HashKvRequest { revision: 0 }))
             .await?;
         let everything = pb::RangeRequest {
@@ -450,7 +454,7 @@ fn is_revoked_or_expired(revocation: &Outcome) -> bool {
     error.is_none_or(|error| error.code == Code::NotFound)
 }
 
-fn outline(event: &Event) -> Outline {
+fn summarize(event: &Event) -> EventSummary {
     let key = event
         .kv
         .as_ref()
@@ -486,18 +490,18 @@ fn same_events(of: &str, baton: &[Event], etcd: &[Event]) -> Result<(), String> 
     ))
 }
 
-fn falsify(plant: Plant, outcome: &mut Outcome) {
-    match (plant, outcome) {
-        (Plant::Count, Ok(Answer::Range(answer))) => answer.count += 1,
-        (Plant::Hash, Ok(Answer::HashKv(answer))) => answer.hash ^= 1,
+fn tamper_with_response(tamper: Tamper, outcome: &mut Outcome) {
+    match (tamper, outcome) {
+        (Tamper::Count, Ok(Response::Range(response))) => response.count += 1,
+        (Tamper::Hash, Ok(Response::HashKv(response))) => response.hash ^= 1,
         _ => {}
     }
 }
 
-fn falsify_events(plant: Plant, events: &mut Vec<Event>) {
-    match plant {
-        Plant::LostEvent => drop(events.pop()),
-        Plant::PreviousValue => {
+fn tamper_with_events(tamper: Tamper, events: &mut Vec<Event>) {
+    match tamper {
+        Tamper::LostEvent => drop(events.pop()),
+        Tamper::PreviousValue => {
             if let Some(previous) = events.iter_mut().find_map(|event| event.prev_kv.as_mut()) {
                 previous.version += 1;
             }

@@ -17,7 +17,7 @@ mod streams;
 
 use baton_test_cluster::process::Program;
 use baton_test_cluster::skip;
-use lockstep::Plant;
+use lockstep::Tamper;
 
 /// One odd and one even seed, which run Baton without and with its value cache.
 const SEEDS: [u64; 2] = [1, 2];
@@ -50,7 +50,7 @@ fn installed_etcd() -> Option<Program> {
 }
 
 #[tokio::test]
-async fn baton_answers_random_requests_as_etcd_does() {
+async fn baton_responds_to_random_requests_like_etcd() {
     let Some(etcd) = installed_etcd() else {
         return;
     };
@@ -63,7 +63,7 @@ async fn baton_answers_random_requests_as_etcd_does() {
         eprintln!("not compared: {what}, because {why}");
     }
     for seed in seeds {
-        match lockstep::run(&subject(seed), &etcd, seed, requests, Plant::Nothing).await {
+        match lockstep::run(&subject(seed), &etcd, seed, requests, Tamper::Nothing).await {
             Ok(watchers) => {
                 eprintln!(
                     "seed {seed}: no difference in {requests} requests and {watchers} watchers"
@@ -76,19 +76,19 @@ async fn baton_answers_random_requests_as_etcd_does() {
     }
 }
 
-/// Both servers are etcd, so a difference can only be the planted one.
+/// Both servers are etcd, so the only difference is the injected one.
 #[tokio::test]
-async fn every_planted_difference_is_noticed_in_a_run() {
+async fn every_injected_difference_is_detected() {
     let Some(etcd) = installed_etcd() else {
         return;
     };
-    for plant in [
-        Plant::Count,
-        Plant::LostEvent,
-        Plant::PreviousValue,
-        Plant::Hash,
+    for tamper in [
+        Tamper::Count,
+        Tamper::LostEvent,
+        Tamper::PreviousValue,
+        Tamper::Hash,
     ] {
-        let outcome = lockstep::run(&etcd, &etcd, 1, 1_000, plant).await;
-        assert!(outcome.is_err(), "{plant:?} went unnoticed");
+        let outcome = lockstep::run(&etcd, &etcd, 1, 1_000, tamper).await;
+        assert!(outcome.is_err(), "{tamper:?} was not detected");
     }
 }

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-/// One call of the API.
+/// A request of the etcd API.
 #[derive(Clone, PartialEq)]
 pub enum Request {
     Range(pb::RangeRequest),
@@ -41,12 +41,12 @@ impl fmt::Debug for Request {
             Self::HashKv(request) => format!("{request:?}"),
             Self::Alarm(request) => format!("{request:?}"),
         };
-        f.write_str(&shortened(&text))
+        f.write_str(&truncated(&text))
     }
 }
 
-/// A megabyte of value helps nobody in a failure message.
-pub fn shortened(text: &str) -> String {
+/// Truncates text for a failure message, because a value can be megabytes long.
+pub fn truncated(text: &str) -> String {
     const SHOWN: usize = 6000;
     match text.char_indices().nth(SHOWN) {
         Some((end, _)) => format!("{}… ({} bytes)", &text[..end], text.len()),
@@ -56,7 +56,7 @@ pub fn shortened(text: &str) -> String {
 
 /// The response message of a call.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Answer {
+pub enum Response {
     Range(pb::RangeResponse),
     Put(pb::PutResponse),
     DeleteRange(pb::DeleteRangeResponse),
@@ -71,34 +71,34 @@ pub enum Answer {
     Alarm(pb::AlarmResponse),
 }
 
-impl Answer {
-    /// Where the message keeps its header.
+impl Response {
+    /// Returns the response's header field.
     pub fn header(&mut self) -> &mut Option<pb::ResponseHeader> {
         match self {
-            Self::Range(answer) => &mut answer.header,
-            Self::Put(answer) => &mut answer.header,
-            Self::DeleteRange(answer) => &mut answer.header,
-            Self::Txn(answer) => &mut answer.header,
-            Self::Compact(answer) => &mut answer.header,
-            Self::LeaseGrant(answer) => &mut answer.header,
-            Self::LeaseRevoke(answer) => &mut answer.header,
-            Self::LeaseKeepAlive(answer) => &mut answer.header,
-            Self::LeaseTimeToLive(answer) => &mut answer.header,
-            Self::LeaseLeases(answer) => &mut answer.header,
-            Self::HashKv(answer) => &mut answer.header,
-            Self::Alarm(answer) => &mut answer.header,
+            Self::Range(response) => &mut response.header,
+            Self::Put(response) => &mut response.header,
+            Self::DeleteRange(response) => &mut response.header,
+            Self::Txn(response) => &mut response.header,
+            Self::Compact(response) => &mut response.header,
+            Self::LeaseGrant(response) => &mut response.header,
+            Self::LeaseRevoke(response) => &mut response.header,
+            Self::LeaseKeepAlive(response) => &mut response.header,
+            Self::LeaseTimeToLive(response) => &mut response.header,
+            Self::LeaseLeases(response) => &mut response.header,
+            Self::HashKv(response) => &mut response.header,
+            Self::Alarm(response) => &mut response.header,
         }
     }
 }
 
 /// An error as a client sees it.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Refusal {
+pub struct RpcError {
     pub code: Code,
     pub message: String,
 }
 
-impl From<Status> for Refusal {
+impl From<Status> for RpcError {
     fn from(status: Status) -> Self {
         Self {
             code: status.code(),
@@ -107,10 +107,10 @@ impl From<Status> for Refusal {
     }
 }
 
-/// What a call came to.
-pub type Outcome = Result<Answer, Refusal>;
+/// The result of a call.
+pub type Outcome = Result<Response, RpcError>;
 
-/// The calling side of one server.
+/// Sends requests to one server.
 pub struct Caller {
     client: Client,
     keep_alive: Option<(
@@ -134,65 +134,65 @@ impl Caller {
                 .kv()
                 .range(request)
                 .await
-                .map(|a| Answer::Range(a.into_inner())),
+                .map(|a| Response::Range(a.into_inner())),
             Request::Put(request) => client
                 .kv()
                 .put(request)
                 .await
-                .map(|a| Answer::Put(a.into_inner())),
+                .map(|a| Response::Put(a.into_inner())),
             Request::DeleteRange(request) => client
                 .kv()
                 .delete_range(request)
                 .await
-                .map(|a| Answer::DeleteRange(a.into_inner())),
+                .map(|a| Response::DeleteRange(a.into_inner())),
             Request::Txn(request) => client
                 .kv()
                 .txn(request)
                 .await
-                .map(|a| Answer::Txn(a.into_inner())),
+                .map(|a| Response::Txn(a.into_inner())),
             Request::Compact(request) => client
                 .kv()
                 .compact(request)
                 .await
-                .map(|a| Answer::Compact(a.into_inner())),
+                .map(|a| Response::Compact(a.into_inner())),
             Request::LeaseGrant(request) => client
                 .lease()
                 .lease_grant(request)
                 .await
-                .map(|a| Answer::LeaseGrant(a.into_inner())),
+                .map(|a| Response::LeaseGrant(a.into_inner())),
             Request::LeaseRevoke(request) => client
                 .lease()
                 .lease_revoke(request)
                 .await
-                .map(|a| Answer::LeaseRevoke(a.into_inner())),
+                .map(|a| Response::LeaseRevoke(a.into_inner())),
             Request::LeaseKeepAlive(request) => {
-                self.keep_alive(request).await.map(Answer::LeaseKeepAlive)
+                self.keep_alive(request).await.map(Response::LeaseKeepAlive)
             }
             Request::LeaseTimeToLive(request) => client
                 .lease()
                 .lease_time_to_live(request)
                 .await
-                .map(|a| Answer::LeaseTimeToLive(a.into_inner())),
+                .map(|a| Response::LeaseTimeToLive(a.into_inner())),
             Request::LeaseLeases => client
                 .lease()
                 .lease_leases(pb::LeaseLeasesRequest {})
                 .await
-                .map(|a| Answer::LeaseLeases(a.into_inner())),
+                .map(|a| Response::LeaseLeases(a.into_inner())),
             Request::HashKv(request) => client
                 .maintenance()
                 .hash_kv(request)
                 .await
-                .map(|a| Answer::HashKv(a.into_inner())),
+                .map(|a| Response::HashKv(a.into_inner())),
             Request::Alarm(request) => client
                 .maintenance()
                 .alarm(request)
                 .await
-                .map(|a| Answer::Alarm(a.into_inner())),
+                .map(|a| Response::Alarm(a.into_inner())),
         };
-        outcome.map_err(Refusal::from)
+        outcome.map_err(RpcError::from)
     }
 
-    /// All keepalives go over one stream, so that one bad lease shows whether it disturbs the next.
+    /// All keepalives share one stream, to show whether an unknown lease affects later renewals.
     async fn keep_alive(
         &mut self,
         request: pb::LeaseKeepAliveRequest,

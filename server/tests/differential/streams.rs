@@ -8,13 +8,13 @@ use baton_proto::mvccpb::Event;
 use baton_test_cluster::client::Client;
 use baton_test_cluster::watcher::{Stream, create_request};
 
-/// How long an event that has to come may take.
-const LIMIT: Duration = Duration::from_secs(30);
+/// Timeout for an expected watch response.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One open stream and what came over it and has not been compared yet.
+/// A watch stream and the responses that have not been compared yet.
 pub struct Reader {
     stream: Stream,
-    /// Responses that create or cancel, in order, without the identity of the server.
+    /// Create and cancel responses in order, with the server's identity removed.
     controls: VecDeque<pb::WatchResponse>,
     watchers: BTreeMap<i64, Received>,
 }
@@ -60,7 +60,7 @@ impl Reader {
             .map_err(|_| "the stream is closed".to_owned())
     }
 
-    /// The next response that creates or cancels.
+    /// Returns the next create or cancel response.
     pub async fn control(&mut self) -> Result<pb::WatchResponse, String> {
         loop {
             if let Some(control) = self.controls.pop_front() {
@@ -116,9 +116,9 @@ impl Reader {
     }
 
     async fn read(&mut self) -> Result<(), String> {
-        let message = tokio::time::timeout(LIMIT, self.stream.responses.message()).await;
+        let message = tokio::time::timeout(TIMEOUT, self.stream.responses.message()).await;
         let mut response = match message {
-            Err(_) => return Err(format!("no watch response within {LIMIT:?}")),
+            Err(_) => return Err(format!("no watch response within {TIMEOUT:?}")),
             Ok(Err(status)) => return Err(format!("the watch stream failed: {status}")),
             Ok(Ok(None)) => return Err("the watch stream ended".to_owned()),
             Ok(Ok(Some(response))) => response,
@@ -155,9 +155,9 @@ impl Reader {
             return Err(format!("a response without events: {response:?}"));
         };
         let (first, last) = (revision_of(first), revision_of(last));
-        let goes_on = first > watcher.last_revision
+        let in_order = first > watcher.last_revision
             || (watcher.within_fragments && first == watcher.last_revision);
-        if !goes_on {
+        if !in_order {
             return Err(format!(
                 "revision {first} came after {}: {response:?}",
                 watcher.last_revision
@@ -175,7 +175,7 @@ impl Reader {
     }
 }
 
-/// The revision an event happened at.
+/// Returns an event's revision.
 pub fn revision_of(event: &Event) -> i64 {
     event
         .kv

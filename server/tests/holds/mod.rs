@@ -24,8 +24,11 @@ use crate::sim_cluster::{Cluster, MEMBERS, serve, with_cluster};
 const TTL_MS: u32 = 2000;
 const TTL: Duration = Duration::from_millis(TTL_MS as u64);
 
-/// As [`with_cluster`], with all clocks showing the time of the simulation.
-fn with_clocks<F: Future<Output = ()>>(seed: u64, story: impl FnOnce(Arc<Cluster>) -> F) {
+/// Like [`with_cluster`], but the server's clocks follow simulated time.
+fn with_simulated_clock<F: Future<Output = ()>>(
+    seed: u64,
+    scenario: impl FnOnce(Arc<Cluster>) -> F,
+) {
     with_cluster(seed, |cluster| {
         let millis = Arc::<AtomicU64>::default();
         clock::simulate(Arc::clone(&millis));
@@ -35,7 +38,7 @@ fn with_clocks<F: Future<Output = ()>>(seed: u64, story: impl FnOnce(Arc<Cluster
                 millis.fetch_add(1, Ordering::Relaxed);
             }
         });
-        story(cluster)
+        scenario(cluster)
     });
 }
 
@@ -50,75 +53,79 @@ fn lock() -> HoldRequest {
 struct Call(Streaming<HoldResponse>);
 
 impl Call {
-    async fn of(member: &AuthInterceptor, request: HoldRequest) -> Self {
+    async fn open(member: &AuthInterceptor, request: HoldRequest) -> Self {
         let call = BatonClient::new(member.clone()).hold(request).await;
         Self(call.expect("a stream").into_inner())
     }
 
     async fn next(&mut self) -> Result<HoldResponse, Status> {
-        let answer = self.0.message().await?;
-        Ok(answer.expect("the call lasts"))
+        let response = self.0.message().await?;
+        Ok(response.expect("the stream is open"))
     }
 
-    /// Waits for the lock. Gives the fencing token.
+    /// Waits until the lock is acquired, and returns the fencing token.
     async fn held(&mut self) -> Result<i64, Status> {
         loop {
             match self.next().await?.event {
                 Some(Event::Held(held)) => return Ok(held.fencing_token),
-                Some(Event::Lost(lost)) => panic!("it is lost: {}", lost.reason),
+                Some(Event::Lost(lost)) => panic!("the hold was lost: {}", lost.reason),
                 _ => {}
             }
         }
     }
 
-    /// Waits for the place in line. Gives the fencing token that it will have.
-    async fn waits(&mut self) -> i64 {
-        let answer = self.next().await.expect("a place in line");
+    /// Waits until the call is queued, and returns its future fencing token.
+    async fn queued(&mut self) -> i64 {
+        let response = self.next().await.expect("the call is queued");
         assert!(
-            matches!(answer.event, Some(Event::Waiting(_))),
-            "{answer:?}"
+            matches!(response.event, Some(Event::Waiting(_))),
+            "{response:?}"
         );
-        answer.fencing_token
+        response.fencing_token
     }
 }
 
-/// The member is told late that it has renewed the lease, and then cut off. Its client counts on what it was told.
+/// The member receives a renewal's response late and is then partitioned. Its client relies on the reported deadline.
 #[test]
-fn a_holder_counts_on_its_hold_no_longer_than_it_lasts_though_renewals_are_answered_late() {
-    with_clocks(1, |cluster| async move {
+fn safe_until_does_not_outlast_the_hold_when_renewals_are_slow() {
+    with_simulated_clock(1, |cluster| async move {
         const LATE: Duration = Duration::from_millis(300);
         let long = || HoldRequest {
             ttl_ms: 3 * TTL_MS,
             ..lock()
         };
         let leader = cluster.leader();
-        let away = leader % MEMBERS + 1;
+        let isolated = leader % MEMBERS + 1;
         let sent = Instant::now();
-        let mut holder = Call::of(&serve(&cluster, away), long()).await;
-        holder.held().await.expect("it is free");
-        let mut next = Call::of(&serve(&cluster, leader), long()).await;
-        next.waits().await;
+        let mut holder = Call::open(&serve(&cluster, isolated), long()).await;
+        holder.held().await.expect("the lock is free");
+        let mut next = Call::open(&serve(&cluster, leader), long()).await;
+        next.queued().await;
         cluster.net.set_delay((LATE, LATE));
-        let renewed = holder.next().await.expect("an answer");
+        let renewed = holder.next().await.expect("a response");
         assert_eq!(renewed.event, None);
-        cluster.isolate(away);
+        cluster.isolate(isolated);
         cluster.net.set_delay((Duration::ZERO, Duration::ZERO));
-        next.held().await.expect("it is free again");
-        let counts_until = sent + Duration::from_millis(renewed.safe_until_ms);
-        let late = counts_until.saturating_duration_since(Instant::now());
-        assert_eq!(late, Duration::ZERO, "two count on it");
+        next.held().await.expect("the lock is free again");
+        let safe_until = sent + Duration::from_millis(renewed.safe_until_ms);
+        let late = safe_until.saturating_duration_since(Instant::now());
+        assert_eq!(
+            late,
+            Duration::ZERO,
+            "two clients believe that they hold the lock"
+        );
     });
 }
 
 #[test]
-fn a_waiter_hit_by_compaction_keeps_its_place() {
-    with_clocks(1, |cluster| async move {
+fn a_waiter_keeps_its_position_across_a_compaction() {
+    with_simulated_clock(1, |cluster| async move {
         let member = serve(&cluster, cluster.leader() % MEMBERS + 1);
-        let mut holder = Call::of(&member, lock()).await;
-        holder.held().await.expect("it is free");
-        let mut first = Call::of(&member, lock()).await;
-        let mut second = Call::of(&member, lock()).await;
-        let places = [first.waits().await, second.waits().await];
+        let mut holder = Call::open(&member, lock()).await;
+        holder.held().await.expect("the lock is free");
+        let mut first = Call::open(&member, lock()).await;
+        let mut second = Call::open(&member, lock()).await;
+        let tokens = [first.queued().await, second.queued().await];
         let mut kv = KvClient::new(member.clone());
         let put = kv.put(PutRequest {
             key: "other".into(),
@@ -131,60 +138,67 @@ fn a_waiter_hit_by_compaction_keeps_its_place() {
         };
         kv.compact(compaction).await.expect("a compaction");
         drop(holder);
-        assert_eq!(first.held().await.expect("its turn"), places[0]);
+        assert_eq!(first.held().await.expect("the lock is acquired"), tokens[0]);
         drop(first);
-        assert_eq!(second.held().await.expect("its turn"), places[1]);
+        assert_eq!(
+            second.held().await.expect("the lock is acquired"),
+            tokens[1]
+        );
     });
 }
 
 #[test]
-fn a_hold_is_renewed_for_as_long_as_its_call_lasts_and_no_longer() {
-    with_clocks(1, |cluster| async move {
+fn a_hold_is_renewed_exactly_as_long_as_its_stream_is_open() {
+    with_simulated_clock(1, |cluster| async move {
         let (leader, member) = (cluster.leader(), cluster.leader() % MEMBERS + 1);
-        let mut holder = Call::of(&serve(&cluster, member), lock()).await;
-        holder.held().await.expect("it is free");
-        let mut next = Call::of(&serve(&cluster, leader), lock()).await;
-        next.waits().await;
+        let mut holder = Call::open(&serve(&cluster, member), lock()).await;
+        holder.held().await.expect("the lock is free");
+        let mut next = Call::open(&serve(&cluster, leader), lock()).await;
+        next.queued().await;
         let held = timeout(10 * TTL, next.held()).await;
-        assert!(held.is_err(), "it was not renewed");
-        // The member can tell nobody that the call is over before its lease is.
+        assert!(held.is_err(), "the hold was not renewed");
+        // The partitioned member cannot release the hold, so the lease must expire.
         cluster.isolate(member);
         drop(holder);
         sleep(TTL / 2).await;
         cluster.heal();
         let held = timeout(TTL, next.held()).await;
-        held.expect("nobody renews it").expect("its turn");
+        held.expect("the lease expires")
+            .expect("the lock is acquired");
     });
 }
 
-/// The next is held by one of those who try it once the release of the first was acknowledged. Those who tried it before are not
-/// in the way.
-fn one_of_all_who_try_holds(request: HoldRequest, of: fn(String) -> release_request::Of) {
-    let wanted = |wait_ms| HoldRequest {
+/// Asserts that exactly one non-blocking attempt succeeds after an acknowledged release. Attempts that started before the release
+/// must not block the later ones.
+fn assert_one_try_succeeds_after_release(
+    request: HoldRequest,
+    of: fn(String) -> release_request::Of,
+) {
+    let with_wait = |wait_ms| HoldRequest {
         ttl_ms: 600_000,
         wait_ms,
         ..request.clone()
     };
-    let try_it = async |member: &AuthInterceptor| {
-        let mut call = Call::of(member, wanted(Some(0))).await;
+    let try_acquire = async |member: &AuthInterceptor| {
+        let mut call = Call::open(member, with_wait(Some(0))).await;
         match call.held().await {
             Ok(_) => Some(call),
-            Err(refusal) if refusal.code() == Code::Aborted => None,
+            Err(error) if error.code() == Code::Aborted => None,
             Err(error) => panic!("{error}"),
         }
     };
     with_cluster(1, |cluster| async move {
         let members: Vec<AuthInterceptor> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
         for round in 0..50 {
-            let mut holder = Call::of(&members[0], wanted(None)).await;
+            let mut holder = Call::open(&members[0], with_wait(None)).await;
             let release = ReleaseRequest {
                 of: Some(of("job".to_owned())),
-                fencing_token: holder.held().await.expect("its turn"),
+                fencing_token: holder.held().await.expect("the lock is acquired"),
             };
             let is_released = Cell::new(false);
             let early = members[..3].iter().map(async |member| {
                 while !is_released.get() {
-                    if let Some(call) = try_it(member).await {
+                    if let Some(call) = try_acquire(member).await {
                         return Some(call);
                     }
                 }
@@ -192,9 +206,9 @@ fn one_of_all_who_try_holds(request: HoldRequest, of: fn(String) -> release_requ
             });
             let late = async {
                 let mut baton = BatonClient::new(members[0].clone());
-                baton.release(release).await.expect("it is released");
+                baton.release(release).await.expect("the release succeeds");
                 is_released.set(true);
-                join_all(members[3..].iter().map(&try_it)).await
+                join_all(members[3..].iter().map(&try_acquire)).await
             };
             let (early, late) = tokio::join!(join_all(early), late);
             let held = early.iter().chain(&late).flatten().count();
@@ -204,31 +218,31 @@ fn one_of_all_who_try_holds(request: HoldRequest, of: fn(String) -> release_requ
 }
 
 #[test]
-fn of_two_who_try_a_lock_whose_release_was_acknowledged_one_holds() {
-    one_of_all_who_try_holds(lock(), release_request::Of::Lock);
+fn exactly_one_try_acquires_a_released_lock() {
+    assert_one_try_succeeds_after_release(lock(), release_request::Of::Lock);
 }
 
 #[test]
-fn of_two_who_try_a_permit_whose_release_was_acknowledged_one_has_it() {
+fn exactly_one_try_acquires_a_released_permit() {
     let permit = HoldRequest {
         what: Some(What::Semaphore("job".to_owned())),
         ..HoldRequest::default()
     };
-    one_of_all_who_try_holds(permit, release_request::Of::Semaphore);
+    assert_one_try_succeeds_after_release(permit, release_request::Of::Semaphore);
 }
 
 #[test]
-fn of_two_who_try_to_lead_with_a_priority_after_a_leader_that_resigned_one_leads() {
+fn exactly_one_try_wins_a_priority_election_after_a_resignation() {
     let candidate = HoldRequest {
         what: Some(What::Election("job".to_owned())),
         priority: Some(1),
         ..HoldRequest::default()
     };
-    one_of_all_who_try_holds(candidate, release_request::Of::Election);
+    assert_one_try_succeeds_after_release(candidate, release_request::Of::Election);
 }
 
 #[test]
-fn all_who_try_a_queue_at_once_get_a_job_if_there_are_so_many() {
+fn concurrent_tries_each_claim_a_job_if_there_are_enough() {
     with_cluster(1, |cluster| async move {
         let members: Vec<AuthInterceptor> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
         let push = PushJobsRequest {
@@ -245,7 +259,7 @@ fn all_who_try_a_queue_at_once_get_a_job_if_there_are_so_many() {
                 wait_ms: Some(0),
                 ..HoldRequest::default()
             };
-            let mut call = Call::of(member, request).await;
+            let mut call = Call::open(member, request).await;
             call.held().await.expect("a job");
             call
         });

@@ -7,10 +7,10 @@ use std::time::Duration;
 use batond::base::chaos::{Mutant, Point, arm, planted_once, point, reach, simulate};
 use tokio::time::Instant;
 
-use crate::{ONE_AT_A_TIME, with_paused_clock};
+use crate::{SERIAL, with_paused_clock};
 
-/// How long it takes to come past a point, where time stands still otherwise.
-fn time_at(point: Point) -> Duration {
+/// Returns how long a failpoint stalls, on a paused clock.
+fn stall_at(point: Point) -> Duration {
     with_paused_clock(async {
         let before = Instant::now();
         reach(point).await;
@@ -19,7 +19,7 @@ fn time_at(point: Point) -> Duration {
 }
 
 #[test]
-fn names_are_those_of_one_point_or_bug() {
+fn failpoint_and_mutant_names_are_unique() {
     let names: BTreeSet<_> = Point::ALL.iter().map(|point| point.name()).collect();
     assert_eq!(names.len(), Point::ALL.len());
     let names: BTreeSet<_> = Mutant::ALL.iter().map(|mutant| mutant.name()).collect();
@@ -27,7 +27,7 @@ fn names_are_those_of_one_point_or_bug() {
 }
 
 #[test]
-fn what_does_not_exist_is_refused() {
+fn unknown_failpoints_and_actions_are_rejected() {
     for list in [
         "log.nowhere=crash",
         "log.before_sync",
@@ -42,30 +42,30 @@ fn what_does_not_exist_is_refused() {
 }
 
 #[test]
-fn a_point_stalls_as_often_as_it_was_armed_to() {
-    let _one = ONE_AT_A_TIME.lock();
-    arm("flush.before_sync=stall:200:2").expect("a point and an action");
-    let times = [(); 3].map(|()| time_at(Point::FlushBeforeSync).as_millis());
-    arm("").expect("nothing");
+fn a_failpoint_stalls_the_configured_number_of_times() {
+    let _serial = SERIAL.lock();
+    arm("flush.before_sync=stall:200:2").expect("a valid failpoint and action");
+    let times = [(); 3].map(|()| stall_at(Point::FlushBeforeSync).as_millis());
+    arm("").expect("an empty list is valid");
     assert_eq!(times, [200, 200, 0]);
 }
 
 #[test]
 fn a_one_shot_mutant_takes_effect_once_after_it_is_armed() {
-    let _one = ONE_AT_A_TIME.lock();
+    let _serial = SERIAL.lock();
     arm("skip-entry=plant").expect("a mutant");
-    let asked = [Mutant::ApplyTwice, Mutant::SkipEntry, Mutant::SkipEntry];
-    assert_eq!(asked.map(planted_once), [false, true, false]);
+    let checks = [Mutant::ApplyTwice, Mutant::SkipEntry, Mutant::SkipEntry];
+    assert_eq!(checks.map(planted_once), [false, true, false]);
 }
 
 #[test]
-fn a_simulation_decides_in_place_of_what_is_armed() {
+fn a_simulation_callback_replaces_the_armed_actions() {
     simulate(Some(Rc::new(|point| {
         Duration::from_secs(u64::from(point == Point::ReadIndexSend))
     })));
-    // Where nobody can wait, time stands still.
+    // Synchronous code does not stall in simulation.
     point(Point::ReadIndexSend);
-    assert_eq!(time_at(Point::ForwardSend), Duration::ZERO);
-    assert_eq!(time_at(Point::ReadIndexSend), Duration::from_secs(1));
+    assert_eq!(stall_at(Point::ForwardSend), Duration::ZERO);
+    assert_eq!(stall_at(Point::ReadIndexSend), Duration::from_secs(1));
     simulate(None);
 }

@@ -25,7 +25,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, Member, all_keys, serve, with_cluster};
-use crate::{Cured, ONE_AT_A_TIME, is_broken_by};
+use crate::{DeactivateOnDrop, SERIAL, is_broken_by};
 
 fn put_request(key: &str, lease: i64) -> pb::PutRequest {
     pb::PutRequest {
@@ -57,24 +57,26 @@ async fn revoke(core: &Core, id: i64) {
     let revoke = pb::LeaseRevokeRequest { id };
     core.propose(INTERNAL_CALLER, revoke)
         .await
-        .expect("it is revoked");
+        .expect("the lease is revoked");
 }
 
 fn leader(cluster: &Cluster) -> Core {
-    cluster.core(cluster.leader()).expect("it runs")
+    cluster
+        .core(cluster.leader())
+        .expect("the member is running")
 }
 
-/// Some member that does not lead.
+/// Returns the ID of a follower.
 fn follower(cluster: &Cluster) -> u64 {
     cluster.leader() % MEMBERS + 1
 }
 
 #[test]
-fn a_leader_that_is_cut_off_acknowledges_nothing() {
+fn a_partitioned_leader_acknowledges_nothing() {
     is_broken_by(Mutant::AckBeforeQuorum, || {
         with_cluster(1, |cluster| async move {
-            let cut_off = cluster.leader();
-            cluster.isolate(cut_off);
+            let isolated = cluster.leader();
+            cluster.isolate(isolated);
             let core = leader(&cluster);
             let answer = core.propose(INTERNAL_CALLER, put_request("k", 0));
             let answer = tokio::time::timeout(Duration::from_millis(200), answer).await;
@@ -84,16 +86,16 @@ fn a_leader_that_is_cut_off_acknowledges_nothing() {
 }
 
 #[test]
-fn what_was_acknowledged_is_on_the_disks_of_a_majority() {
-    // Whatever three members are left with their disks, one of them has it.
+fn acknowledged_writes_are_durable_on_a_quorum() {
+    // Any three of the five members must have every acknowledged write.
     let survives = |seed| {
         with_cluster(seed, |cluster| async move {
             let leader = cluster.leader();
-            let core = cluster.core(leader).expect("it runs");
+            let core = cluster.core(leader).expect("the member is running");
             for number in 0..20 {
                 put(&core, &format!("{number}")).await;
             }
-            // All at the same moment, and with the least luck.
+            // All members lose power at once, and lose every unsynced sector.
             for member in cluster.members.lock().values() {
                 member.disks.log.crash_keeping(|_, _| false);
             }
@@ -105,7 +107,7 @@ fn what_was_acknowledged_is_on_the_disks_of_a_majority() {
             for id in &left {
                 cluster.start_member(*id).await;
             }
-            let core = cluster.core(left[0]).expect("it runs");
+            let core = cluster.core(left[0]).expect("the member is running");
             while core.read_barrier().await.is_err() {}
             all_keys(&core).len() == 20
         })
@@ -114,11 +116,11 @@ fn what_was_acknowledged_is_on_the_disks_of_a_majority() {
 }
 
 #[test]
-fn a_vote_that_was_granted_is_on_disk() {
+fn a_granted_vote_is_durable() {
     is_broken_by(Mutant::VoteNotSaved, || {
         with_cluster(2, |cluster| async move {
             let voter = follower(&cluster);
-            // Who hears of a leader votes for nobody else.
+            // A member that receives heartbeats grants no vote.
             cluster.isolate(voter);
             tokio::time::sleep(5 * ELECTION).await;
             let vote = Vote {
@@ -126,8 +128,8 @@ fn a_vote_that_was_granted_is_on_disk() {
                 member_id: cluster.leader(),
                 committed: false,
             };
-            let granted = ask_for_vote(&cluster, voter, vote).await;
-            assert!(granted, "nothing speaks against it");
+            let granted = request_vote(&cluster, voter, vote).await;
+            assert!(granted, "the vote must be granted");
             cluster.crash(voter).await;
             let options = LogOptions {
                 create: false,
@@ -140,10 +142,13 @@ fn a_vote_that_was_granted_is_on_disk() {
     });
 }
 
-async fn ask_for_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
+async fn request_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
     let acceptor = {
         let members = cluster.members.lock();
-        let node = members[&voter].node.as_ref().expect("it runs");
+        let node = members[&voter]
+            .node
+            .as_ref()
+            .expect("the member is running");
         node.acceptor().clone()
     };
     let (ask, asked) = mpsc::channel(1);
@@ -173,7 +178,7 @@ async fn ask_for_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
         question: Some(question),
     };
     let kind = Some(frame::Kind::Call(call));
-    ask.send(Frame { kind }).await.expect("it listens");
+    ask.send(Frame { kind }).await.expect("the stream is open");
     match answers.recv().await.and_then(|frame| frame.kind) {
         Some(frame::Kind::Reply(reply)) => {
             matches!(reply.answer, Some(reply::Answer::Vote(vote)) if vote.granted)
@@ -183,12 +188,14 @@ async fn ask_for_vote(cluster: &Cluster, voter: u64, vote: Vote) -> bool {
 }
 
 #[test]
-fn a_read_on_a_follower_sees_what_was_acknowledged_before() {
+fn a_follower_read_sees_all_acknowledged_writes() {
     is_broken_by(Mutant::ReadBeforeApply, || {
         with_cluster(3, |cluster| async move {
             let core = leader(&cluster);
-            let reader = cluster.core(follower(&cluster)).expect("it runs");
-            // What has to be sent again holds up its own stream alone, so that an answer may overtake what it is about.
+            let reader = cluster
+                .core(follower(&cluster))
+                .expect("the member is running");
+            // A retransmission delays only its own stream, so a read index can overtake the entries that it refers to.
             cluster.net.set_mishaps(Mishaps {
                 lost: 0.05,
                 ..Mishaps::default()
@@ -209,7 +216,9 @@ fn a_read_on_a_follower_sees_what_was_acknowledged_before() {
 fn a_forwarded_put_takes_effect_once() {
     is_broken_by(Mutant::AppliedTwice, || {
         with_cluster(4, |cluster| async move {
-            let core = cluster.core(follower(&cluster)).expect("it runs");
+            let core = cluster
+                .core(follower(&cluster))
+                .expect("the member is running");
             let revision = put(&core, "k").await;
             core.read_barrier().await.expect("a read");
             let now = core.state().read().revision();
@@ -235,11 +244,11 @@ fn a_crash_between_two_writes_of_the_state_store_loses_nothing() {
                     .and_then(|member| member.node.take())
             };
             cluster.net.leave(victim);
-            node.expect("it runs").kill().await;
+            node.expect("the member is running").kill().await;
             // The last write did not reach the disk.
             store.crash(store.unsynced() - 1);
             cluster.start_member(victim).await;
-            let victim = cluster.core(victim).expect("it runs");
+            let victim = cluster.core(victim).expect("the member is running");
             while victim.read_barrier().await.is_err() {}
             all_keys(&victim) == all_keys(&core)
         })
@@ -247,7 +256,7 @@ fn a_crash_between_two_writes_of_the_state_store_loses_nothing() {
 }
 
 #[test]
-fn a_snapshot_brings_the_leases() {
+fn a_snapshot_includes_the_leases() {
     is_broken_by(Mutant::SnapshotWithoutLeases, || {
         with_cluster(6, |cluster| async move {
             let behind = follower(&cluster);
@@ -258,9 +267,9 @@ fn a_snapshot_brings_the_leases() {
                 put(&core, &format!("{number}")).await;
             }
             cluster.heal();
-            let behind = cluster.core(behind).expect("it runs");
+            let behind = cluster.core(behind).expect("the member is running");
             while behind.read_barrier().await.is_err() {}
-            assert!(cluster.net.snapshots() > 0, "it had to get a snapshot");
+            assert!(cluster.net.snapshots() > 0, "no snapshot was sent");
             let state = behind.state().read();
             state.lease(7).is_some()
         })
@@ -277,17 +286,17 @@ fn a_member_that_catches_up_by_snapshot_under_load_equals_the_leader() {
             for number in 0..700 {
                 put(&core, &format!("{number}")).await;
             }
-            // A new leader takes a new snapshot, and this one has rows that are not flushed yet.
-            let heir = behind % MEMBERS + 1;
-            cluster.disks(heir).hang_flusher(true);
+            // A new leader builds a new snapshot, and this leader has unflushed rows.
+            let successor = behind % MEMBERS + 1;
+            cluster.disks(successor).hang_flusher(true);
             put(&core, "unflushed").await;
-            core.transfer_leader(heir).await.expect("a new leader");
+            core.transfer_leader(successor).await.expect("a new leader");
             cluster.heal();
             tokio::time::sleep(3 * ELECTION).await;
-            cluster.disks(heir).hang_flusher(false);
+            cluster.disks(successor).hang_flusher(false);
             tokio::time::sleep(3 * ELECTION).await;
-            assert!(cluster.net.snapshots() > 0, "it had to get a snapshot");
-            all_keys(&cluster.core(behind).expect("it runs")) == all_keys(&core)
+            assert!(cluster.net.snapshots() > 0, "no snapshot was sent");
+            all_keys(&cluster.core(behind).expect("the member is running")) == all_keys(&core)
         })
     });
 }
@@ -309,7 +318,7 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
             grant_for(&core, 7, 3).await;
             tokio::time::sleep(ELECTION / 10).await;
             let node = |member: &Member| member.node.as_ref().map(|node| node.lessor().clone());
-            let lessor = node(&cluster.members.lock()[&id]).expect("it runs");
+            let lessor = node(&cluster.members.lock()[&id]).expect("the member is running");
             let delete = pb::DeleteRangeRequest {
                 key: "big/".into(),
                 range_end: "big0".into(),
@@ -330,7 +339,7 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
     });
 }
 
-/// Whether a watch from a revision in the past reads all events from there, and no others.
+/// Whether a watch from a past revision receives exactly the events since then.
 async fn watch_is_exact(cluster: Arc<Cluster>) -> bool {
     let core = leader(&cluster);
     let mut revisions = Vec::new();
@@ -357,50 +366,50 @@ async fn watch_is_exact(cluster: Arc<Cluster>) -> bool {
 }
 
 #[test]
-fn a_watch_from_the_past_misses_nothing() {
+fn a_watch_from_a_past_revision_misses_no_event() {
     is_broken_by(Mutant::WatchGap, || with_cluster(7, watch_is_exact));
 }
 
 #[test]
-fn a_watch_from_the_past_repeats_nothing() {
+fn a_watch_from_a_past_revision_duplicates_no_event() {
     is_broken_by(Mutant::WatchDuplicate, || with_cluster(7, watch_is_exact));
 }
 
-/// One after another stands in line for `job`, with the leases 1, 2, ….
-async fn stand(core: &Core, line: &WaitQueues, count: i64) -> Vec<Waiter> {
-    let mut places = Vec::new();
+/// Enqueues `count` waiters for the lock `job`, with the leases 1, 2, and so on.
+async fn enqueue_waiters(core: &Core, queues: &WaitQueues, count: i64) -> Vec<Waiter> {
+    let mut waiters = Vec::new();
     for lease in 1..=count {
         grant(core, lease).await;
-        let spots = vec![Position::exclusive(b"job", lease)];
+        let positions = vec![Position::exclusive(b"job", lease)];
         let caller = Caller::default();
-        let place = line.enter(&caller, spots, lease, None).await;
-        places.push(place.expect("a place"));
+        let waiter = queues.enter(&caller, positions, lease, None).await;
+        waiters.push(waiter.expect("a waiter"));
     }
-    places
+    waiters
 }
 
 #[test]
-fn a_waiter_whose_lease_ended_is_told_so() {
+fn a_waiter_whose_lease_was_revoked_gets_an_error() {
     is_broken_by(Mutant::LockUnchecked, || {
         with_cluster(8, |cluster| async move {
             let core = leader(&cluster);
-            let line = cluster.wait_queues(cluster.leader());
-            let places = stand(&core, &line, 2).await;
+            let queues = cluster.wait_queues(cluster.leader());
+            let waiters = enqueue_waiters(&core, &queues, 2).await;
             revoke(&core, 2).await;
             revoke(&core, 1).await;
-            line.wait(&places[1]).await == Err(WaitError::Expired)
+            queues.wait(&waiters[1]).await == Err(WaitError::Expired)
         })
     });
 }
 
 #[test]
-fn a_waiter_does_not_pass_the_holder_when_the_one_between_goes() {
+fn a_waiter_does_not_overtake_the_holder_when_its_predecessor_leaves() {
     is_broken_by(Mutant::LockOutOfOrder, || {
         with_cluster(9, |cluster| async move {
             let core = leader(&cluster);
-            let line = cluster.wait_queues(cluster.leader());
-            let places = stand(&core, &line, 3).await;
-            let turn = line.wait(&places[2]);
+            let queues = cluster.wait_queues(cluster.leader());
+            let waiters = enqueue_waiters(&core, &queues, 3).await;
+            let turn = queues.wait(&waiters[2]);
             let leaves = async {
                 revoke(&core, 2).await;
                 tokio::time::sleep(ELECTION).await;
@@ -409,19 +418,20 @@ fn a_waiter_does_not_pass_the_holder_when_the_one_between_goes() {
             tokio::select! {
                 biased;
                 _ = turn => false,
-                () = leaves => core.state().read().first_created(&holds) == Some(places[0].key()),
+                () = leaves => core.state().read().first_created(&holds) == Some(waiters[0].key()),
             }
         })
     });
 }
 
 #[test]
-fn a_waiter_that_goes_away_leaves_no_key_behind() {
+fn a_cancelled_waiter_leaves_no_key_behind() {
     is_broken_by(Mutant::WaiterStays, || {
         with_cluster(10, |cluster| async move {
             let core = leader(&cluster);
-            let mut places = stand(&core, &cluster.wait_queues(cluster.leader()), 2).await;
-            let waiter = places.pop().expect("the second");
+            let mut waiters =
+                enqueue_waiters(&core, &cluster.wait_queues(cluster.leader()), 2).await;
+            let waiter = waiters.pop().expect("the second");
             let key = waiter.key().clone();
             drop(waiter);
             tokio::time::sleep(ELECTION).await;
@@ -430,8 +440,8 @@ fn a_waiter_that_goes_away_leaves_no_key_behind() {
     });
 }
 
-/// All members serve, and have done so for long enough that others may come and go.
-async fn settled(cluster: &Cluster) {
+/// Publishes all members, and waits until the cluster has been stable long enough to accept membership changes.
+async fn stabilize(cluster: &Cluster) {
     for (id, core) in cluster.cores() {
         let options = cluster.options(id, 0);
         let publish = Publish {
@@ -442,7 +452,7 @@ async fn settled(cluster: &Cluster) {
         };
         core.propose(INTERNAL_CALLER, publish)
             .await
-            .expect("it is known");
+            .expect("the member is published");
     }
     tokio::time::sleep(6 * ELECTION).await;
 }
@@ -456,11 +466,11 @@ fn new_member(id: u64) -> Kind {
 }
 
 #[test]
-fn of_two_members_that_are_added_at_once_both_are_there() {
+fn concurrent_member_additions_both_take_effect() {
     is_broken_by(Mutant::MembersOvertaken, || {
         with_cluster(11, |cluster| async move {
             let core = leader(&cluster);
-            settled(&cluster).await;
+            stabilize(&cluster).await;
             let add = async |id, after| {
                 tokio::time::sleep(Duration::from_millis(after)).await;
                 core.change_members(new_member(id)).await
@@ -474,34 +484,34 @@ fn of_two_members_that_are_added_at_once_both_are_there() {
 }
 
 #[test]
-fn a_member_that_was_away_while_it_was_removed_is_told_so() {
+fn a_member_removed_while_partitioned_learns_of_its_removal() {
     is_broken_by(Mutant::RemovedVotes, || {
         with_cluster(12, |cluster| async move {
-            settled(&cluster).await;
+            stabilize(&cluster).await;
             let away = follower(&cluster);
             cluster.isolate(away);
             tokio::time::sleep(2 * ELECTION).await;
             let removed = leader(&cluster).change_members(Kind::Remove(away)).await;
-            removed.expect("it is removed");
+            removed.expect("the member is removed");
             cluster.heal();
-            let mut told = cluster.core(away).expect("it runs").removed();
-            let told = told.wait_for(|told| *told);
-            tokio::time::timeout(10 * ELECTION, told).await.is_ok()
+            let mut removal = cluster.core(away).expect("the member is running").removed();
+            let removal = removal.wait_for(|removal| *removal);
+            tokio::time::timeout(10 * ELECTION, removal).await.is_ok()
         })
     });
 }
 
 #[test]
-fn a_member_that_comes_to_a_cluster_does_not_lead_one_of_its_own() {
+fn a_joining_member_does_not_bootstrap_its_own_cluster() {
     is_broken_by(Mutant::JoinerFounds, || {
         with_cluster(13, |cluster| async move {
             let options = NodeOptions {
                 has_joined: true,
                 ..options(&cluster.config, MEMBERS + 1, MEMBERS, 13)
             };
-            let fatal = Arc::new(|why| panic!("it cannot go on: {why}"));
+            let fatal = Arc::new(|why| panic!("fatal error: {why}"));
             let started = start(&options, &Disks::new(13), &cluster.net, fatal).await;
-            let (node, _) = started.expect("it starts");
+            let (node, _) = started.expect("the member starts");
             tokio::time::sleep(5 * ELECTION).await;
             !node.core().is_leader()
         })
@@ -509,8 +519,8 @@ fn a_member_that_comes_to_a_cluster_does_not_lead_one_of_its_own() {
 }
 
 #[test]
-fn an_end_that_comes_late_spares_a_lease_that_was_granted_since_under_the_same_id() {
-    let _one = ONE_AT_A_TIME.lock();
+fn a_delayed_expiry_spares_a_new_lease_with_the_same_id() {
+    let _serial = SERIAL.lock();
     with_cluster(1, |cluster| async move {
         let core = leader(&cluster);
         grant_for(&core, 7, 2).await;
@@ -528,11 +538,11 @@ fn an_end_that_comes_late_spares_a_lease_that_was_granted_since_under_the_same_i
 
 /// Checks that, with default flags, the one member on which `mutant` takes effect is taken out of service within 10 s.
 fn is_detected(mutant: Mutant, on_leader: bool) {
-    let _one = ONE_AT_A_TIME.lock();
-    let _cured = Cured;
+    let _serial = SERIAL.lock();
+    let _deactivate = DeactivateOnDrop;
     with_cluster(16, |cluster| async move {
         let _serving: Vec<_> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
-        settled(&cluster).await;
+        stabilize(&cluster).await;
         let core = leader(&cluster);
         let evicted = || -> Vec<u64> {
             let cores = cluster.cores().into_iter();

@@ -13,24 +13,28 @@ use batond::base::chaos::{Mutant, plant};
 use batond::node::sim::runtime;
 use parking_lot::Mutex;
 
-/// A bug is in effect in the whole process, so one test at a time.
-static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+/// Serializes the tests, because the active mutant and the armed failpoints are global to the process.
+static SERIAL: Mutex<()> = Mutex::new(());
 
-struct Cured;
+struct DeactivateOnDrop;
 
-impl Drop for Cured {
+impl Drop for DeactivateOnDrop {
     fn drop(&mut self) {
         plant(None);
     }
 }
 
-/// Sees that something holds, and that it does not where the bug is in effect.
+/// Asserts that a property holds without the mutant and is violated with it.
 fn is_broken_by(mutant: Mutant, holds: impl Fn() -> bool) {
-    let _one = ONE_AT_A_TIME.lock();
-    let _cured = Cured;
-    assert!(holds(), "it holds without {}", mutant.name());
+    let _serial = SERIAL.lock();
+    let _deactivate = DeactivateOnDrop;
+    assert!(
+        holds(),
+        "the property is violated even without {}",
+        mutant.name()
+    );
     plant(Some(mutant));
-    assert!(!holds(), "{} breaks nothing", mutant.name());
+    assert!(!holds(), "{} does not violate the property", mutant.name());
 }
 
 /// Runs `future` on a clock that advances only while all tasks wait for timers.

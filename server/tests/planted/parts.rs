@@ -52,7 +52,7 @@ fn grant(id: i64) -> Op {
 }
 
 #[test]
-fn a_compare_and_swap_by_an_old_revision_fails() {
+fn a_compare_and_swap_on_a_stale_revision_fails() {
     is_broken_by(Mutant::CompareIgnored, || {
         let mut state = State::new();
         apply(&mut state, 1, put("k", 0));
@@ -95,7 +95,7 @@ fn a_delete_at_the_compact_revision_is_kept() {
 }
 
 #[test]
-fn a_delete_counts_when_the_state_is_read_back() {
+fn a_delete_counts_towards_the_revision_after_a_reload() {
     is_broken_by(Mutant::RevisionReused, || {
         let mut state = State::new();
         let mut rows = BTreeMap::new();
@@ -107,13 +107,13 @@ fn a_delete_counts_when_the_state_is_read_back() {
         let mut rows = rows
             .into_iter()
             .map(|((table, key), value)| (table, key, value));
-        let loaded = State::load(&mut rows).expect("it was written here");
+        let loaded = State::load(&mut rows).expect("the rows are valid");
         loaded.revision() == state.revision()
     });
 }
 
 #[test]
-fn the_end_of_leases_is_void_in_another_term() {
+fn lease_expiry_from_another_term_is_ignored() {
     is_broken_by(Mutant::StaleExpiry, || {
         let mut state = State::new();
         apply(&mut state, 1, grant(7));
@@ -146,7 +146,7 @@ fn members_delete_the_keys_of_a_lease_in_the_same_order() {
 }
 
 #[test]
-fn keys_of_a_lease_that_is_gone_are_refused_when_the_state_is_read_back() {
+fn loading_rejects_keys_whose_lease_is_missing() {
     is_broken_by(Mutant::SnapshotWithoutLeases, || {
         let mut state = State::new();
         apply(&mut state, 1, grant(7));
@@ -161,8 +161,8 @@ fn keys_of_a_lease_that_is_gone_are_refused_when_the_state_is_read_back() {
 
 const ELECTION: Duration = Duration::from_secs(1);
 
-/// The lessor of a new leader that finds `leases`.
-fn leading(leases: impl IntoIterator<Item = (i64, u64)>) -> Lessor {
+/// Returns the lessor of a new leader that has loaded `leases`.
+fn new_leader(leases: impl IntoIterator<Item = (i64, u64)>) -> Lessor {
     let lessor = Lessor::new(ELECTION);
     lessor.prepare(2);
     let leases = leases.into_iter();
@@ -172,51 +172,51 @@ fn leading(leases: impl IntoIterator<Item = (i64, u64)>) -> Lessor {
 }
 
 #[test]
-fn a_new_leader_gives_a_lease_its_full_time() {
+fn a_new_leader_gives_a_lease_its_full_ttl() {
     is_broken_by(Mutant::NoLeaseExtension, || {
         with_paused_clock(async {
-            let lessor = leading([(7, 60)]);
-            let remaining = lessor.remaining(7).expect("it leads");
+            let lessor = new_leader([(7, 60)]);
+            let remaining = lessor.remaining(7).expect("the member is the leader");
             remaining.is_some_and(|left| left >= Duration::from_secs(60))
         })
     });
 }
 
 #[test]
-fn the_end_of_a_lease_is_proposed_soon_after_its_time() {
+fn lease_expiry_is_proposed_soon_after_the_deadline() {
     is_broken_by(Mutant::LateExpiry, || {
         with_paused_clock(async {
-            let lessor = leading([(7, 2)]);
+            let lessor = new_leader([(7, 2)]);
             let proposed = Cell::new(false);
             let ends = lessor.run(|_| {
                 proposed.set(true);
                 std::future::pending::<Result<(), ()>>()
             });
-            let soon = tokio::time::timeout(Duration::from_secs(5), ends);
-            soon.await.is_err() && proposed.get()
+            let within_5_s = tokio::time::timeout(Duration::from_secs(5), ends);
+            within_5_s.await.is_err() && proposed.get()
         })
     });
 }
 
 #[tokio::main(flavor = "current_thread")]
 async fn renewed(lessor: &Lessor, id: i64) -> i64 {
-    lessor.renew(id).await.expect("it leads")
+    lessor.renew(id).await.expect("the member is the leader")
 }
 
 #[test]
-fn a_lease_that_is_gone_is_not_renewed() {
+fn a_revoked_lease_is_not_renewed() {
     is_broken_by(Mutant::KeepaliveAfterRevoke, || {
-        let lessor = leading([]);
+        let lessor = new_leader([]);
         renewed(&lessor, 7) == 0
     });
 }
 
 #[test]
-fn deadlines_follow_a_clock_that_never_jumps() {
+fn lease_deadlines_follow_the_monotonic_clock() {
     is_broken_by(Mutant::WallClockLeases, || {
         with_paused_clock(async {
-            let lessor = leading([(7, 60)]);
-            // By the wall clock no time passes here.
+            let lessor = new_leader([(7, 60)]);
+            // This does not advance the wall clock.
             tokio::time::advance(Duration::from_secs(100)).await;
             lessor.remaining(7) == Ok(Some(Duration::ZERO))
         })
@@ -224,7 +224,7 @@ fn deadlines_follow_a_clock_that_never_jumps() {
 }
 
 #[test]
-fn what_the_log_calls_durable_survives_a_power_cut() {
+fn acknowledged_wal_entries_survive_a_power_loss() {
     let survives = |seed| {
         let disk = SimDisk::new(seed);
         let options = || LogOptions {
@@ -240,7 +240,10 @@ fn what_the_log_calls_durable_survives_a_power_cut() {
             let (done, durable) = mpsc::channel();
             let done = Box::new(move |result| drop(done.send(result)));
             log.append(vec![entry], done);
-            durable.recv().expect("an answer").expect("it is durable");
+            durable
+                .recv()
+                .expect("the callback is called")
+                .expect("the append succeeds");
         }
         drop(log);
         disk.crash();
@@ -254,8 +257,8 @@ fn what_the_log_calls_durable_survives_a_power_cut() {
     is_broken_by(Mutant::SkipLogSync, || (0..10).all(survives));
 }
 
-/// Users have to say who they are, and ada may read and write `k`.
-fn with_users() -> State {
+/// Returns a state with authentication enabled, in which ada may read and write `k`.
+fn with_auth_enabled() -> State {
     let mut state = State::new();
     let user = |name: &str| {
         Op::UserAdd(pb::AuthUserAddRequest {
@@ -289,8 +292,8 @@ fn with_users() -> State {
     state
 }
 
-/// Whether ada may do something.
-fn may(state: &mut State, op: Op) -> bool {
+/// Applies `op` as ada, and returns whether it succeeded.
+fn is_permitted(state: &mut State, op: Op) -> bool {
     let command = Command {
         op: Some(op),
         caller: Some(Caller {
@@ -303,22 +306,22 @@ fn may(state: &mut State, op: Op) -> bool {
 }
 
 #[test]
-fn a_right_that_is_taken_away_is_gone() {
+fn a_revoked_permission_no_longer_applies() {
     is_broken_by(Mutant::RevocationIgnored, || {
-        let mut state = with_users();
-        assert!(may(&mut state, put("k", 0)));
+        let mut state = with_auth_enabled();
+        assert!(is_permitted(&mut state, put("k", 0)));
         let revoke = pb::AuthRoleRevokePermissionRequest {
             role: "ada".into(),
             key: "k".into(),
             ..Default::default()
         };
         apply(&mut state, 1, Op::RoleRevokePermission(revoke));
-        !may(&mut state, put("k", 0))
+        !is_permitted(&mut state, put("k", 0))
     });
 }
 
 #[test]
-fn a_transaction_within_a_transaction_takes_the_rights_it_needs() {
+fn a_nested_transaction_is_authorized() {
     is_broken_by(Mutant::NestedUnchecked, || {
         let put = pb::PutRequest {
             key: "secret".into(),
@@ -330,12 +333,12 @@ fn a_transaction_within_a_transaction_takes_the_rights_it_needs() {
         };
         let inner = txn(pb::request_op::Request::RequestPut(put));
         let outer = txn(pb::request_op::Request::RequestTxn(inner));
-        !may(&mut with_users(), Op::Txn(outer))
+        !is_permitted(&mut with_auth_enabled(), Op::Txn(outer))
     });
 }
 
 #[test]
-fn a_deletion_in_a_transaction_needs_the_lock_of_a_guard() {
+fn a_delete_in_a_transaction_is_subject_to_write_guards() {
     is_broken_by(Mutant::GuardIgnored, || {
         let mut state = State::new();
         let (prefix, lock) = ("guarded/".into(), "lock".into());
@@ -351,19 +354,19 @@ fn a_deletion_in_a_transaction_needs_the_lock_of_a_guard() {
             }],
             ..Default::default()
         };
-        !may(&mut state, Op::Txn(txn))
+        !is_permitted(&mut state, Op::Txn(txn))
     });
 }
 
 #[test]
-fn a_token_ends_with_the_password_it_was_given_for() {
+fn a_password_change_invalidates_tokens() {
     is_broken_by(Mutant::TokenOutlivesPassword, || {
         let options = AuthOptions {
             jwt: None,
             token_ttl: Duration::from_secs(60),
             password_cost: 4,
         };
-        let state = RwLock::new(with_users());
+        let state = RwLock::new(with_auth_enabled());
         let auth = Auth::new(&options, &state.read());
         let token = Draft::draw();
         let user = "ada".to_owned();

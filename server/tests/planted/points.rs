@@ -15,7 +15,7 @@ const SIGKILL: i32 = 9;
 /// Timeout for reaching a failpoint. Background threads reach some of them, so no number of writes is certain to be enough.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Makes a request and returns the whole answer.
+/// Sends an HTTP request and returns the raw response.
 async fn http(member: &Member, method: &str, path: &str) -> String {
     let mut stream = TcpStream::connect(member.address())
         .await
@@ -26,21 +26,21 @@ async fn http(member: &Member, method: &str, path: &str) -> String {
     );
     let written = stream.write_all(request.as_bytes()).await;
     written.expect("the request goes out");
-    let mut answer = String::new();
-    let read = stream.read_to_string(&mut answer).await;
-    read.expect("an answer");
-    answer
+    let mut response = String::new();
+    let read = stream.read_to_string(&mut response).await;
+    read.expect("a response");
+    response
 }
 
-/// What the state hashed to after each entry that is still known.
+/// Returns the member's recent state hashes, by log index.
 async fn hashes(member: &Member) -> serde_json::Value {
-    let answer = http(member, "GET", "/debug/state-hashes").await;
-    let body = answer.lines().find(|line| line.starts_with('{'));
+    let response = http(member, "GET", "/debug/state-hashes").await;
+    let body = response.lines().find(|line| line.starts_with('{'));
     let page: serde_json::Value = serde_json::from_str(body.expect("a page")).expect("JSON");
     page["hashes"].clone()
 }
 
-/// Writes until the member dies of it. Returns the keys whose write was acknowledged.
+/// Writes until the member crashes. Returns the keys of the acknowledged writes.
 async fn write_until_killed(member: &mut Member, value_bytes: usize) -> BTreeSet<Bytes> {
     let client = member.client();
     let mut acknowledged = BTreeSet::new();
@@ -63,22 +63,24 @@ async fn write_until_killed(member: &mut Member, value_bytes: usize) -> BTreeSet
     panic!("the member did not crash within {TIMEOUT:?}");
 }
 
-async fn survives(point: &str, value_bytes: usize) {
+async fn assert_recovers(point: &str, value_bytes: usize) {
     let program = Program::new(env!("CARGO_BIN_EXE_batond"))
         .flag("--snapshot-count=20")
         .flag("--snapshot-catchup-entries=5");
-    let mut cluster = Cluster::start(&program, 1).await.expect("it starts");
+    let mut cluster = Cluster::start(&program, 1)
+        .await
+        .expect("the member starts");
     let before = hashes(&cluster.members[0]).await;
     let arm = format!("/debug/chaos/points?arm={point}=crash:2");
-    let answer = http(&cluster.members[0], "PUT", &arm).await;
-    assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
+    let response = http(&cluster.members[0], "PUT", &arm).await;
+    assert!(response.starts_with("HTTP/1.1 200"), "{response}");
 
     let member = &mut cluster.members[0];
     let acknowledged = write_until_killed(member, value_bytes).await;
-    let ended = member.ended(TIMEOUT).await.expect("an end");
+    let ended = member.ended(TIMEOUT).await.expect("the process exits");
     assert_eq!(ended.signal(), Some(SIGKILL), "{point}");
-    member.start().expect("it starts");
-    cluster.ready().await.expect("it is ready");
+    member.start().expect("the member starts");
+    cluster.ready().await.expect("the member serves");
     let member = &cluster.members[0];
     let all = pb::RangeRequest {
         key: [0].to_vec().into(),
@@ -103,38 +105,38 @@ async fn survives(point: &str, value_bytes: usize) {
 }
 
 #[tokio::test]
-async fn a_member_killed_while_it_writes_its_log_loses_nothing() {
+async fn a_crash_during_a_wal_write_loses_nothing() {
     for point in ["log.before_write", "log.before_sync", "log.after_sync"] {
-        survives(point, 100).await;
+        assert_recovers(point, 100).await;
     }
 }
 
 #[tokio::test]
-async fn a_member_killed_while_it_changes_segments_of_its_log_loses_nothing() {
+async fn a_crash_during_segment_rotation_or_purge_loses_nothing() {
     for point in [
         "segment.before_rename",
         "segment.after_rename",
         "purge.before_remove",
         "purge.after_remove",
     ] {
-        survives(point, 500_000).await;
+        assert_recovers(point, 500_000).await;
     }
 }
 
 #[tokio::test]
-async fn a_member_killed_while_it_applies_loses_nothing() {
+async fn a_crash_during_apply_loses_nothing() {
     for point in [
         "apply.before",
         "apply.before_rows",
         "apply.after_rows",
         "apply.before_answer",
     ] {
-        survives(point, 100).await;
+        assert_recovers(point, 100).await;
     }
 }
 
 #[tokio::test]
-async fn a_member_killed_while_it_writes_its_state_loses_nothing() {
+async fn a_crash_during_a_state_store_write_loses_nothing() {
     for point in [
         "flush.before_write",
         "flush.after_write",
@@ -143,6 +145,6 @@ async fn a_member_killed_while_it_writes_its_state_loses_nothing() {
         "snapshot.build",
         "compact.batch",
     ] {
-        survives(point, 100).await;
+        assert_recovers(point, 100).await;
     }
 }

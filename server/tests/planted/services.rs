@@ -26,7 +26,7 @@ fn put(key: &str, value: Vec<u8>) -> pb::PutRequest {
 }
 
 #[test]
-fn a_member_that_is_cut_off_answers_no_linearizable_read() {
+fn a_partitioned_member_serves_no_linearizable_read() {
     is_broken_by(Mutant::LocalReads, || {
         with_cluster(1, |cluster| async move {
             let cut_off = cluster.leader() % MEMBERS + 1;
@@ -35,7 +35,7 @@ fn a_member_that_is_cut_off_answers_no_linearizable_read() {
                 key: "k".into(),
                 ..Default::default()
             };
-            // As a holder asks whether it still is one.
+            // The transaction with which a holder checks that it still holds its lock.
             let only_condition = pb::TxnRequest {
                 compare: vec![pb::Compare {
                     key: "k".into(),
@@ -44,16 +44,16 @@ fn a_member_that_is_cut_off_answers_no_linearizable_read() {
                 }],
                 ..Default::default()
             };
-            let patience = Duration::from_millis(500);
+            let timeout = Duration::from_millis(500);
             let mut kv = KvClient::new(services(&cluster, cut_off));
-            let read = tokio::time::timeout(patience, kv.range(request)).await;
-            let compared = tokio::time::timeout(patience, kv.txn(only_condition)).await;
+            let read = tokio::time::timeout(timeout, kv.range(request)).await;
+            let compared = tokio::time::timeout(timeout, kv.txn(only_condition)).await;
             !matches!(read, Ok(Ok(_))) && !matches!(compared, Ok(Ok(_)))
         })
     });
 }
 
-/// Opens a watch of all keys from revision 1 on, followed by `then`.
+/// Opens a watch of all keys from revision 1, and then sends the request `then`.
 async fn watch(
     routes: AuthInterceptor,
     then: Option<RequestUnion>,
@@ -78,7 +78,7 @@ async fn watch(
 }
 
 #[test]
-fn the_events_of_one_revision_come_together() {
+fn the_events_of_one_revision_arrive_in_one_response() {
     is_broken_by(Mutant::SplitEvents, || {
         with_cluster(1, |cluster| async move {
             let routes = services(&cluster, cluster.leader());
@@ -107,12 +107,12 @@ fn the_events_of_one_revision_come_together() {
 }
 
 #[test]
-fn progress_is_not_told_ahead_of_events() {
+fn a_progress_notification_does_not_overtake_events() {
     is_broken_by(Mutant::ProgressAhead, || {
         with_cluster(1, |cluster| async move {
             let routes = services(&cluster, cluster.leader());
             let mut kv = KvClient::new(routes.clone());
-            // More than one response holds.
+            // Too much for one response.
             for number in 0..40 {
                 let put = put(&format!("{number}"), vec![7; 100_000]);
                 kv.put(put).await.expect("a put");
@@ -136,7 +136,7 @@ fn progress_is_not_told_ahead_of_events() {
 }
 
 #[test]
-fn an_observer_is_told_every_leader() {
+fn an_observer_sees_every_leader() {
     is_broken_by(Mutant::ObserveSkips, || {
         with_cluster(1, |cluster| async move {
             let routes = services(&cluster, cluster.leader());
@@ -167,13 +167,13 @@ fn an_observer_is_told_every_leader() {
 }
 
 #[test]
-fn a_watch_ends_with_the_right_to_it() {
+fn a_watch_is_cancelled_when_its_permission_is_revoked() {
     is_broken_by(Mutant::WatchOutlivesRight, || {
         with_cluster(1, |cluster| async move {
-            // There are users once all members have said what they know.
+            // Authentication needs a feature level that all members must have published.
             for id in 1..=MEMBERS {
                 let take = || cluster.members.lock().get_mut(&id)?.node.take();
-                let node = take().expect("it runs");
+                let node = take().expect("the member is running");
                 node.serve_ready(&cluster.options(id, 1)).await;
                 let mut members = cluster.members.lock();
                 members.get_mut(&id).expect("a member").node = Some(node);
@@ -192,11 +192,13 @@ fn a_watch_ends_with_the_right_to_it() {
             let mut watch = watch(routes.clone(), None).await;
             let created = watch.message().await.expect("a message");
             assert!(created.is_some_and(|response| response.created));
-            // Who watches does not say who it is, and has no right to anything from here on.
+            // The watcher is anonymous, so it loses all permissions here.
             let enable = pb::AuthEnableRequest {};
-            auth.auth_enable(enable).await.expect("users");
-            let patience = Duration::from_secs(1);
-            let ended = tokio::time::timeout(patience, watch.message()).await;
+            auth.auth_enable(enable)
+                .await
+                .expect("authentication is enabled");
+            let timeout = Duration::from_secs(1);
+            let ended = tokio::time::timeout(timeout, watch.message()).await;
             matches!(ended, Ok(Ok(Some(response))) if response.canceled)
         })
     });

@@ -1,5 +1,5 @@
 //! Test fixture: a deterministic, seeded cluster of five members on one thread.
-#![allow(dead_code, reason = "not every test needs all of it")]
+#![allow(dead_code, reason = "each test target uses only part of the fixture")]
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,13 +22,13 @@ use parking_lot::Mutex;
 pub const MEMBERS: u64 = 5;
 pub const ELECTION: Duration = Duration::from_millis(1000);
 
-/// What survives a crash of a member, and the member while it runs.
+/// A member's disks, which survive a crash, and its running components.
 pub struct Member {
     pub disks: Disks,
-    /// Why it could not go on, each time.
-    pub failed: Arc<Mutex<Vec<String>>>,
+    /// Every fatal error that the member has reported.
+    pub fatal_errors: Arc<Mutex<Vec<String>>>,
     pub node: Option<Node>,
-    pub line: Option<WaitQueues>,
+    pub wait_queues: Option<WaitQueues>,
 }
 
 pub struct Cluster {
@@ -37,11 +37,11 @@ pub struct Cluster {
     pub net: SimNet,
     pub members: Mutex<BTreeMap<u64, Member>>,
     pub starts: Mutex<u64>,
-    /// What the state of whichever member was asked first hashed to after an entry.
+    /// The first state hash seen at each log index, from any member.
     pub hashes: Mutex<BTreeMap<u64, StateHash>>,
 }
 
-/// How every member is set up.
+/// Returns the configuration that all members share.
 pub fn config() -> Config {
     let flags = [
         "--election-timeout=1000",
@@ -50,7 +50,7 @@ pub fn config() -> Config {
     ];
     match config::load(&flags.map(str::to_owned), &[]) {
         Ok(Action::Serve(config)) => *config,
-        other => panic!("these flags start a member: {other:?}"),
+        other => panic!("expected a server configuration: {other:?}"),
     }
 }
 
@@ -60,9 +60,9 @@ impl Cluster {
         let delay = (Duration::from_micros(200), Duration::from_millis(5));
         let member = |id| Member {
             disks: Disks::new(seed.wrapping_mul(31) + id),
-            failed: Arc::default(),
+            fatal_errors: Arc::default(),
             node: None,
-            line: None,
+            wait_queues: None,
         };
         let cluster = Arc::new(Self {
             config: config(),
@@ -87,7 +87,7 @@ impl Cluster {
 
     pub async fn start_member(&self, id: u64) {
         let started = self.try_start_member(id).await;
-        started.expect("a member whose synced data is whole starts");
+        started.expect("a member with intact synced data starts");
     }
 
     pub async fn try_start_member(&self, id: u64) -> io::Result<()> {
@@ -97,19 +97,19 @@ impl Cluster {
             (self.seed ^ (id << 32)).wrapping_add(*starts)
         };
         let disks = self.disks(id);
-        let failed = self.members.lock()[&id].failed.clone();
-        let fatal = Arc::new(move |why| failed.lock().push(why));
+        let fatal_errors = self.members.lock()[&id].fatal_errors.clone();
+        let fatal = Arc::new(move |error| fatal_errors.lock().push(error));
         let (node, _) = start(&self.options(id, seed), &disks, &self.net, fatal).await?;
-        let (line, clean) = WaitQueues::new(node.core().clone());
-        tokio::spawn(seeded(seed ^ 0x11fe, clean));
+        let (wait_queues, cleanup) = WaitQueues::new(node.core().clone());
+        tokio::spawn(seeded(seed ^ 0x11fe, cleanup));
         let mut members = self.members.lock();
         let member = members.get_mut(&id).unwrap();
-        member.line = Some(line);
+        member.wait_queues = Some(wait_queues);
         member.node = Some(node);
         Ok(())
     }
 
-    /// The power of one member fails.
+    /// Simulates a power loss on one member.
     pub async fn crash(&self, id: u64) {
         self.compare_hashes();
         self.net.leave(id);
@@ -122,7 +122,7 @@ impl Cluster {
         let node = {
             let mut members = self.members.lock();
             let member = members.get_mut(&id).unwrap();
-            member.line = None;
+            member.wait_queues = None;
             member.node.take()
         };
         if let Some(node) = node {
@@ -141,7 +141,7 @@ impl Cluster {
     }
 
     pub fn wait_queues(&self, id: u64) -> WaitQueues {
-        let queues = self.members.lock()[&id].line.clone();
+        let queues = self.members.lock()[&id].wait_queues.clone();
         queues.expect("the member is running")
     }
 
@@ -149,25 +149,24 @@ impl Cluster {
         self.members.lock()[&id].disks.clone()
     }
 
-    /// Holds what every member's state hashed to against that of the others.
+    /// Asserts that all members have the same state hash at each log index.
     pub fn compare_hashes(&self) {
         let mut seen = self.hashes.lock();
         for (id, core) in self.cores() {
             for hash in core.state_hashes().since(0) {
                 let first = seen.entry(hash.id.index).or_insert(hash);
-                assert_eq!(
-                    hash, *first,
-                    "member {id} has another state than the others"
-                );
+                assert_eq!(hash, *first, "the state of member {id} has diverged");
             }
         }
     }
 
-    /// Whether a member found that its log lacks what it acknowledged.
+    /// Whether a member has detected that its WAL lacks acknowledged entries.
     pub fn has_lost_entries(&self, id: u64) -> bool {
-        let failed = self.members.lock()[&id].failed.clone();
-        let failed = failed.lock();
-        failed.iter().any(|why| why.contains("the log has lost"))
+        let fatal_errors = self.members.lock()[&id].fatal_errors.clone();
+        let fatal_errors = fatal_errors.lock();
+        fatal_errors
+            .iter()
+            .any(|error| error.contains("the log has lost"))
     }
 
     pub fn cores(&self) -> Vec<(u64, Core)> {
@@ -185,17 +184,17 @@ impl Cluster {
 
     pub fn leader(&self) -> u64 {
         let cores = self.cores();
-        let leads = cores.iter().find(|(_, core)| core.is_leader());
-        leads.expect("a cluster that serves has a leader").0
+        let leader = cores.iter().find(|(_, core)| core.is_leader());
+        leader.expect("the cluster has a leader").0
     }
 }
 
-/// The services of a member.
+/// Returns a member's gRPC services, without their background tasks.
 pub fn services(cluster: &Cluster, member: u64) -> AuthInterceptor {
     services_of(cluster, member).routes()
 }
 
-/// The same with all that they do besides answering.
+/// Returns a member's gRPC services, and spawns their background tasks.
 pub fn serve(cluster: &Cluster, member: u64) -> AuthInterceptor {
     let services = services_of(cluster, member);
     let routes = services.routes();
@@ -205,7 +204,10 @@ pub fn serve(cluster: &Cluster, member: u64) -> AuthInterceptor {
 
 fn services_of(cluster: &Cluster, member: u64) -> Services {
     let members = cluster.members.lock();
-    let node = members[&member].node.as_ref().expect("it runs");
+    let node = members[&member]
+        .node
+        .as_ref()
+        .expect("the member is running");
     let limits = Limits::of(&cluster.config);
     Services::new(
         node.core().clone(),

@@ -22,7 +22,7 @@ fn grant(id: i64) -> LeaseGrantRequest {
 }
 
 fn core(cluster: &Cluster, member: u64) -> Core {
-    cluster.core(member).expect("it runs")
+    cluster.core(member).expect("the member is running")
 }
 
 /// Returns the TTL in the response, or `None` if there is none within a third of the TTL.

@@ -170,13 +170,13 @@ fn batch(number: u32) -> Vec<RowChange> {
     let mut value = key(number).to_vec();
     value.resize(4 << 10, 0);
     let value = Bytes::from(value);
-    let places = (0..ROWS).map(|row| (Table::Rev, row));
+    let rows = (0..ROWS).map(|row| (Table::Rev, row));
     let change = |(table, row)| RowChange {
         table,
         key: key(row),
         value: Some(value.clone()),
     };
-    places.chain([(Table::Meta, 0)]).map(change).collect()
+    rows.chain([(Table::Meta, 0)]).map(change).collect()
 }
 
 fn batch_of(value: &[u8]) -> u32 {

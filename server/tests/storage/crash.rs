@@ -21,7 +21,7 @@ enum Call {
     Commit(LogId),
 }
 
-/// What the log should hold.
+/// The expected contents of the WAL.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Model {
     state: LogState,
@@ -65,7 +65,7 @@ impl Model {
         }
     }
 
-    /// Something a raft member could ask for now.
+    /// Returns a random call that Raft could make in this state.
     fn next_call(&self, rng: &mut StdRng) -> Call {
         let state = &self.state;
         let term = state
@@ -121,9 +121,13 @@ fn next_after(last: Option<LogId>) -> u64 {
     last.map_or(0, |last| last.index + 1)
 }
 
-/// One life of a log, from opening to a crash. Returns what it should hold at most and at least: the
-/// model after each call, and how many calls were acknowledged.
-async fn live(disk: &SimDisk, expected: &[Model], rng: &mut StdRng) -> (Vec<Model>, usize) {
+/// Opens the WAL, makes random calls and crashes. Returns the model after each call and the number of acknowledged calls, which
+/// bound what recovery may find.
+async fn run_until_crash(
+    disk: &SimDisk,
+    expected: &[Model],
+    rng: &mut StdRng,
+) -> (Vec<Model>, usize) {
     let delays = rng.random_range(1..20);
     let mut delay_rng = StdRng::seed_from_u64(rng.random());
     let driver = Driver::Task {
@@ -180,7 +184,7 @@ async fn live(disk: &SimDisk, expected: &[Model], rng: &mut StdRng) -> (Vec<Mode
             assert_eq!(
                 Model::of(&log),
                 models[number],
-                "what was asked for is readable"
+                "submitted changes are readable"
             );
         }
     }
@@ -189,11 +193,11 @@ async fn live(disk: &SimDisk, expected: &[Model], rng: &mut StdRng) -> (Vec<Mode
     (models, acknowledged.load(Ordering::SeqCst))
 }
 
-/// Whether the log refuses calls.
+/// Whether the WAL has failed and rejects calls.
 fn disk_failed(log: &Log) -> bool {
     let (sender, receiver) = std::sync::mpsc::channel();
     let done = Box::new(move |result: std::io::Result<()>| {
-        // Nobody listens any more once the call was accepted.
+        // If the call was accepted, the receiver is already dropped.
         let _ = sender.send(result.is_err());
     });
     log.append(Vec::new(), done);
@@ -201,13 +205,14 @@ fn disk_failed(log: &Log) -> bool {
 }
 
 #[test]
-fn after_any_crash_the_log_holds_what_was_acknowledged() {
+fn acknowledged_changes_survive_any_crash() {
     for seed in 0..300 {
         let mut rng = StdRng::seed_from_u64(seed);
         let disk = SimDisk::new(seed);
         let mut expected = vec![Model::default()];
         for _ in 0..6 {
-            let (models, acknowledged) = runtime(seed).block_on(live(&disk, &expected, &mut rng));
+            let (models, acknowledged) =
+                runtime(seed).block_on(run_until_crash(&disk, &expected, &mut rng));
             expected = models[acknowledged..].to_vec();
         }
     }

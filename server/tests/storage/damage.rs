@@ -22,8 +22,8 @@ fn small() -> LogOptions {
     }
 }
 
-/// A disk with a log in which everything occurs, recycled segments and long rows of zeros too, and
-/// what was acknowledged.
+/// Returns a disk whose WAL has every kind of record, recycled segments and long runs of zeros, with the acknowledged state and
+/// entries.
 fn written() -> (SimDisk, LogState, Vec<LogEntry>) {
     let disk = SimDisk::new(1);
     let log = Log::open(disk.clone(), small(), Driver::Thread).expect("log opens");
@@ -63,31 +63,30 @@ fn written() -> (SimDisk, LogState, Vec<LogEntry>) {
     (disk, state, entries)
 }
 
-/// What a reader that takes `survey` for it says: the log, or that it is refused.
-type Verdict = Option<(LogState, Vec<LogEntry>)>;
+/// The recovered WAL, or `None` if recovery refuses it.
+type Recovered = Option<(LogState, Vec<LogEntry>)>;
 
-fn careful(survey: Survey) -> Verdict {
+fn strict(survey: Survey) -> Recovered {
     survey
         .error
         .is_none()
         .then_some((survey.state, survey.entries))
 }
 
-/// A planted bug: whatever cannot be read is taken for the remains of a write that never finished.
-fn careless(survey: Survey) -> Verdict {
+/// A deliberately wrong reader, which treats all corruption as a torn write.
+fn lenient(survey: Survey) -> Recovered {
     Some((survey.state, survey.entries))
 }
 
-/// Flips every byte of every segment, and counts the flips after which `read` gives something else
-/// than `expected`.
-fn wrong_after_flips(disk: &SimDisk, expected: &Verdict, read: fn(Survey) -> Verdict) -> usize {
+/// Flips each byte of each segment in turn, and counts the flips after which `read` recovers anything but `expected`.
+fn wrong_after_flips(disk: &SimDisk, expected: &Recovered, read: fn(Survey) -> Recovered) -> usize {
     let mut wrong = 0;
     for name in segments(disk) {
         for at in 0..SEGMENT as usize {
             let bits = [0xff, 1 << (at % 8)][at / 8 % 2];
             disk.damage(&name, |bytes| bytes[at] ^= bits);
-            let verdict = read(survey(disk));
-            wrong += usize::from(verdict.is_some() && verdict != *expected);
+            let recovered = read(survey(disk));
+            wrong += usize::from(recovered.is_some() && recovered != *expected);
             disk.damage(&name, |bytes| bytes[at] ^= bits);
         }
     }
@@ -103,35 +102,32 @@ fn segments(disk: &SimDisk) -> Vec<String> {
 }
 
 #[test]
-fn an_undamaged_log_is_read_whole() {
+fn an_intact_wal_is_recovered_completely() {
     let (disk, state, entries) = written();
     assert!(segments(&disk).len() >= 2, "the sweep crosses segments");
-    assert_eq!(careful(survey(&disk)), Some((state, entries)));
+    assert_eq!(strict(survey(&disk)), Some((state, entries)));
 }
 
 #[test]
-fn no_flipped_byte_makes_the_log_shorter() {
+fn no_flipped_byte_silently_truncates_the_wal() {
     let (disk, state, entries) = written();
-    assert_eq!(
-        wrong_after_flips(&disk, &Some((state, entries)), careful),
-        0
-    );
+    assert_eq!(wrong_after_flips(&disk, &Some((state, entries)), strict), 0);
 }
 
 #[test]
-fn the_sweep_catches_a_log_that_takes_damage_for_an_unfinished_write() {
+fn the_sweep_catches_a_reader_that_treats_corruption_as_a_torn_write() {
     let (disk, state, entries) = written();
-    let wrong = wrong_after_flips(&disk, &Some((state, entries)), careless);
+    let wrong = wrong_after_flips(&disk, &Some((state, entries)), lenient);
     assert!(wrong > 1000, "{wrong}");
 }
 
 #[test]
-fn every_flipped_byte_of_the_last_batch_is_noticed() {
+fn every_flipped_byte_of_the_last_batch_is_detected() {
     let (disk, ..) = written();
     let last = segments(&disk).pop().expect("a segment");
     let mut end = 0;
     disk.damage(&last, |bytes| end = written_end(bytes));
-    // Its two entries take two sectors.
+    // The batch's two entries occupy two sectors.
     for at in end - 2 * SECTOR..end {
         disk.damage(&last, |bytes| bytes[at] ^= 0x10);
         let survey = survey(&disk);
@@ -140,16 +136,16 @@ fn every_flipped_byte_of_the_last_batch_is_noticed() {
     }
 }
 
-/// Where the log ends in its last segment: after the last sector with the segment's serial number.
+/// Returns the end of the WAL in its last segment: the end of the last sector with the segment's serial number.
 fn written_end(bytes: &[u8]) -> usize {
     let serial = &bytes[504..508];
     let mut sectors = bytes.chunks_exact(SECTOR);
     let last = sectors.rposition(|sector| sector[504..508] == *serial);
-    (last.expect("the header has it") + 1) * SECTOR
+    (last.expect("the header has the serial number") + 1) * SECTOR
 }
 
 #[test]
-fn a_segment_of_any_other_length_is_refused() {
+fn a_segment_of_the_wrong_length_is_rejected() {
     let (disk, ..) = written();
     for name in segments(&disk) {
         let lens = (0..SEGMENT as usize).chain([SEGMENT as usize + 1]);
@@ -162,7 +158,7 @@ fn a_segment_of_any_other_length_is_refused() {
 }
 
 #[test]
-fn a_missing_segment_is_refused_unless_it_was_the_last() {
+fn a_missing_segment_before_the_last_is_rejected() {
     let (disk, ..) = written();
     let names = segments(&disk);
     for name in &names[..names.len() - 1] {
@@ -173,17 +169,21 @@ fn a_missing_segment_is_refused_unless_it_was_the_last() {
 }
 
 #[test]
-fn a_refusal_names_the_file_and_says_what_to_do() {
+fn a_corruption_error_names_the_file_and_the_remedy() {
     let (disk, ..) = written();
     let last = segments(&disk).pop().expect("a segment");
     disk.damage(&last, |bytes| bytes[SECTOR + 20] ^= 1);
-    let error = survey(&disk).error.expect("it is refused").to_string();
+    let error = survey(&disk)
+        .error
+        .expect("the corruption is detected")
+        .to_string();
     for part in [last.as_str(), "at byte 512", "batonctl member replace"] {
         assert!(error.contains(part), "{error}");
     }
 }
 
-/// The disk of a log whose last batch, of entries with `lens` bytes, was written but never synced.
+/// Returns a disk whose last batch, with entries of `lens` bytes, was written but not synced, and the entries without and with
+/// that batch.
 fn with_unsynced_batch(lens: &[usize]) -> (SimDisk, Vec<LogEntry>, Vec<LogEntry>) {
     let (disk, state, before) = written();
     let next = state.last.map_or(0, |LogId { index, .. }| index + 1);
@@ -197,7 +197,7 @@ fn with_unsynced_batch(lens: &[usize]) -> (SimDisk, Vec<LogEntry>, Vec<LogEntry>
         };
         let log = Log::open(disk.clone(), small(), driver).expect("log opens");
         log.append(batch.clone(), Box::new(|_| {}));
-        // The writer gets as far as the sync.
+        // Let the writer reach the fsync.
         for _ in 0..10 {
             tokio::task::yield_now().await;
         }
@@ -205,7 +205,7 @@ fn with_unsynced_batch(lens: &[usize]) -> (SimDisk, Vec<LogEntry>, Vec<LogEntry>
     (disk, before.clone(), [before, batch].concat())
 }
 
-/// Crashes a copy of the disk that keeps the picked sectors, and checks what is read then.
+/// Crashes a copy of the disk, keeping the selected sectors, and checks what is recovered.
 fn check_crash(disk: &SimDisk, before: &[LogEntry], after: &[LogEntry], keeps: &[(u64, bool)]) {
     let copy = disk.copy();
     copy.crash_keeping(|_, sector| keeps.contains(&(sector, true)));
@@ -249,7 +249,7 @@ fn any_part_of_a_large_unsynced_batch_may_be_lost() {
 }
 
 #[test]
-fn no_flipped_byte_beside_a_torn_write_makes_the_log_shorter() {
+fn no_flipped_byte_silently_truncates_a_wal_with_a_torn_write() {
     let (disk, before, _) = with_unsynced_batch(&[600, 0, 700]);
     let last = segments(&disk).pop().expect("a segment");
     let lost = disk.unsynced_sectors(&last)[3];
@@ -257,11 +257,11 @@ fn no_flipped_byte_beside_a_torn_write_makes_the_log_shorter() {
     let found = survey(&disk);
     assert_eq!(found.entries, before, "the batch is torn");
     let expected = Some((found.state, found.entries));
-    assert_eq!(wrong_after_flips(&disk, &expected, careful), 0);
+    assert_eq!(wrong_after_flips(&disk, &expected, strict), 0);
 }
 
 #[test]
-fn a_write_cut_at_any_byte_takes_nothing_acknowledged_with_it() {
+fn a_write_torn_at_any_byte_loses_no_acknowledged_entry() {
     let (disk, before, after) = with_unsynced_batch(&[600, 0, 700]);
     let last = segments(&disk).pop().expect("a segment");
     let full = disk.copy();
@@ -278,10 +278,10 @@ fn a_write_cut_at_any_byte_takes_nothing_acknowledged_with_it() {
 }
 
 #[test]
-fn an_opened_log_does_not_mix_new_writes_with_the_remains_of_old_ones() {
+fn opening_the_wal_erases_a_torn_batch() {
     let (disk, before, _) = with_unsynced_batch(&[600, 0, 700]);
     let last = segments(&disk).pop().expect("a segment");
-    // The first sector of the batch is lost, the others are there.
+    // Only the first sector of the batch is lost.
     let mut end = 0;
     let full = disk.copy();
     full.crash_keeping(|_, _| true);
@@ -290,13 +290,17 @@ fn an_opened_log_does_not_mix_new_writes_with_the_remains_of_old_ones() {
     disk.crash_keeping(|_, sector| sector != first);
     drop(open(disk.clone()));
     disk.damage(&last, |bytes| {
-        assert_eq!(written_end(bytes), end - 3 * SECTOR, "the remains are gone");
+        assert_eq!(
+            written_end(bytes),
+            end - 3 * SECTOR,
+            "the torn batch is erased"
+        );
     });
     assert_eq!(survey(&disk).entries, before);
 }
 
 #[test]
-fn content_of_a_segments_former_life_is_not_read() {
+fn stale_contents_of_a_recycled_segment_are_ignored() {
     let (disk, _, entries) = written();
     let last = segments(&disk).pop().expect("a segment");
     let mut stale = 0;

@@ -18,10 +18,10 @@ const ME: Identity = Identity {
 };
 
 #[test]
-fn a_second_process_is_refused_and_told_the_directory() {
+fn a_locked_directory_is_rejected_by_name() {
     let dir = tempfile::tempdir().expect("tempdir");
     let first = DataDir::open(dir.path()).expect("open");
-    let error = DataDir::open(dir.path()).expect_err("it is in use");
+    let error = DataDir::open(dir.path()).expect_err("the lock is held");
     assert!(matches!(error, DataDirError::Locked(_)));
     assert!(
         error
@@ -30,12 +30,12 @@ fn a_second_process_is_refused_and_told_the_directory() {
         "{error}"
     );
     drop(first);
-    DataDir::open(dir.path()).expect("it is free again");
+    DataDir::open(dir.path()).expect("the lock is released");
 }
 
-/// CVE-2020-15113: a directory that was there already stayed open to others.
+/// CVE-2020-15113: etcd did not restrict the permissions of an existing directory.
 #[test]
-fn nobody_else_can_look_into_it() {
+fn the_directory_is_accessible_only_to_its_owner() {
     let dir = tempfile::tempdir().expect("tempdir");
     let path = dir.path().join("data");
     fs::create_dir(&path).expect("create_dir");
@@ -48,7 +48,7 @@ fn nobody_else_can_look_into_it() {
 }
 
 #[test]
-fn the_log_can_be_elsewhere_and_is_never_left_behind() {
+fn an_external_wal_is_tracked_and_never_abandoned() {
     let dir = tempfile::tempdir().expect("tempdir");
     let [data, wal, other] = ["data", "wal", "other"].map(|name| dir.path().join(name));
     let open = |wal: &Path| {
@@ -57,48 +57,50 @@ fn the_log_can_be_elsewhere_and_is_never_left_behind() {
     };
     fs::create_dir(&other).expect("create_dir");
     fs::write(other.join("log"), "of another").expect("write");
-    let error = open(&other).expect_err("it is not empty").to_string();
+    let error = open(&other)
+        .expect_err("the WAL directory is not empty")
+        .to_string();
     assert!(error.contains("is not empty"), "{error}");
     fs::remove_file(other.join("log")).expect("remove_file");
 
-    let begun = open(&wal).expect("it is new").log_disk();
-    drop(Log::open(begun, LogOptions::default(), Driver::Thread).expect("open"));
+    let disk = open(&wal).expect("the WAL directory is new").log_disk();
+    drop(Log::open(disk, LogOptions::default(), Driver::Thread).expect("open"));
     assert!(fs::read_dir(&wal).expect("read_dir").count() > 0);
-    open(&wal).expect("it is there");
-    DataDir::open(&data).expect("it is found");
+    open(&wal).expect("the WAL is in place");
+    DataDir::open(&data).expect("the WAL is found through the link");
 
     let error = open(&other).expect_err("the log is elsewhere").to_string();
     let command = error.split('`').nth(1).expect("a command");
     let moved = Command::new("sh").args(["-c", command]).status();
     assert!(moved.expect("sh can be run").success(), "{command}");
-    open(&other).expect("it was moved");
+    open(&other).expect("the WAL was moved");
     assert!(!wal.exists());
 
     fs::rename(&other, &wal).expect("rename");
-    let error = DataDir::open(&data).expect_err("its disk is away");
+    let error = DataDir::open(&data).expect_err("the WAL directory is missing");
     assert!(error.to_string().contains("mount the disk"), "{error}");
     fs::rename(&wal, &other).expect("rename");
-    DataDir::open(&data).expect("it is back");
+    DataDir::open(&data).expect("the WAL directory is back");
 }
 
 #[test]
-fn a_log_is_taken_over_only_when_nobody_uses_it() {
+fn a_wal_can_be_taken_over_only_when_unlocked() {
     let dir = tempfile::tempdir().expect("tempdir");
     let [lost, new, wal] = ["lost", "new", "wal"].map(|name| dir.path().join(name));
     let owner = DataDir::open(&lost).expect("open");
-    owner.keep_log_in(&wal).expect("it is new");
+    owner.keep_log_in(&wal).expect("the WAL directory is new");
     drop(Log::open(owner.log_disk(), LogOptions::default(), Driver::Thread).expect("open"));
     fs::remove_dir_all(&lost).expect("remove_dir_all");
 
     let successor = DataDir::open(&new).expect("open");
-    let error = successor.take_over_log(&wal).expect_err("it is in use");
+    let error = successor.take_over_log(&wal).expect_err("the lock is held");
     assert!(error.to_string().contains("another process"), "{error}");
     drop(owner);
-    successor.take_over_log(&wal).expect("it is free");
+    successor.take_over_log(&wal).expect("the lock is released");
 }
 
 #[test]
-fn it_belongs_to_one_member_of_one_cluster() {
+fn a_directory_belongs_to_one_member_of_one_cluster() {
     let dir = tempfile::tempdir().expect("tempdir");
     DataDir::open(dir.path())
         .expect("open")
@@ -106,14 +108,14 @@ fn it_belongs_to_one_member_of_one_cluster() {
         .expect("claim");
     let data_dir = DataDir::open(dir.path()).expect("open");
     assert_eq!(data_dir.identity(), Some(ME));
-    data_dir.check(ME).expect("it is mine");
+    data_dir.check(ME).expect("the identity matches");
     let other = Identity {
         cluster_id: 0xc2,
         ..ME
     };
     let error = data_dir
         .check(other)
-        .expect_err("it is another's")
+        .expect_err("the identity differs")
         .to_string();
     for part in [
         "member a1 of cluster c1",
@@ -125,7 +127,7 @@ fn it_belongs_to_one_member_of_one_cluster() {
 }
 
 #[test]
-fn a_later_format_is_refused() {
+fn a_newer_format_is_rejected() {
     let dir = tempfile::tempdir().expect("tempdir");
     DataDir::open(dir.path())
         .expect("open")
@@ -133,7 +135,7 @@ fn a_later_format_is_refused() {
         .expect("claim");
     let meta = dir.path().join("member/meta.json");
     fs::write(&meta, r#"{"format": 3, "who": "knows"}"#).expect("write");
-    let error = DataDir::open(dir.path()).expect_err("it is too new");
+    let error = DataDir::open(dir.path()).expect_err("the format is too new");
     assert!(
         matches!(error, DataDirError::NewerFormat { found: 3, .. }),
         "{error}"
@@ -141,18 +143,18 @@ fn a_later_format_is_refused() {
 }
 
 #[test]
-fn an_unreadable_identity_is_refused() {
+fn a_corrupt_identity_file_is_rejected() {
     let dir = tempfile::tempdir().expect("tempdir");
     DataDir::open(dir.path())
         .expect("open")
         .claim(ME)
         .expect("claim");
     fs::write(dir.path().join("member/meta.json"), "{").expect("write");
-    let error = DataDir::open(dir.path()).expect_err("it is damaged");
+    let error = DataDir::open(dir.path()).expect_err("the file is corrupt");
     assert!(matches!(error, DataDirError::Damaged { .. }), "{error}");
 }
 
-/// Everything below `dir`, with its permissions.
+/// Returns every path under `dir` with its mode.
 fn tree(dir: &Path) -> Vec<(PathBuf, u32)> {
     let mode = |path: &Path| fs::metadata(path).expect("metadata").permissions().mode();
     let mut found = vec![(dir.to_owned(), mode(dir))];
@@ -167,7 +169,7 @@ fn tree(dir: &Path) -> Vec<(PathBuf, u32)> {
     found
 }
 
-fn put_data_of_etcd(dir: &Path) {
+fn write_etcd_data(dir: &Path) {
     for file in [
         "member/snap/db",
         "member/wal/0000000000000000-0000000000000000.wal",
@@ -179,13 +181,13 @@ fn put_data_of_etcd(dir: &Path) {
 }
 
 #[test]
-fn data_of_etcd_is_refused_by_name_and_left_as_it_is() {
+fn an_etcd_data_directory_is_rejected_and_left_untouched() {
     let dir = tempfile::tempdir().expect("tempdir");
-    put_data_of_etcd(dir.path());
+    write_etcd_data(dir.path());
     fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).expect("set_permissions");
     let before = tree(dir.path());
     let error = DataDir::open(dir.path())
-        .expect_err("it is etcd's")
+        .expect_err("the directory holds etcd's data")
         .to_string();
     for part in [
         "member/snap/db, member/wal",
@@ -198,13 +200,13 @@ fn data_of_etcd_is_refused_by_name_and_left_as_it_is() {
 }
 
 #[test]
-fn a_directory_inside_that_of_etcd_is_refused_and_left_as_it_is() {
+fn a_path_inside_an_etcd_data_directory_is_rejected_and_left_untouched() {
     let dir = tempfile::tempdir().expect("tempdir");
-    put_data_of_etcd(dir.path());
+    write_etcd_data(dir.path());
     let before = tree(dir.path());
     for inside in ["member", "member/snap", "member/wal"] {
         let error = DataDir::open(dir.path().join(inside))
-            .expect_err("it is etcd's")
+            .expect_err("the directory holds etcd's data")
             .to_string();
         assert!(error.contains("member/snap/db, member/wal"), "{error}");
     }
@@ -212,30 +214,30 @@ fn a_directory_inside_that_of_etcd_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn data_of_etcd_beside_that_of_a_member_is_accepted() {
+fn etcd_data_next_to_baton_data_is_accepted() {
     let dir = filled();
-    put_data_of_etcd(dir.path());
-    let data_dir = DataDir::open(dir.path()).expect("it has our own data");
+    write_etcd_data(dir.path());
+    let data_dir = DataDir::open(dir.path()).expect("the directory holds Baton's data");
     assert_eq!(data_dir.identity(), Some(ME));
 }
 
 #[test]
-fn inspection_names_data_of_etcd() {
+fn inspection_reports_etcd_data() {
     let dir = tempfile::tempdir().expect("tempdir");
-    put_data_of_etcd(dir.path());
+    write_etcd_data(dir.path());
     let found = inspect(dir.path(), false);
     let error = found["identity"]["error"].as_str().expect("an error");
     assert!(error.contains("member/snap/db"), "{error}");
 }
 
 #[test]
-fn an_empty_disk_mounted_for_the_log_of_etcd_is_accepted() {
+fn an_empty_mount_for_an_etcd_wal_is_accepted() {
     let dir = tempfile::tempdir().expect("tempdir");
     fs::create_dir_all(dir.path().join("member/wal/lost+found")).expect("create_dir_all");
-    DataDir::open(dir.path()).expect("nothing is there");
+    DataDir::open(dir.path()).expect("the directory holds no data");
 }
 
-/// A directory with something in it.
+/// Returns a data directory with an identity, two WAL entries, a vote and two rows.
 fn filled() -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("tempdir");
     let mut data_dir = DataDir::open(dir.path()).expect("open");
@@ -294,7 +296,7 @@ fn inspection_changes_nothing_and_reports_damage() {
     assert!(error.contains("at byte 1024"), "{found}");
     assert_eq!(
         found["log"]["last"]["index"], 1,
-        "what is readable is shown"
+        "readable entries are reported"
     );
     assert!(found["state"]["error"].is_string(), "{found}");
     assert_eq!(fs::read(&log).expect("read"), bytes);

@@ -32,7 +32,7 @@ pub fn entry(term: u64, index: u64, len: usize) -> LogEntry {
     }
 }
 
-/// A callback, and where to wait for it.
+/// Returns a completion callback and the receiver of its result.
 pub fn done() -> (Done, mpsc::Receiver<io::Result<()>>) {
     let (sender, receiver) = mpsc::channel();
     let done: Done = Box::new(move |result| {

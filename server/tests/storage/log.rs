@@ -35,7 +35,7 @@ fn entries_votes_and_positions_survive_a_restart() {
     assert_eq!(state.last, Some(id(2, 499)));
     assert!(
         all(&log) == written[100..],
-        "all that was not purged is there"
+        "all unpurged entries are present"
     );
 }
 
@@ -48,7 +48,7 @@ fn entries_are_readable_before_they_are_durable() {
 }
 
 #[test]
-fn entries_beyond_memory_are_read_from_segments() {
+fn entries_evicted_from_memory_are_read_from_segments() {
     let log = open(SimDisk::new(1));
     let written: Vec<_> = (0..2000).map(|i| entry(1, i, 200)).collect();
     for chunk in written.chunks(13) {
@@ -63,7 +63,7 @@ fn entries_beyond_memory_are_read_from_segments() {
 }
 
 #[test]
-fn reading_stops_at_the_byte_limit_but_gives_at_least_one_entry() {
+fn a_read_stops_at_the_byte_limit_but_returns_at_least_one_entry() {
     let log = open(SimDisk::new(1));
     append(&log, (0..1000).map(|i| entry(1, i, 100)).collect());
     for from in [0, 990] {
@@ -74,7 +74,7 @@ fn reading_stops_at_the_byte_limit_but_gives_at_least_one_entry() {
 }
 
 #[test]
-fn what_was_truncated_does_not_come_back() {
+fn truncated_entries_do_not_reappear() {
     let disk = SimDisk::new(1);
     let expected: Vec<_> = (0..400)
         .map(|i| entry(1, i, 100))
@@ -106,7 +106,7 @@ fn truncate_and_append_in_one_batch_keep_their_order() {
 }
 
 #[test]
-fn a_purge_beyond_the_end_moves_the_log() {
+fn a_purge_beyond_the_last_entry_advances_the_log() {
     let disk = SimDisk::new(1);
     {
         let log = open(disk.clone());
@@ -117,12 +117,14 @@ fn a_purge_beyond_the_end_moves_the_log() {
     }
     let log = open(disk);
     assert_eq!(all(&log), [entry(4, 1001, 10)]);
-    let error = log.entries(5, 6, usize::MAX).expect_err("it is purged");
+    let error = log
+        .entries(5, 6, usize::MAX)
+        .expect_err("the entry is purged");
     assert_eq!(error.kind(), io::ErrorKind::NotFound);
 }
 
 #[test]
-fn purged_segments_are_used_again() {
+fn purged_segments_are_recycled() {
     let disk = SimDisk::new(1);
     let log = open(disk.clone());
     for i in 0..2000 {
@@ -138,7 +140,7 @@ fn purged_segments_are_used_again() {
 }
 
 #[test]
-fn a_gap_is_refused_and_changes_nothing() {
+fn an_append_with_a_gap_is_rejected_and_changes_nothing() {
     let log = open(SimDisk::new(1));
     append(&log, vec![entry(1, 0, 10)]);
     let refused = wait(|done| log.append(vec![entry(1, 2, 10)], done));
@@ -148,7 +150,7 @@ fn a_gap_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_missing_log_is_refused_unless_a_new_one_was_asked_for() {
+fn a_missing_wal_is_an_error_without_create() {
     let options = LogOptions {
         create: false,
         ..options()
@@ -158,24 +160,28 @@ fn a_missing_log_is_refused_unless_a_new_one_was_asked_for() {
 }
 
 #[test]
-fn after_a_failed_sync_every_call_fails_and_the_process_is_told() {
+fn a_failed_fsync_is_fatal_and_fails_every_later_call() {
     let disk = SimDisk::new(1);
     let (sender, fatal) = mpsc::channel();
     let options = LogOptions {
-        on_fatal: Box::new(move |error| sender.send(error.to_string()).expect("test listens")),
+        on_fatal: Box::new(move |error| {
+            sender
+                .send(error.to_string())
+                .expect("the receiver is alive")
+        }),
         ..options()
     };
     let log = Log::open(disk.clone(), options, Driver::Thread).expect("log opens");
     append(&log, vec![entry(1, 0, 10)]);
     disk.fail_sync(1);
     wait(|done| log.append(vec![entry(1, 1, 10)], done)).expect_err("the sync failed");
-    assert_eq!(fatal.recv().expect("told"), "injected sync error");
+    assert_eq!(fatal.recv().expect("a fatal error"), "injected sync error");
     wait(|done| log.append(vec![entry(1, 2, 10)], done)).expect_err("the log has failed");
     wait(|done| log.save_vote(Vote::default(), done)).expect_err("the log has failed");
 }
 
 #[test]
-fn what_a_failed_sync_left_in_memory_alone_is_written_again_on_opening() {
+fn data_left_in_the_page_cache_by_a_failed_fsync_is_rewritten_on_open() {
     for seed in 0..20 {
         let disk = SimDisk::new(seed);
         let log = open(disk.clone());
@@ -193,22 +199,22 @@ fn what_a_failed_sync_left_in_memory_alone_is_written_again_on_opening() {
 }
 
 #[test]
-fn a_full_disk_is_foreseen_then_stops_the_log_and_loses_nothing() {
+fn a_full_disk_sets_space_low_then_stops_the_wal_and_loses_nothing() {
     let disk = SimDisk::new(1);
     let log = open(disk.clone());
     append(&log, vec![entry(1, 0, 400)]);
     disk.set_capacity(Some(SMALL));
     let mut acknowledged = 1;
-    let mut foreseen = false;
+    let mut warned = false;
     let error = loop {
         match wait(|done| log.append(vec![entry(1, acknowledged, 400)], done)) {
             Ok(()) => acknowledged += 1,
             Err(error) => break error,
         }
-        foreseen |= log.space_low();
+        warned |= log.space_low();
     };
     assert_eq!(error.kind(), io::ErrorKind::StorageFull);
-    assert!(foreseen, "space_low came before the failure");
+    assert!(warned, "space_low came before the failure");
     drop(log);
     disk.crash();
     disk.set_capacity(None);
@@ -218,7 +224,7 @@ fn a_full_disk_is_foreseen_then_stops_the_log_and_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn as_a_task_one_sync_serves_all_that_waited() {
+async fn the_task_driver_commits_queued_appends_with_one_fsync() {
     let syncs = std::sync::Arc::new(std::sync::atomic::AtomicU64::new(0));
     let count = syncs.clone();
     let driver = Driver::Task {
@@ -233,7 +239,7 @@ async fn as_a_task_one_sync_serves_all_that_waited() {
         let sender = sender.clone();
         let done: Done = Box::new(move |result| {
             result.expect("append");
-            sender.send(i).expect("test listens");
+            sender.send(i).expect("the receiver is alive");
         });
         log.append(vec![entry(1, i, 10)], done);
     }

@@ -44,12 +44,12 @@ fn a_crash_of_the_simulated_store_leaves_a_prefix_of_the_batches() {
     assert_eq!(
         keys(&store, Table::Rev),
         [3],
-        "what is left after a crash is durable"
+        "rows that survive one crash are durable"
     );
 }
 
 #[test]
-fn a_killed_process_leaves_a_prefix_of_the_batches_and_all_that_was_synced() {
+fn a_killed_process_leaves_a_prefix_that_includes_all_synced_batches() {
     let dir = tempfile::tempdir().expect("tempdir");
     let (live, copy) = (dir.path().join("live"), dir.path().join("copy"));
     fs::create_dir(&live).expect("create");
@@ -68,15 +68,11 @@ fn a_killed_process_leaves_a_prefix_of_the_batches_and_all_that_was_synced() {
     let found = keys(&store, Table::Rev);
     assert!(found.len() >= 500, "{} rows", found.len());
     assert_eq!(found, (0..found.len() as u32).collect::<Vec<_>>());
-    assert_eq!(
-        keys(&store, Table::Meta),
-        found,
-        "no batch is there in part"
-    );
+    assert_eq!(keys(&store, Table::Meta), found, "batches are atomic");
 }
 
 #[test]
-fn what_was_replaced_is_gone_from_the_disk_and_stays_replaced() {
+fn a_replacement_deletes_the_old_store_and_survives_a_restart() {
     let dir = tempfile::tempdir().expect("tempdir");
     let store = FjallStore::open(dir.path()).expect("open");
     store.write(vec![put(Table::Rev, 1)]).expect("write");
@@ -102,31 +98,31 @@ fn an_unfinished_replacement_is_removed_when_the_store_is_opened() {
 }
 
 #[test]
-fn a_state_that_could_not_be_synced_is_written_anew_when_it_is_opened() {
+fn a_store_whose_fsync_failed_is_rewritten_on_open() {
     let dir = tempfile::tempdir().expect("tempdir");
     let store = FjallStore::open(dir.path()).expect("open");
     let rows = (0..5000).map(|i| put(Table::Rev, i));
     store.write(rows.collect()).expect("write");
     store.write(vec![put(Table::Meta, 7)]).expect("write");
     drop(store);
-    let mark = dir.path().join("DOUBTED");
-    fs::write(&mark, "state-1").expect("mark");
-    let holds_everything = |store: &FjallStore| {
+    let marker = dir.path().join("DOUBTED");
+    fs::write(&marker, "state-1").expect("mark");
+    let assert_all_rows = |store: &FjallStore| {
         assert_eq!(keys(store, Table::Rev), (0..5000).collect::<Vec<_>>());
         assert_eq!(keys(store, Table::Meta), [7]);
     };
-    holds_everything(&FjallStore::open(dir.path()).expect("open"));
+    assert_all_rows(&FjallStore::open(dir.path()).expect("open"));
     assert!(!dir.path().join("state-1").exists());
-    assert!(!mark.exists());
-    // A mark of a state that is no more is of no account.
-    fs::write(&mark, "state-1").expect("mark");
-    holds_everything(&FjallStore::open(dir.path()).expect("open"));
+    assert!(!marker.exists());
+    // A marker that names a removed state store is ignored.
+    fs::write(&marker, "state-1").expect("mark");
+    assert_all_rows(&FjallStore::open(dir.path()).expect("open"));
     assert!(dir.path().join("state-2").exists());
-    assert!(!mark.exists());
+    assert!(!marker.exists());
 }
 
 #[test]
-fn a_reclaimed_store_takes_no_more_than_its_rows_however_much_went_through_it() {
+fn defragmentation_reclaims_overwritten_and_deleted_rows() {
     let dir = tempfile::tempdir().expect("tempdir");
     let store = Arc::new(FjallStore::open(dir.path()).expect("open"));
     for _ in 0..20 {
@@ -144,7 +140,7 @@ fn a_reclaimed_store_takes_no_more_than_its_rows_however_much_went_through_it() 
     assert!(bytes < 1 << 20, "{bytes} bytes");
 }
 
-/// A store in `dir` with 100 batches in two tables, and where they are.
+/// Returns a store in `dir` with 100 synced batches in two tables.
 fn with_batches(dir: &Path) -> FjallStore {
     let store = FjallStore::open(dir).expect("open");
     for i in 0..100 {
@@ -162,7 +158,7 @@ fn damage(file: &Path, change: impl FnOnce(&mut Vec<u8>)) {
 }
 
 #[test]
-fn a_hole_in_what_was_not_synced_takes_nothing_with_it_that_was() {
+fn a_hole_in_unsynced_data_loses_no_synced_batch() {
     let dir = tempfile::tempdir().expect("tempdir");
     let store = with_batches(dir.path());
     let large = RowChange {
@@ -185,7 +181,7 @@ fn a_hole_in_what_was_not_synced_takes_nothing_with_it_that_was() {
 }
 
 #[test]
-fn damage_before_what_was_flushed_is_not_taken_for_a_write_that_was_not_synced() {
+fn corruption_before_a_flush_is_not_treated_as_a_torn_write() {
     let dir = tempfile::tempdir().expect("tempdir");
     let store = Arc::new(with_batches(dir.path()));
     block_on(|| Arc::clone(&store).reclaim()).expect("reclaim");
@@ -194,23 +190,23 @@ fn damage_before_what_was_flushed_is_not_taken_for_a_write_that_was_not_synced()
         let value = bytes.windows(100).position(|bytes| bytes == [50; 100]);
         bytes[value.expect("a value")] ^= 0xff;
     });
-    let error = FjallStore::open(dir.path()).expect_err("it is damaged");
+    let error = FjallStore::open(dir.path()).expect_err("the store is corrupt");
     assert!(matches!(error, StateError::Damaged { .. }), "{error}");
     assert!(!dir.path().join("state-2").exists());
 }
 
 #[test]
-fn a_damaged_store_says_so_and_is_kept_until_another_took_its_place() {
+fn a_corrupt_store_is_reported_and_kept_until_it_is_replaced() {
     let dir = tempfile::tempdir().expect("tempdir");
     drop(with_batches(dir.path()));
     damage(&dir.path().join("state-1/version"), |bytes| {
         bytes[0] ^= 0xff
     });
-    let error = FjallStore::open(dir.path()).expect_err("it is damaged");
+    let error = FjallStore::open(dir.path()).expect_err("the store is corrupt");
     assert!(matches!(error, StateError::Damaged { .. }), "{error}");
     let kept = dir.path().join("damaged-state/0.jnl");
     let journal = fs::read(dir.path().join("state-1/0.jnl")).expect("read");
-    // The second time it is the empty state that is set aside.
+    // The second round sets aside the empty state store.
     for _ in 0..2 {
         FjallStore::set_aside(dir.path()).expect("set aside");
         let store = FjallStore::open(dir.path()).expect("open");
