@@ -12,9 +12,9 @@ use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
-/// One page of a browser of its own, which ends with it.
+/// A browser process with one page. Dropping it kills the process.
 pub struct Browser {
     socket: WebSocketStream<TcpStream>,
     session: Value,
@@ -34,7 +34,7 @@ impl Browser {
         let mut process = Command::new(program)
             .args(["--headless=new", "--no-sandbox", "--disable-gpu"])
             .args(["--disable-dev-shm-usage", "--no-first-run"])
-            // It talks to nobody but the server under test.
+            // Connect only to the server under test.
             .args([
                 "--disable-background-networking",
                 "--disable-component-update",
@@ -49,7 +49,7 @@ impl Browser {
             .kill_on_drop(true)
             .spawn()
             .expect("the browser starts");
-        let mut lines = BufReader::new(process.stderr.take().expect("its messages")).lines();
+        let mut lines = BufReader::new(process.stderr.take().expect("stderr")).lines();
         let url = loop {
             let line = lines
                 .next_line()
@@ -97,19 +97,19 @@ impl Browser {
                 look()
             }})"
         );
-        let waiting = tokio::time::timeout(PATIENCE, self.evaluate(&expression)).await;
+        let waiting = tokio::time::timeout(TIMEOUT, self.evaluate(&expression)).await;
         if waiting.is_err() {
             let text = self.evaluate("document.body.innerText").await;
-            panic!("not within {PATIENCE:?}: {condition}\n{text}");
+            panic!("not within {TIMEOUT:?}: {condition}\n{text}");
         }
     }
 
-    /// The value of an expression in JavaScript.
+    /// Evaluates a JavaScript expression on the page.
     pub async fn evaluate(&mut self, expression: &str) -> Value {
         let what = json!({ "expression": expression, "awaitPromise": true, "returnByValue": true });
-        let answer = self.call("Runtime.evaluate", what).await;
-        assert!(answer["exceptionDetails"].is_null(), "{answer}");
-        answer["result"]["value"].clone()
+        let response = self.call("Runtime.evaluate", what).await;
+        assert!(response["exceptionDetails"].is_null(), "{response}");
+        response["result"]["value"].clone()
     }
 
     async fn call(&mut self, method: &str, parameters: Value) -> Value {
@@ -122,10 +122,10 @@ impl Browser {
         let call = call.to_string().into();
         self.socket.send(call).await.expect("the browser listens");
         loop {
-            let mut answer = self.next().await;
-            if answer["id"] == id {
-                assert!(answer["error"].is_null(), "{method}: {answer}");
-                return answer["result"].take();
+            let mut response = self.next().await;
+            if response["id"] == id {
+                assert!(response["error"].is_null(), "{method}: {response}");
+                return response["result"].take();
             }
         }
     }

@@ -14,7 +14,7 @@ use tonic::{Code, Request, Status};
 use crate::baton;
 use crate::support::{next_response, stable_leader, start_single, until};
 
-fn told(status: &Status) -> (Code, &str) {
+fn code_and_message(status: &Status) -> (Code, &str) {
     (status.code(), status.message())
 }
 
@@ -41,7 +41,7 @@ async fn streamed(client: &Client, request: pb::RangeRequest) -> Vec<pb::RangeRe
 }
 
 #[tokio::test]
-async fn a_streamed_range_is_the_range_in_parts_and_the_last_has_the_rest() {
+async fn range_stream_returns_the_range_in_chunks_with_metadata_in_the_last() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
     for number in 0..45 {
@@ -86,10 +86,10 @@ async fn a_streamed_range_is_the_range_in_parts_and_the_last_has_the_rest() {
 }
 
 #[tokio::test]
-async fn a_streamed_range_refuses_what_has_no_key_order() {
+async fn range_stream_rejects_custom_orders_revision_filters_and_future_revisions() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
-    let refusals = [
+    let cases = [
         (
             pb::RangeRequest {
                 sort_order: SortOrder::Descend.into(),
@@ -115,14 +115,14 @@ async fn a_streamed_range_refuses_what_has_no_key_order() {
             "etcdserver: mvcc: required revision is a future revision",
         ),
     ];
-    for (request, code, text) in refusals {
-        let refusal = client.kv().range_stream(request).await.expect_err(text);
-        assert_eq!(told(&refusal), (code, text));
+    for (request, code, text) in cases {
+        let error = client.kv().range_stream(request).await.expect_err(text);
+        assert_eq!(code_and_message(&error), (code, text));
     }
 }
 
 #[tokio::test]
-async fn an_unknown_sort_order_is_refused_in_a_transaction_too() {
+async fn an_unknown_sort_order_is_rejected_in_a_transaction_too() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
     let range = pb::RangeRequest {
@@ -135,9 +135,9 @@ async fn an_unknown_sort_order_is_refused_in_a_transaction_too() {
         }],
         ..pb::TxnRequest::default()
     };
-    let refusal = client.kv().txn(txn).await.expect_err("a refusal");
+    let error = client.kv().txn(txn).await.expect_err("an error");
     assert_eq!(
-        told(&refusal),
+        code_and_message(&error),
         (Code::InvalidArgument, "etcdserver: invalid sort option")
     );
 }
@@ -151,9 +151,9 @@ async fn a_downgrade_is_validated_as_by_etcd_and_never_enabled() {
             action: action as i32,
             version: version.to_owned(),
         };
-        let answer = client.maintenance().downgrade(request).await;
-        answer
-            .map(|answer| answer.into_inner().version)
+        let response = client.maintenance().downgrade(request).await;
+        response
+            .map(|response| response.into_inner().version)
             .map_err(|status| status.message().to_owned())
     };
     use DowngradeAction::{Cancel, Enable, Validate};
@@ -161,21 +161,21 @@ async fn a_downgrade_is_validated_as_by_etcd_and_never_enabled() {
         assert_eq!(downgrade(Validate, version).await, Ok("3.7".to_owned()));
     }
     for action in [Validate, Enable] {
-        for (version, refusal) in [
+        for (version, error) in [
             ("3.7", "etcdserver: invalid downgrade target version"),
             ("3.5.0", "etcdserver: invalid downgrade target version"),
             ("three", "etcdserver: wrong downgrade target version format"),
         ] {
-            assert_eq!(downgrade(action, version).await, Err(refusal.to_owned()));
+            assert_eq!(downgrade(action, version).await, Err(error.to_owned()));
         }
     }
-    let refusal = downgrade(Enable, "3.6").await.expect_err("not enabled");
-    assert!(refusal.contains("restart the members one at a time"));
+    let error = downgrade(Enable, "3.6").await.expect_err("not enabled");
+    assert!(error.contains("restart the members one at a time"));
     assert_eq!(downgrade(Cancel, "").await, Ok("3.7".to_owned()));
 }
 
 #[tokio::test]
-async fn what_a_member_says_of_itself_is_what_tools_expect() {
+async fn status_member_list_and_defragment_responses_match_etcd() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
     client.put("k", "v").await.expect("put");
@@ -205,7 +205,7 @@ async fn what_a_member_says_of_itself_is_what_tools_expect() {
 }
 
 #[tokio::test]
-async fn leadership_is_moved_by_the_leader_to_a_voter_only() {
+async fn move_leader_must_be_sent_to_the_leader_and_name_a_voter() {
     let mut cluster = Cluster::start(&stable_leader(), 3)
         .await
         .expect("the cluster starts");
@@ -217,22 +217,22 @@ async fn leadership_is_moved_by_the_leader_to_a_voter_only() {
     let follower = at_follower.status().await.expect("status");
     let follower = follower.header.expect("a header").member_id;
     let to = |target_id| pb::MoveLeaderRequest { target_id };
-    let refusal = at_follower
+    let error = at_follower
         .maintenance()
         .move_leader(to(follower))
         .await
         .expect_err("a follower");
     assert_eq!(
-        told(&refusal),
+        code_and_message(&error),
         (Code::FailedPrecondition, "etcdserver: not leader")
     );
-    let refusal = at_leader
+    let error = at_leader
         .maintenance()
         .move_leader(to(1))
         .await
-        .expect_err("nobody");
+        .expect_err("an unknown member");
     assert_eq!(
-        told(&refusal),
+        code_and_message(&error),
         (
             Code::FailedPrecondition,
             "etcdserver: bad leader transferee"
@@ -250,7 +250,7 @@ async fn leadership_is_moved_by_the_leader_to_a_voter_only() {
 }
 
 #[tokio::test]
-async fn a_watch_of_a_negative_revision_is_refused_as_it_is_created() {
+async fn a_watch_from_a_negative_revision_is_cancelled_on_creation() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
     let create = create_request(pb::WatchCreateRequest {
@@ -269,7 +269,7 @@ async fn a_watch_of_a_negative_revision_is_refused_as_it_is_created() {
 }
 
 #[tokio::test]
-async fn a_quiet_watch_is_told_of_progress_by_the_clock_if_it_wants_to() {
+async fn only_watchers_that_request_it_get_periodic_progress_notifications() {
     let program = baton().flag("--watch-progress-notify-interval=100ms");
     let cluster = Cluster::start(&program, 1).await.expect("a server");
     let client = cluster.members[0].client();
@@ -300,7 +300,7 @@ async fn a_quiet_watch_is_told_of_progress_by_the_clock_if_it_wants_to() {
 }
 
 #[tokio::test]
-async fn a_client_that_wants_a_leader_is_refused_where_there_is_none() {
+async fn a_request_that_requires_a_leader_fails_without_one() {
     let mut cluster = Cluster::start(&baton(), 3)
         .await
         .expect("the cluster starts");
@@ -311,8 +311,8 @@ async fn a_client_that_wants_a_leader_is_refused_where_there_is_none() {
             serializable: true,
             ..pb::RangeRequest::default()
         });
-        let wish = MetadataValue::from_static("true");
-        request.metadata_mut().insert("hasleader", wish);
+        let value = MetadataValue::from_static("true");
+        request.metadata_mut().insert("hasleader", value);
         request
     };
     client.kv().range(with_leader()).await.expect("a leader");
@@ -320,9 +320,9 @@ async fn a_client_that_wants_a_leader_is_refused_where_there_is_none() {
     cluster.members[2].kill();
     let is_leaderless = async || client.status().await.is_ok_and(|status| status.leader == 0);
     until("the loss of the leader", is_leaderless).await;
-    let refusal = client.kv().range(with_leader()).await;
+    let error = client.kv().range(with_leader()).await;
     assert_eq!(
-        told(&refusal.expect_err("no leader")),
+        code_and_message(&error.expect_err("no leader")),
         (Code::Unavailable, "etcdserver: no leader")
     );
     let errors = client.status().await.expect("status").errors;
@@ -330,15 +330,15 @@ async fn a_client_that_wants_a_leader_is_refused_where_there_is_none() {
 }
 
 #[tokio::test]
-async fn a_client_version_that_is_no_text_is_refused() {
+async fn a_client_api_version_that_is_not_utf8_is_rejected() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
     let mut request = Request::new(all_of("k", "l"));
     let version = MetadataValue::try_from(&b"3.\xff"[..]).expect("opaque bytes");
     request.metadata_mut().insert("client-api-version", version);
-    let refusal = client.kv().range(request).await.expect_err("a refusal");
+    let error = client.kv().range(request).await.expect_err("an error");
     assert_eq!(
-        told(&refusal),
+        code_and_message(&error),
         (
             Code::InvalidArgument,
             "etcdserver: invalid client api version"

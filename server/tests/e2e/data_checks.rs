@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::baton;
-use crate::support::{PATIENCE, id_of, log, until, until_logged};
+use crate::support::{TIMEOUT, id_of, log, until, until_logged};
 
 /// The revision of the only write to `k`.
 const WRITTEN: i64 = 2;
@@ -214,7 +214,7 @@ async fn a_state_that_cannot_be_saved_is_not_replaced() {
     let obstacle = member.data_directory().join("diverged");
     std::fs::write(&obstacle, "").unwrap();
     member.start().expect("a start");
-    assert!(!member.ended(PATIENCE).await.expect("an exit").success());
+    assert!(!member.ended(TIMEOUT).await.expect("an exit").success());
     std::fs::remove_file(obstacle).unwrap();
     member.start().expect("a start");
     until_logged(member, REPAIRED).await;
@@ -229,7 +229,7 @@ async fn a_diverged_member_can_be_forced_to_continue_alone() {
     tamper(member, altered_value).await;
     std::fs::write(member.data_directory().join("diverged"), "").unwrap();
     member.start().expect("a start");
-    member.ended(PATIENCE).await.expect("an exit");
+    member.ended(TIMEOUT).await.expect("an exit");
     cluster.members[..2].iter_mut().for_each(Member::kill);
     let member = &mut cluster.members[2];
     let forced = member.start_with(&["--force-new-cluster".to_owned()]);
@@ -282,15 +282,15 @@ async fn etcds_periodic_check_works_on_its_own() {
 }
 
 #[tokio::test]
-async fn without_a_majority_the_cluster_refuses_requests_until_one_member_is_kept() {
+async fn a_tie_blocks_requests_until_one_member_is_removed() {
     let mut cluster = start(baton(), 2).await;
     let client = cluster.members[0].client();
     let id = id_of(&cluster.members[1].client()).await;
     tamper(&mut cluster.members[1], altered_value).await;
     cluster.members[1].start().expect("a start");
     until_alarms(&client, &[0]).await;
-    let refusal = client.put("k", "v").await.expect_err("a refusal");
-    assert_eq!(refusal.message(), "etcdserver: corrupt cluster");
+    let error = client.put("k", "v").await.expect_err("an error");
+    assert_eq!(error.message(), "etcdserver: corrupt cluster");
 
     // Disarming alone does not help.
     alarm(&client, AlarmAction::Deactivate).await.unwrap();
@@ -299,7 +299,7 @@ async fn without_a_majority_the_cluster_refuses_requests_until_one_member_is_kep
     let remove = pb::MemberRemoveRequest { id };
     let removed = client.cluster().member_remove(remove).await;
     removed.expect("a removal");
-    cluster.members[1].ended(PATIENCE).await.expect("an exit");
+    cluster.members[1].ended(TIMEOUT).await.expect("an exit");
     alarm(&client, AlarmAction::Deactivate).await.unwrap();
     client.put("k2", "").await.expect("a write");
 }

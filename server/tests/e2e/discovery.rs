@@ -7,13 +7,13 @@ use baton_test_cluster::process::{Cluster, Member};
 use crate::baton;
 use crate::support::startup_error;
 
-/// Starts all with `flags` in place of a list, and waits until they serve together.
+/// Starts all members with `flags` instead of `--initial-cluster`, and checks that they form one cluster.
 async fn form(cluster: &mut Cluster, flags: &[String]) {
     let flags = [&["--initial-cluster=".to_owned()], flags].concat();
     for member in &mut cluster.members {
-        member.start_with(&flags).expect("it starts");
+        member.start_with(&flags).expect("start");
     }
-    cluster.ready().await.expect("they serve");
+    cluster.ready().await.expect("wait until ready");
     let mut ids = Vec::new();
     for member in &cluster.members {
         let request = pb::MemberListRequest { linearizable: true };
@@ -40,7 +40,7 @@ fn by_dns(dns: &Dns, more: &[&str]) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn members_find_each_other_in_dns() {
+async fn members_bootstrap_from_dns_srv_records() {
     let mut cluster = Cluster::new(&baton(), 3).expect("a directory");
     let dns = Dns::start([
         ("_etcd-server._tcp.baton.test", ports(&cluster.members)),
@@ -48,20 +48,20 @@ async fn members_find_each_other_in_dns() {
     ]);
     let dns = dns.await.expect("a DNS server");
     form(&mut cluster, &by_dns(&dns, &[])).await;
-    // Only the first start asks.
+    // Only the first start queries DNS.
     drop(dns);
-    cluster.members[0].terminate().await.expect("it leaves");
+    cluster.members[0].terminate().await.expect("stop");
     cluster.members[0]
         .start_with(&[
             "--initial-cluster=".to_owned(),
             "--discovery-srv=baton.test".to_owned(),
         ])
-        .expect("it starts");
-    cluster.ready().await.expect("it serves");
+        .expect("start");
+    cluster.ready().await.expect("wait until ready");
 }
 
 #[tokio::test]
-async fn a_member_that_dns_does_not_name_once_is_refused() {
+async fn a_member_without_exactly_one_srv_record_fails_to_start() {
     let cluster = Cluster::new(&baton(), 1).expect("a directory");
     let port = cluster.members[0].peer_port();
     let dns = Dns::start([
@@ -91,7 +91,7 @@ async fn a_member_that_dns_does_not_name_once_is_refused() {
 }
 
 #[tokio::test]
-async fn members_find_each_other_through_another_cluster() {
+async fn members_bootstrap_through_a_discovery_cluster() {
     let service = Cluster::start(&baton(), 1).await.expect("another cluster");
     let client = service.members[0].client();
     let flags = [
@@ -109,9 +109,10 @@ async fn members_find_each_other_through_another_cluster() {
     assert!(text.contains("has its 3 members"), "{text}");
     assert!(!late.members[0].data_directory().exists());
 
-    // What was lost is not taken for new.
+    // A member that lost its data must not bootstrap again.
     cluster.members[2].kill();
-    std::fs::remove_dir_all(cluster.members[2].data_directory()).expect("its disk is gone");
+    std::fs::remove_dir_all(cluster.members[2].data_directory())
+        .expect("delete the data directory");
     let text = startup_error(cluster.members[2].command_with(&late_flags)).await;
     assert!(text.contains("batonctl member replace"), "{text}");
 }

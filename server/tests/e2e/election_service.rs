@@ -6,7 +6,8 @@ use bytes::Bytes;
 use tonic::{Code, Streaming};
 
 use crate::support::{
-    PATIENCE, Site, campaign, grant, line_at, refusal, revoke, token, until_line_has, until_line_is,
+    Fixture, TIMEOUT, campaign, code_and_message, grant, read_queue, revoke, token, until_queue_is,
+    until_queue_len,
 };
 
 fn text(bytes: &Bytes) -> String {
@@ -43,98 +44,102 @@ async fn observe(client: &Client, name: &str) -> Streaming<pb::LeaderResponse> {
     stream.expect("a stream").into_inner()
 }
 
-/// The lease and the value of the leader that is told of next.
+/// Returns the lease and value of the next observed leader.
 async fn next(stream: &mut Streaming<pb::LeaderResponse>) -> (i64, String) {
-    let message = tokio::time::timeout(PATIENCE, stream.message()).await;
-    let response = message.expect("in time").expect("no error");
+    let message = tokio::time::timeout(TIMEOUT, stream.message()).await;
+    let response = message.expect("timed out").expect("no error");
     let kv = response.expect("an open stream").kv.expect("a pair");
     (kv.lease, text(&kv.value))
 }
 
-/// Wins the election, which is free.
+/// Campaigns in an election without a leader.
 async fn win(client: &Client, name: &str, value: &str) -> pb::LeaderKey {
     let lease = grant(client, 600).await;
-    let answer = campaign(client, name, lease, value).answer().await;
-    answer.expect("it wins").into_inner().leader.expect("a key")
+    let response = campaign(client, name, lease, value).response().await;
+    response
+        .expect("win the election")
+        .into_inner()
+        .leader
+        .expect("a key")
 }
 
 #[tokio::test]
-async fn who_wins_a_campaign_has_a_key_with_its_place_and_its_lease() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn campaign_returns_the_leader_key_with_its_revision_and_lease() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let lease = grant(client, 600).await;
-    let answer = campaign(client, "post", lease, "me")
-        .answer()
+    let response = campaign(client, "post", lease, "me")
+        .response()
         .await
         .unwrap();
-    let token = token(&answer);
-    let answer = answer.into_inner();
-    let leader = answer.leader.unwrap();
+    let token = token(&response);
+    let response = response.into_inner();
+    let leader = response.leader.unwrap();
     assert_eq!(leader.name, "post");
     assert_eq!(leader.key, format!("post/{lease:x}"));
     assert_eq!((leader.rev, leader.lease), (token, lease));
-    assert_eq!(answer.header.unwrap().revision, token);
-    let told = client.election().leader(named("post")).await.unwrap();
-    let kv = told.into_inner().kv.unwrap();
+    assert_eq!(response.header.unwrap().revision, token);
+    let current = client.election().leader(named("post")).await.unwrap();
+    let kv = current.into_inner().kv.unwrap();
     assert_eq!((kv.create_revision, text(&kv.value)), (token, "me".into()));
 }
 
 #[tokio::test]
-async fn campaigning_again_with_another_value_proclaims_it_and_keeps_the_place() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn campaigning_again_updates_the_value_and_keeps_the_position() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let lease = grant(client, 600).await;
     let first = campaign(client, "post", lease, "old")
-        .answer()
+        .response()
         .await
         .unwrap();
     let again = campaign(client, "post", lease, "new")
-        .answer()
+        .response()
         .await
         .unwrap();
     assert_eq!(token(&first), token(&again));
-    let (line, _) = line_at(client, "post").await;
-    assert_eq!(line.len(), 1);
-    assert_eq!(text(&line[0].value), "new");
+    let (entries, _) = read_queue(client, "post").await;
+    assert_eq!(entries.len(), 1);
+    assert_eq!(text(&entries[0].value), "new");
     assert_eq!(
-        (line[0].create_revision, line[0].lease),
+        (entries[0].create_revision, entries[0].lease),
         (token(&first), lease)
     );
 }
 
-/// etcd answers the candidate with success when its turn comes, and nobody leads.
+/// In etcd, the campaign succeeds once the predecessor resigns, although the election then has no leader.
 #[tokio::test]
-async fn a_candidate_whose_lease_is_revoked_is_told_at_once_and_never_wins() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_candidate_whose_lease_is_revoked_fails_at_once_and_never_leads() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let leader = win(client, "post", "first").await;
     let lease = grant(client, 600).await;
     let waiting = campaign(client, "post", lease, "second");
-    until_line_has(client, "post", 2).await;
+    until_queue_len(client, "post", 2).await;
     revoke(client, lease).await;
     assert_eq!(
-        refusal(waiting.answer().await),
+        code_and_message(waiting.response().await),
         (Code::Unknown, "election: session is expired".to_owned())
     );
     resign(client, Some(leader)).await.unwrap();
     assert_eq!(
-        refusal(client.election().leader(named("post")).await),
+        code_and_message(client.election().leader(named("post")).await),
         (Code::Unknown, "election: no leader".to_owned())
     );
 }
 
 #[tokio::test]
-async fn refusals_are_worded_as_by_etcd() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn errors_match_etcd() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let unset = (
         Code::Unknown,
         "\"leader\" field must be provided".to_owned(),
     );
-    assert_eq!(refusal(proclaim(client, None, "v").await), unset);
-    assert_eq!(refusal(resign(client, None).await), unset);
+    assert_eq!(code_and_message(proclaim(client, None, "v").await), unset);
+    assert_eq!(code_and_message(resign(client, None).await), unset);
     assert_eq!(
-        refusal(campaign(client, "post", 4711, "v").answer().await),
+        code_and_message(campaign(client, "post", 4711, "v").response().await),
         (
             Code::Unknown,
             "etcdserver: requested lease not found".to_owned()
@@ -147,11 +152,11 @@ async fn refusals_are_worded_as_by_etcd() {
         ..leader.clone()
     };
     assert_eq!(
-        refusal(proclaim(client, Some(stale.clone()), "w").await),
+        code_and_message(proclaim(client, Some(stale.clone()), "w").await),
         not_leader
     );
     resign(client, Some(stale)).await.expect("without effect");
-    until_line_is(client, "post", &[leader.lease]).await;
+    until_queue_is(client, "post", &[leader.lease]).await;
     resign(client, Some(leader.clone())).await.unwrap();
     for rev in [leader.rev, 0, -1] {
         let deposed = pb::LeaderKey {
@@ -159,25 +164,25 @@ async fn refusals_are_worded_as_by_etcd() {
             ..leader.clone()
         };
         assert_eq!(
-            refusal(proclaim(client, Some(deposed), "w").await),
+            code_and_message(proclaim(client, Some(deposed), "w").await),
             not_leader
         );
     }
-    until_line_has(client, "post", 0).await;
+    until_queue_len(client, "post", 0).await;
 }
 
 #[tokio::test]
-async fn an_observer_is_told_every_leader_and_every_value_of_it_and_nothing_else() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn observe_reports_exactly_the_leaders_and_their_values() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let mut stream = observe(client, "post").await;
     let first = win(client, "post", "a").await;
     assert_eq!(next(&mut stream).await, (first.lease, "a".into()));
 
     let lease = grant(client, 600).await;
     let second = campaign(client, "post", lease, "b");
-    until_line_has(client, "post", 2).await;
-    // A candidate that does not lead, and a key under the name that is no candidate's.
+    until_queue_len(client, "post", 2).await;
+    // Neither a waiting candidate's new value nor a foreign key under the prefix is observed.
     let (key, value) = (format!("post/{lease:x}"), "c".to_owned());
     let put = baton_proto::etcdserverpb::PutRequest {
         key: key.into(),
@@ -191,9 +196,15 @@ async fn an_observer_is_told_every_leader_and_every_value_of_it_and_nothing_else
     assert_eq!(next(&mut stream).await, (first.lease, "a2".into()));
 
     resign(client, Some(first)).await.unwrap();
-    let second = second.answer().await.unwrap().into_inner().leader.unwrap();
+    let second = second
+        .response()
+        .await
+        .unwrap()
+        .into_inner()
+        .leader
+        .unwrap();
     assert_eq!(next(&mut stream).await, (second.lease, "c".into()));
-    // The key that was put has no lease, and leads in its turn.
+    // The foreign key has no lease, and becomes the leader next.
     revoke(client, second.lease).await;
     assert_eq!(next(&mut stream).await, (0, "d".into()));
     client.put("post/zzz", "e").await.unwrap();
@@ -204,9 +215,9 @@ async fn an_observer_is_told_every_leader_and_every_value_of_it_and_nothing_else
 }
 
 #[tokio::test]
-async fn leaders_that_follow_each_other_fast_are_each_told_of() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn observe_skips_no_leader_in_a_rapid_succession() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let first = win(client, "post", "first").await;
     let mut stream = observe(client, "post").await;
     assert_eq!(next(&mut stream).await.1, "first");
@@ -214,7 +225,7 @@ async fn leaders_that_follow_each_other_fast_are_each_told_of() {
         let key = format!("post/{number}");
         client.put(key, number.to_string()).await.unwrap();
     }
-    // Together, so that the store is further than the observer when it looks.
+    // Delete concurrently, so that the observer lags behind the store.
     let deletions = (1..100).map(|number| async move {
         let request = baton_proto::etcdserverpb::DeleteRangeRequest {
             key: format!("post/{number}").into(),
@@ -231,7 +242,7 @@ async fn leaders_that_follow_each_other_fast_are_each_told_of() {
         tokio::join!(resignation, futures_util::future::join_all(deletions));
     win(client, "post", "last").await;
     deleted.sort_unstable();
-    let mut standing: Vec<i32> = (1..100).collect();
+    let mut remaining: Vec<i32> = (1..100).collect();
     let mut expected = Vec::new();
     for revision in resigned_at..=deleted.last().unwrap().0.max(resigned_at) {
         let gone: Vec<i32> = deleted
@@ -239,8 +250,8 @@ async fn leaders_that_follow_each_other_fast_are_each_told_of() {
             .filter(|(at, _)| *at <= revision)
             .map(|(_, number)| *number)
             .collect();
-        standing.retain(|number| !gone.contains(number));
-        expected.extend(standing.first().map(i32::to_string));
+        remaining.retain(|number| !gone.contains(number));
+        expected.extend(remaining.first().map(i32::to_string));
     }
     expected.push("last".into());
     expected.dedup();

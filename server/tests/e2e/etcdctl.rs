@@ -7,9 +7,9 @@ use baton_test_cluster::skip;
 use crate::baton;
 use crate::support::stable_leader;
 
-/// Commands that dial one endpoint, or each by itself, and what all members together print.
+/// Covers the commands that dial each endpoint separately.
 #[tokio::test]
-async fn etcdctl_takes_urls_for_endpoints_in_every_command_that_dials_one() {
+async fn etcdctl_accepts_urls_as_endpoints() {
     let mut cluster = Cluster::start(&stable_leader(), 3)
         .await
         .expect("the cluster starts");
@@ -28,7 +28,7 @@ async fn etcdctl_takes_urls_for_endpoints_in_every_command_that_dials_one() {
         &["defrag"],
     ];
     for command in commands {
-        let text = etcdctl.run(command).await.expect("it succeeds");
+        let text = etcdctl.run(command).await.expect("the command succeeds");
         for url in &urls {
             // Health is reported on standard error.
             assert!(
@@ -38,20 +38,20 @@ async fn etcdctl_takes_urls_for_endpoints_in_every_command_that_dials_one() {
         }
     }
     let leader = cluster.leader().await.expect("a leader");
-    let heir = &cluster.members[(leader + 1) % 3];
-    let status = heir.client().status().await.expect("its status");
-    let heir_id = status.header.expect("a header").member_id;
+    let successor = &cluster.members[(leader + 1) % 3];
+    let status = successor.client().status().await.expect("its status");
+    let successor_id = status.header.expect("a header").member_id;
     let text = etcdctl
-        .run(&["move-leader", &format!("{heir_id:x}")])
+        .run(&["move-leader", &format!("{successor_id:x}")])
         .await
-        .expect("it succeeds");
+        .expect("the command succeeds");
     assert!(text.starts_with("Leadership transferred from "), "{text}");
     assert_eq!(cluster.leader().await.expect("a leader"), (leader + 1) % 3);
 }
 
-/// A socket's path is no authority either.
+/// etcdctl sends the socket path as `:authority`, where it is not valid.
 #[tokio::test]
-async fn etcdctl_takes_the_path_of_a_socket_for_an_endpoint() {
+async fn etcdctl_accepts_a_unix_socket_as_an_endpoint() {
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let socket = format!("unix://{}/b.sock", cluster.directory().display());
     let Some(etcdctl) = Etcdctl::installed(&[&socket]) else {
@@ -59,13 +59,13 @@ async fn etcdctl_takes_the_path_of_a_socket_for_an_endpoint() {
         return;
     };
     let listen = format!("--listen-client-urls={},{socket}", cluster.members[0].url());
-    cluster.members[0].start_with(&[listen]).expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[0].start_with(&[listen]).expect("start");
+    cluster.ready().await.expect("wait until ready");
     etcdctl.run(&["put", "k", "v"]).await.expect("put");
     let text = etcdctl.run(&["get", "k"]).await.expect("get");
     assert_eq!(text, "k\nv\n");
     etcdctl
         .run(&["endpoint", "status"])
         .await
-        .expect("it succeeds");
+        .expect("the command succeeds");
 }

@@ -14,27 +14,27 @@ use tokio::sync::mpsc;
 
 use crate::baton;
 
-/// How many want the lock.
+/// Number of etcdctl processes that compete for the lock.
 const CONTENDERS: usize = 5;
 
-/// What a contender did.
+/// An event of the contender with this index.
 #[derive(Debug, PartialEq, Eq)]
-enum News {
-    /// It printed the key it holds the lock or leadership by.
-    Holds(usize, String),
-    /// It ended, and not because the test killed it.
-    Ended(usize),
+enum Event {
+    /// The contender acquired the lock or leadership, and printed its key.
+    Acquired(usize, String),
+    /// The contender's process exited.
+    Exited(usize),
 }
 
 struct Contenders {
     children: Vec<Option<Child>>,
-    news: mpsc::UnboundedReceiver<News>,
+    events: mpsc::UnboundedReceiver<Event>,
 }
 
 impl Contenders {
-    /// Starts contenders, each when the one before stands in line, so that the line is known.
+    /// Starts the contenders one at a time, so that their order in the wait queue is known.
     async fn start(etcdctl: &PathBuf, cluster: &Cluster, prefix: &str, arguments: &[&str]) -> Self {
-        let (sender, news) = mpsc::unbounded_channel();
+        let (sender, events) = mpsc::unbounded_channel();
         let endpoints = cluster
             .members
             .iter()
@@ -54,54 +54,54 @@ impl Contenders {
                 .kill_on_drop(true)
                 .spawn()
                 .expect("etcdctl runs");
-            let mut lines = BufReader::new(child.stdout.take().expect("its output")).lines();
+            let mut lines = BufReader::new(child.stdout.take().expect("the output")).lines();
             let sender = sender.clone();
             tokio::spawn(async move {
                 if let Ok(Some(key)) = lines.next_line().await {
-                    let _ = sender.send(News::Holds(number, key));
+                    let _ = sender.send(Event::Acquired(number, key));
                 }
                 while let Ok(Some(_)) = lines.next_line().await {}
-                let _ = sender.send(News::Ended(number));
+                let _ = sender.send(Event::Exited(number));
             });
             children.push(Some(child));
-            while line(cluster, prefix).await.len() <= number {
+            while queue_keys(cluster, prefix).await.len() <= number {
                 baton_test_cluster::process::poll_again().await;
             }
         }
-        Self { children, news }
+        Self { children, events }
     }
 
-    /// Waits for the next holder, and fails if someone else still runs who holds, or a waiter has given up.
+    /// Waits for the next holder. Panics if the previous holder is still running, or if a waiter exits by itself.
     async fn next_holder(&mut self, holder: Option<usize>) -> (usize, String) {
         loop {
-            let news = tokio::time::timeout(Duration::from_secs(90), self.news.recv()).await;
-            match news
-                .expect("somebody gets it within 90 s")
-                .expect("contenders are there")
+            let events = tokio::time::timeout(Duration::from_secs(90), self.events.recv()).await;
+            match events
+                .expect("a contender acquires within 90 s")
+                .expect("the channel is open")
             {
-                News::Holds(number, key) => {
+                Event::Acquired(number, key) => {
                     let before = holder.filter(|holder| self.children[*holder].is_some());
-                    assert_eq!(before, None, "{number} got it while {before:?} held it");
+                    assert_eq!(
+                        before, None,
+                        "{number} acquired while {before:?} was the holder"
+                    );
                     return (number, key);
                 }
-                News::Ended(number) => {
-                    assert!(
-                        self.children[number].is_none(),
-                        "contender {number} gave up"
-                    );
+                Event::Exited(number) => {
+                    assert!(self.children[number].is_none(), "contender {number} exited");
                 }
             }
         }
     }
 
     async fn kill(&mut self, number: usize) {
-        let mut child = self.children[number].take().expect("it runs");
-        child.kill().await.expect("it can be killed");
+        let mut child = self.children[number].take().expect("start");
+        child.kill().await.expect("kill");
     }
 }
 
-/// Keys under the prefix in the order in which they were created.
-async fn line(cluster: &Cluster, prefix: &str) -> Vec<String> {
+/// Returns the keys under `prefix`, ordered by create revision.
+async fn queue_keys(cluster: &Cluster, prefix: &str) -> Vec<String> {
     let mut end = prefix.as_bytes().to_vec();
     if let Some(last) = end.last_mut() {
         *last += 1;
@@ -118,8 +118,8 @@ async fn line(cluster: &Cluster, prefix: &str) -> Vec<String> {
             continue;
         }
         let read = async { member.client().kv().range(request.clone()).await };
-        if let Ok(Ok(answer)) = tokio::time::timeout(Duration::from_secs(5), read).await {
-            return answer
+        if let Ok(Ok(response)) = tokio::time::timeout(Duration::from_secs(5), read).await {
+            return response
                 .into_inner()
                 .kvs
                 .iter()
@@ -130,7 +130,7 @@ async fn line(cluster: &Cluster, prefix: &str) -> Vec<String> {
     Vec::new()
 }
 
-/// Ends a dead holder's lease, as it would end by itself after its time.
+/// Revokes a killed holder's lease instead of waiting for it to expire.
 async fn revoke_lease_in(cluster: &Cluster, key: &str) {
     let id = key
         .rsplit('/')
@@ -146,8 +146,8 @@ async fn revoke_lease_in(cluster: &Cluster, key: &str) {
         .expect("the lease is revoked");
 }
 
-/// Every contender gets its turn in the order of the line, one at a time, though each holder is killed and, with the
-/// second one, the leader node too. That holder's lease may be left to end by itself; those of the others are revoked.
+/// Checks that contenders acquire one at a time in FIFO order while each holder is killed. The Raft leader is killed together
+/// with the second holder, whose lease expires if `wait_for_expiry` is set. All other leases are revoked.
 async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: bool) {
     let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
         skip("etcdctl is not installed");
@@ -157,23 +157,23 @@ async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: b
         .await
         .expect("the cluster starts");
     let mut contenders = Contenders::start(&etcdctl, &cluster, prefix, arguments).await;
-    let queue = line(&cluster, prefix).await;
+    let queue = queue_keys(&cluster, prefix).await;
     assert_eq!(queue.len(), CONTENDERS);
     let mut holder = None;
     for (turn, expected) in queue.iter().enumerate() {
         let (number, key) = contenders.next_holder(holder).await;
-        assert_eq!((number, &key), (turn, expected), "not the next in line");
+        assert_eq!((number, &key), (turn, expected), "not in FIFO order");
         assert_eq!(
-            line(&cluster, prefix).await.first(),
+            queue_keys(&cluster, prefix).await.first(),
             Some(&key),
-            "it holds what is not first in the store"
+            "the holder is not first in the wait queue"
         );
         if turn == 1 {
             let leader = cluster.leader().await.expect("a leader");
             cluster.members[leader].kill();
             contenders.kill(number).await;
-            cluster.members[leader].start().expect("it starts");
-            cluster.ready().await.expect("it serves");
+            cluster.members[leader].start().expect("start");
+            cluster.ready().await.expect("wait until ready");
         } else {
             contenders.kill(number).await;
         }
@@ -184,16 +184,16 @@ async fn each_holds_in_turn(prefix: &str, arguments: &[&str], wait_for_expiry: b
     }
 }
 
-/// Go's client gives a lease up when nobody has renewed it for its whole time, and without a leader nobody can: the time
-/// to live is several elections, also on a busy machine.
+/// The Go client abandons a lease after a TTL without a renewal, and renewals need a leader. So the TTL covers several
+/// elections, even on a busy machine.
 #[tokio::test]
-async fn etcdctl_lock_has_one_holder_at_a_time_in_the_order_of_the_line() {
+async fn etcdctl_lock_has_one_holder_at_a_time_in_fifo_order() {
     each_holds_in_turn("job/", &["lock", "--ttl=10", "job"], true).await;
 }
 
-/// `etcdctl elect` has no flag for its lease of a minute, so `BATON_SLOW_TESTS=1` decides whether it is waited for.
+/// `etcdctl elect` has a fixed TTL of 60 s, so the test waits for the expiry only with `BATON_SLOW_TESTS=1`.
 #[tokio::test]
-async fn etcdctl_elect_has_one_leader_at_a_time_in_the_order_of_the_line() {
+async fn etcdctl_elect_has_one_leader_at_a_time_in_fifo_order() {
     let wait = std::env::var_os("BATON_SLOW_TESTS").is_some();
     each_holds_in_turn("post/", &["elect", "post", "me"], wait).await;
 }

@@ -6,19 +6,19 @@ use tokio::net::TcpStream;
 
 use crate::baton;
 use crate::support::http::{metrics, value};
-use crate::support::{PATIENCE, startup_error, until};
+use crate::support::{TIMEOUT, startup_error, until};
 
-/// The server after the shell's `ulimit` commands in `limits`.
+/// Returns a server that starts after the `ulimit` commands in `limits`.
 pub fn limited(limits: &str) -> Program {
     let script = format!("{limits} && exec \"$0\" \"$@\"");
     baton().launched_by(["sh", "-c", &script])
 }
 
 /// More connections than the server has descriptors for.
-pub const CROWD: usize = 400;
+pub const TOO_MANY_CONNECTIONS: usize = 400;
 
-/// Opens connections and says nothing on them.
-pub async fn crowd(member: &Member, size: usize) -> Vec<TcpStream> {
+/// Opens connections that send nothing.
+pub async fn silent_connections(member: &Member, size: usize) -> Vec<TcpStream> {
     let mut connections = Vec::new();
     for _ in 0..size {
         let connection = TcpStream::connect(member.address()).await;
@@ -36,14 +36,14 @@ async fn the_soft_limit_is_raised_to_the_hard_one() {
 }
 
 #[tokio::test]
-async fn idle_connections_leave_descriptors_for_log_and_state() {
+async fn idle_connections_leave_descriptors_for_the_wal_and_the_state_store() {
     let cluster = Cluster::start(&limited("ulimit -n 320"), 1).await;
     let cluster = cluster.expect("a server");
     let member = &cluster.members[0];
     let client = member.client();
     client.revision().await.expect("a connection");
-    let _idle = crowd(member, CROWD).await;
-    // More than the first files of log and state hold.
+    let _idle = silent_connections(member, TOO_MANY_CONNECTIONS).await;
+    // Write enough to need new WAL and state files.
     for number in 0..40 {
         let put = client.put(format!("key{number}"), vec![b'x'; 1_000_000]);
         put.await.expect("a connected client is served");
@@ -55,35 +55,35 @@ async fn a_member_with_too_many_connections_still_answers_health_checks() {
     let cluster = Cluster::start(&limited("ulimit -n 320"), 1).await;
     let cluster = cluster.expect("a server");
     let member = &cluster.members[0];
-    let _idle = crowd(member, CROWD).await;
-    let answer = async {
+    let _idle = silent_connections(member, TOO_MANY_CONNECTIONS).await;
+    let response = async {
         loop {
             match health(&member.address()).await {
-                Ok(answer) if !answer.is_empty() => return answer,
+                Ok(response) if !response.is_empty() => return response,
                 _ => poll_again().await,
             }
         }
     };
-    let answer = tokio::time::timeout(PATIENCE, answer).await;
-    assert!(answer.expect("an answer").contains("200 OK"));
+    let response = tokio::time::timeout(TIMEOUT, response).await;
+    assert!(response.expect("a response").contains("200 OK"));
 }
 
-/// The answer on a new connection, empty if the server closes it.
+/// Requests `/health` on a new connection. The response is empty if the server closes the connection.
 async fn health(address: &str) -> std::io::Result<String> {
     let mut stream = TcpStream::connect(address).await?;
     let request = "GET /health HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    Ok(answer)
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
 }
 
 #[tokio::test]
-async fn refused_clients_are_counted_and_served_once_others_have_left() {
+async fn rejected_clients_are_counted_and_served_once_connections_close() {
     let cluster = Cluster::start(&limited("ulimit -n 320"), 1).await;
     let cluster = cluster.expect("a server");
     let member = &cluster.members[0];
-    let idle = crowd(member, CROWD).await;
+    let idle = silent_connections(member, TOO_MANY_CONNECTIONS).await;
     // A descriptor that the server frees in the meantime goes to the next client.
     let mut admitted = Vec::new();
     until("a rejected client", async || {
@@ -101,7 +101,7 @@ async fn refused_clients_are_counted_and_served_once_others_have_left() {
 }
 
 #[tokio::test]
-async fn a_limit_that_is_too_low_is_refused_with_one_that_suffices() {
+async fn a_limit_that_is_too_low_fails_startup_and_names_a_sufficient_one() {
     let cluster = Cluster::new(&limited("ulimit -n 64"), 1).expect("a directory");
     let text = startup_error(cluster.members[0].command()).await;
     let (_, rest) = text

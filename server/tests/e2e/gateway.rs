@@ -16,7 +16,7 @@ use crate::support::auth::enable_auth_over_http;
 use crate::support::http::{Page, post, send};
 use crate::support::start_single;
 
-/// Paths and requests that every etcd from 3.4 on answers alike.
+/// Paths and request bodies that get the same response from every etcd since 3.4.
 const EXCHANGES: &[(&str, &str)] = &[
     ("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#),
     (
@@ -68,7 +68,7 @@ const EXCHANGES: &[(&str, &str)] = &[
     ("/v3/lock/unlock", "{}"),
 ];
 
-/// The JSON values of a page, without what differs between clusters.
+/// Returns the JSON values of a response, without cluster-specific header fields.
 fn values(page: &Page) -> Vec<Value> {
     let values = serde_json::Deserializer::from_str(&page.body).into_iter::<Value>();
     values
@@ -87,7 +87,7 @@ fn values(page: &Page) -> Vec<Value> {
 }
 
 #[tokio::test]
-async fn answers_are_those_of_etcd() {
+async fn responses_match_etcd() {
     let Some(etcd) = Program::installed_etcd() else {
         skip("etcd is not installed");
         return;
@@ -106,15 +106,15 @@ async fn answers_are_those_of_etcd() {
 }
 
 #[tokio::test]
-async fn a_refusal_says_why_to_old_and_new_clients() {
+async fn errors_have_the_fields_that_old_and_new_clients_read() {
     let cluster = start_single().await;
     let member = &cluster.members[0];
     let page = post(member, "/v3/kv/range", "", r#"{"key":"a key"}"#).await;
     assert_eq!(page.status, 400);
-    let refusal: Value = serde_json::from_str(&page.body).expect("JSON");
-    assert_eq!(refusal["code"], 3);
-    assert_eq!(refusal["error"], refusal["message"]);
-    let message = refusal["message"].as_str().expect("a text");
+    let error: Value = serde_json::from_str(&page.body).expect("JSON");
+    assert_eq!(error["code"], 3);
+    assert_eq!(error["error"], error["message"]);
+    let message = error["message"].as_str().expect("text");
     assert!(message.starts_with("key: invalid base64"), "{message}");
 
     for (method, path, status, body) in [
@@ -140,7 +140,7 @@ async fn a_refusal_says_why_to_old_and_new_clients() {
 }
 
 #[tokio::test]
-async fn a_watch_tells_of_each_change_in_a_line() {
+async fn a_watch_streams_one_json_line_per_change() {
     let cluster = start_single().await;
     let member = &cluster.members[0];
     let channel = Endpoint::from_shared(member.url()).expect("a URL");
@@ -171,16 +171,16 @@ async fn a_watch_tells_of_each_change_in_a_line() {
 }
 
 #[tokio::test]
-async fn users_give_their_token_in_a_header() {
+async fn the_authorization_header_carries_the_auth_token() {
     let cluster = Cluster::start(&baton().flag("--bcrypt-cost=4"), 1)
         .await
-        .expect("it starts");
+        .expect("start");
     let member = &cluster.members[0];
     enable_auth_over_http(member).await;
     let put = async |headers: &str| {
         let page = post(member, "/v3/kv/put", headers, r#"{"key":"Zm9v"}"#).await;
-        let refusal: Value = serde_json::from_str(&page.body).expect("JSON");
-        (page.status, refusal["message"].as_str().map(str::to_owned))
+        let error: Value = serde_json::from_str(&page.body).expect("JSON");
+        (page.status, error["message"].as_str().map(str::to_owned))
     };
     let empty = "etcdserver: user name is empty".to_owned();
     assert_eq!(put("").await, (400, Some(empty)));
@@ -193,8 +193,8 @@ async fn users_give_their_token_in_a_header() {
         r#"{"name":"root","password":"1"}"#,
     )
     .await;
-    let answer: Value = serde_json::from_str(&page.body).expect("JSON");
-    let token = answer["token"].as_str().expect("a token");
+    let response: Value = serde_json::from_str(&page.body).expect("JSON");
+    let token = response["token"].as_str().expect("a token");
     assert_eq!(
         put(&format!("Authorization: {token}\r\n")).await,
         (200, None)
@@ -220,11 +220,11 @@ async fn a_call_over_a_websocket_lasts_until_the_client_closes_it() {
     let mut watch = open("/v3/watch").await;
     let mut next = async |request: Option<&str>| {
         if let Some(request) = request {
-            watch.send(request.into()).await.expect("it is sent");
+            watch.send(request.into()).await.expect("send");
         }
-        let answer = watch.next().await.expect("an answer").expect("an answer");
-        let answer = answer.into_text().expect("a text");
-        serde_json::from_str::<Value>(&answer).expect("JSON")["result"].take()
+        let response = watch.next().await.expect("a response").expect("a response");
+        let response = response.into_text().expect("text");
+        serde_json::from_str::<Value>(&response).expect("JSON")["result"].take()
     };
     let created = next(Some(r#"{"create_request":{"key":"Zm9v"}}"#)).await;
     assert_eq!(created["created"], true);
@@ -232,20 +232,20 @@ async fn a_call_over_a_websocket_lasts_until_the_client_closes_it() {
     assert_eq!(next(None).await["events"][0]["kv"]["key"], "Zm9v");
     let cancelled = next(Some(r#"{"cancel_request":{"watch_id":0}}"#)).await;
     assert_eq!(cancelled["canceled"], true);
-    watch.close(None).await.expect("it closes");
+    watch.close(None).await.expect("close");
 
     let mut range = open("/v3/kv/range").await;
     let request = r#"{"key":"Zm9v","count_only":true}"#;
-    range.send(request.into()).await.expect("it is sent");
-    let answer = range.next().await.expect("an answer").expect("an answer");
-    let answer: Value = serde_json::from_slice(&answer.into_data()).expect("JSON");
-    assert_eq!(answer["count"], "1");
+    range.send(request.into()).await.expect("send");
+    let response = range.next().await.expect("a response").expect("a response");
+    let response: Value = serde_json::from_slice(&response.into_data()).expect("JSON");
+    assert_eq!(response["count"], "1");
     assert!(
         range
             .next()
             .await
-            .expect("a goodbye")
-            .expect("a goodbye")
+            .expect("a close frame")
+            .expect("a close frame")
             .is_close()
     );
 }

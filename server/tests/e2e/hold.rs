@@ -22,19 +22,21 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 use tonic::{Code, IntoRequest, Streaming};
 
-use crate::support::{PATIENCE, Site, grant, line, line_at, until, until_line_has, until_line_is};
+use crate::support::{
+    Fixture, TIMEOUT, grant, queued_leases, read_queue, until, until_queue_is, until_queue_len,
+};
 
 pub struct Call(Streaming<HoldResponse>);
 
 impl Call {
     pub async fn of(client: &Client, request: impl IntoRequest<HoldRequest>) -> Self {
-        let answers = BatonClient::new(client.channel()).hold(request).await;
-        Self(answers.expect("a stream").into_inner())
+        let responses = BatonClient::new(client.channel()).hold(request).await;
+        Self(responses.expect("a stream").into_inner())
     }
 
     pub async fn next(&mut self) -> Result<Option<HoldResponse>, tonic::Status> {
-        let answer = tokio::time::timeout(PATIENCE, self.0.message()).await;
-        answer.expect("an answer in time")
+        let response = tokio::time::timeout(TIMEOUT, self.0.message()).await;
+        response.expect("timed out")
     }
 
     /// Returns the next response that has an event. A renewal can precede even the first event.
@@ -47,30 +49,30 @@ impl Call {
                 }
             }
         };
-        let response = tokio::time::timeout(PATIENCE, response).await;
+        let response = tokio::time::timeout(TIMEOUT, response).await;
         response.expect("timed out waiting for an event")
     }
 
-    /// The next answer that tells of a change.
+    /// Returns the next event, and checks that `safe_ms` is 0 exactly when the hold is lost.
     async fn event(&mut self) -> Event {
         let event = async {
             loop {
-                let answer = self.next().await.expect("no error").expect("an answer");
-                let is_lost = matches!(answer.event, Some(Event::Lost(_)));
-                assert_eq!(answer.safe_ms == 0, is_lost, "{answer:?}");
-                if let Some(event) = answer.event {
+                let response = self.next().await.expect("no error").expect("a response");
+                let is_lost = matches!(response.event, Some(Event::Lost(_)));
+                assert_eq!(response.safe_ms == 0, is_lost, "{response:?}");
+                if let Some(event) = response.event {
                     return event;
                 }
             }
         };
-        let event = tokio::time::timeout(PATIENCE, event).await;
-        event.expect("news in time")
+        let event = tokio::time::timeout(TIMEOUT, event).await;
+        event.expect("timed out waiting for an event")
     }
 
     pub async fn held(&mut self) -> Held {
         match self.event().await {
             Event::Held(held) => held,
-            other => panic!("it does not hold: {other:?}"),
+            other => panic!("not acquired: {other:?}"),
         }
     }
 
@@ -80,12 +82,12 @@ impl Call {
             match self.event().await {
                 Event::Held(held) => return held,
                 Event::Waiting(_) => {}
-                other => panic!("it does not hold: {other:?}"),
+                other => panic!("not acquired: {other:?}"),
             }
         }
     }
 
-    /// The session and the hold of a call that does not have to wait.
+    /// Returns the session and the hold of a call that acquires without waiting.
     pub async fn held_with_session(&mut self) -> (i64, Held) {
         let response = self.response().await.expect("no error");
         match response.event {
@@ -96,7 +98,7 @@ impl Call {
 
     pub async fn lost(mut self) -> String {
         let Event::Lost(lost) = self.event().await else {
-            panic!("it still holds");
+            panic!("the hold was not lost");
         };
         assert_eq!(self.next().await.expect("no error"), None);
         lost.reason
@@ -111,8 +113,8 @@ pub fn lock(name: &str) -> HoldRequest {
 }
 
 #[tokio::test]
-async fn a_waiter_is_told_its_position_across_members() {
-    let site = Site::of(3).await;
+async fn a_waiter_receives_its_position_at_any_member() {
+    let fixture = Fixture::of(3).await;
     let read = HoldRequest {
         read: true,
         ..lock("read")
@@ -131,51 +133,51 @@ async fn a_waiter_is_told_its_position_across_members() {
         (lock("b"), both),
         (permit.clone(), permit),
     ] {
-        let mut holder = Call::of(&site.clients[0], held).await;
+        let mut holder = Call::of(&fixture.clients[0], held).await;
         holder.held().await;
-        let mut second = Call::of(&site.clients[0], wanted.clone()).await;
+        let mut second = Call::of(&fixture.clients[0], wanted.clone()).await;
         assert_eq!(second.event().await, Event::Waiting(Waiting { ahead: 1 }));
-        let mut third = Call::of(&site.clients[1], wanted).await;
+        let mut third = Call::of(&fixture.clients[1], wanted).await;
         assert_eq!(third.event().await, Event::Waiting(Waiting { ahead: 2 }));
         drop(holder);
         second.eventually_held().await;
         drop(second);
         third.eventually_held().await;
     }
-    let mut worker = Call::of(site.client(), job_of("empty")).await;
+    let mut worker = Call::of(fixture.client(), job_of("empty")).await;
     assert_eq!(worker.event().await, Event::Waiting(Waiting { ahead: 0 }));
     let at_once = HoldRequest {
         wait_ms: Some(0),
         ..job_of("empty")
     };
-    let refusal = Call::of(site.client(), at_once).await.next().await;
-    assert_eq!(refusal.unwrap_err().message(), "baton: no job is free");
+    let error = Call::of(fixture.client(), at_once).await.next().await;
+    assert_eq!(error.unwrap_err().message(), "baton: no job is free");
 }
 
 #[tokio::test]
-async fn a_waiter_is_told_when_its_position_improves() {
-    let site = Site::of(1).await;
-    let mut holder = Call::of(site.client(), lock("job")).await;
+async fn a_waiter_is_notified_when_its_position_improves() {
+    let fixture = Fixture::of(1).await;
+    let mut holder = Call::of(fixture.client(), lock("job")).await;
     holder.held().await;
-    let mut second = Call::of(site.client(), lock("job")).await;
+    let mut second = Call::of(fixture.client(), lock("job")).await;
     second.event().await;
-    let mut third = Call::of(site.client(), lock("job")).await;
+    let mut third = Call::of(fixture.client(), lock("job")).await;
     third.event().await;
     drop(second);
     assert_eq!(third.event().await, Event::Waiting(Waiting { ahead: 1 }));
 }
 
-/// So a client that counts from there is right however late it hears.
+/// A client that measures from the start of the call then has a safe deadline, however late the response arrives.
 #[tokio::test]
-async fn an_answer_says_how_long_after_the_beginning_of_the_call_it_is_true() {
-    let site = Site::of(1).await;
+async fn safe_until_is_relative_to_the_start_of_the_call() {
+    let fixture = Fixture::of(1).await;
     let ttl_ms = 4500;
     let request = HoldRequest {
         ttl_ms,
         ..lock("job")
     };
     let sent = Instant::now();
-    let mut call = Call::of(site.client(), request).await;
+    let mut call = Call::of(fixture.client(), request).await;
     let mut response = call.response().await.expect("no error");
     for renewals_left in (0..=2).rev() {
         let before = response.safe_until_ms;
@@ -188,7 +190,7 @@ async fn an_answer_says_how_long_after_the_beginning_of_the_call_it_is_true() {
     }
 }
 
-/// Returns once there are only these leases.
+/// Waits until only the `expected` leases exist.
 pub async fn until_leases_are(client: &Client, expected: &[i64]) {
     // No event reports the end of a lease without keys.
     until(&format!("leases {expected:?}"), async || {
@@ -200,23 +202,26 @@ pub async fn until_leases_are(client: &Client, expected: &[i64]) {
 }
 
 #[tokio::test]
-async fn the_lease_of_a_call_ends_with_it_unless_another_call_holds_by_it() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_calls_lease_ends_with_it_unless_another_call_shares_the_lease() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let long = |what| HoldRequest {
         what: Some(what),
         ttl_ms: 600_000,
         ..HoldRequest::default()
     };
     let mut stock = Call::of(client, long(What::Lock("stock".to_owned()))).await;
-    let answer = stock.response().await.expect("no error");
-    let session = answer.session;
+    let response = stock.response().await.expect("no error");
+    let session = response.session;
     let asked = AskToReleaseRequest {
         of: Some(ask_to_release_request::Of::Lock("stock".to_owned())),
         ..AskToReleaseRequest::default()
     };
     let mut baton = BatonClient::new(client.channel());
-    baton.ask_to_release(asked).await.expect("it is asked");
+    baton
+        .ask_to_release(asked)
+        .await
+        .expect("request the release");
     let same = HoldRequest {
         session,
         ..lock("orders")
@@ -237,54 +242,54 @@ async fn the_lease_of_a_call_ends_with_it_unless_another_call_holds_by_it() {
     }
     drop(stock);
     until_leases_are(client, &[session]).await;
-    assert_eq!(line(client, "orders").await, [session]);
+    assert_eq!(queued_leases(client, "orders").await, [session]);
     drop(orders);
     until_leases_are(client, &[]).await;
 }
 
-/// As it is when members are restarted one by one.
+/// This happens during a rolling restart.
 #[tokio::test]
-async fn when_its_member_stops_a_holder_goes_on_at_another_one() {
-    let mut site = Site::of(3).await;
+async fn a_holder_fails_over_when_its_member_stops() {
+    let mut fixture = Fixture::of(3).await;
     let request = HoldRequest {
         what: Some(What::Election("main".to_owned())),
         value: "me".to_owned(),
         ttl_ms: 60_000,
         ..HoldRequest::default()
     };
-    let mut call = Call::of(&site.clients[0], request.clone()).await;
-    let answer = call.response().await.expect("no error");
-    let Some(Event::Held(held)) = answer.event else {
-        panic!("it does not lead: {answer:?}");
+    let mut call = Call::of(&fixture.clients[0], request.clone()).await;
+    let response = call.response().await.expect("no error");
+    let Some(Event::Held(held)) = response.event else {
+        panic!("not the leader: {response:?}");
     };
     let permits = HoldRequest {
         what: Some(What::Semaphore("imports".to_owned())),
         ttl_ms: 60_000,
         ..HoldRequest::default()
     };
-    let mut importing = Call::of(&site.clients[0], permits.clone()).await;
+    let mut importing = Call::of(&fixture.clients[0], permits.clone()).await;
     let import = importing.response().await.expect("no error");
-    let stopped = site.cluster.members[0].terminate().await;
-    stopped.expect("it stops");
+    let stopped = fixture.cluster.members[0].terminate().await;
+    stopped.expect("stop");
     let end = loop {
         match call.next().await {
-            Ok(Some(answer)) => assert_eq!(answer.event, None),
+            Ok(Some(response)) => assert_eq!(response.event, None),
             end => break end,
         }
     };
     assert_eq!(end.unwrap_err().code(), Code::Unavailable);
 
     let again = HoldRequest {
-        session: answer.session,
+        session: response.session,
         ..request
     };
-    let other = &site.clients[1];
+    let other = &fixture.clients[1];
     let mut call = Call::of(other, again).await;
     assert_eq!(call.held().await, held);
     drop(call);
-    until_line_is(other, "main", &[]).await;
+    until_queue_is(other, "main", &[]).await;
 
-    // There is only one permit, and it is this one.
+    // The semaphore has a single permit, so only resuming can succeed.
     let again = HoldRequest {
         session: import.session,
         fencing_token: import.fencing_token,
@@ -295,11 +300,11 @@ async fn when_its_member_stops_a_holder_goes_on_at_another_one() {
     assert_eq!(token, import.fencing_token);
 }
 
-/// As where a client's way to its member is cut: it goes on elsewhere before that member notices.
+/// After a network partition, the client fails over before the first member notices.
 #[tokio::test]
-async fn a_hold_that_goes_on_at_another_member_outlives_its_first_call() {
-    let site = Site::of(3).await;
-    let (one, other) = (&site.clients[0], &site.clients[1]);
+async fn a_hold_resumed_at_another_member_outlives_its_first_call() {
+    let fixture = Fixture::of(3).await;
+    let (one, other) = (&fixture.clients[0], &fixture.clients[1]);
     let lease = grant(one, 600).await;
     let request = HoldRequest {
         session: lease,
@@ -314,16 +319,16 @@ async fn a_hold_that_goes_on_at_another_member_outlives_its_first_call() {
     drop(first);
     // The member removes keys in the order in which their calls end.
     drop(later);
-    until_line_has(one, "later", 0).await;
-    until_line_is(one, "job", &[lease]).await;
+    until_queue_len(one, "later", 0).await;
+    until_queue_is(one, "job", &[lease]).await;
     drop(again);
-    until_line_has(one, "job", 0).await;
+    until_queue_len(one, "job", 0).await;
 }
 
 #[tokio::test]
-async fn a_holder_does_not_hear_what_was_asked_of_the_one_before() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_holder_does_not_receive_release_requests_for_an_earlier_hold() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let mut baton = BatonClient::new(client.channel());
     let request = HoldRequest {
         session: grant(client, 600).await,
@@ -337,25 +342,25 @@ async fn a_holder_does_not_hear_what_was_asked_of_the_one_before() {
             reason: reason.to_owned(),
             fencing_token: 0,
         };
-        baton.ask_to_release(ask).await.expect("an answer");
+        baton.ask_to_release(ask).await.expect("a response");
         let Event::ReleaseRequested(asked) = holder.event().await else {
-            panic!("it hears of something else");
+            panic!("expected a release request");
         };
         assert_eq!(asked.reason, reason);
         drop(holder);
-        until_line_has(client, "job", 0).await;
+        until_queue_len(client, "job", 0).await;
     }
 }
 
 #[tokio::test]
-async fn whoever_neither_reads_nor_leaves_holds_until_its_time_limit_is_over() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_hung_holder_loses_the_lock_at_its_time_limit() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let request = HoldRequest {
         time_limit_ms: 300,
         ..lock("job")
     };
-    // Its connection stays open.
+    // The hung holder's connection stays open.
     let mut hung = Call::of(client, request).await;
     // Unlike `held`, this accepts a response that was delayed until `safe_ms` reached 0.
     let (_, held) = hung.held_with_session().await;
@@ -373,39 +378,39 @@ async fn whoever_neither_reads_nor_leaves_holds_until_its_time_limit_is_over() {
         time_limit_ms: 300,
         ..HoldRequest::default()
     };
-    let refusal = BatonClient::new(client.channel()).hold(instance).await;
-    assert_eq!(refusal.unwrap_err().code(), Code::InvalidArgument);
+    let error = BatonClient::new(client.channel()).hold(instance).await;
+    assert_eq!(error.unwrap_err().code(), Code::InvalidArgument);
 }
 
 #[tokio::test]
-async fn a_connection_that_a_shell_opened_holds_until_it_is_closed() {
-    let site = Site::of(1).await;
-    let member = &site.cluster.members[0];
-    let mut stream = TcpStream::connect(member.address()).await.expect("it runs");
+async fn a_hold_over_http1_lasts_until_the_connection_closes() {
+    let fixture = Fixture::of(1).await;
+    let member = &fixture.cluster.members[0];
+    let mut stream = TcpStream::connect(member.address()).await.expect("start");
     let body = r#"{"lock":"job"}"#;
     let request = format!(
         "POST /v1/hold HTTP/1.1\r\nHost: baton\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    stream.write_all(request.as_bytes()).await.expect("it runs");
+    stream.write_all(request.as_bytes()).await.expect("start");
     let mut lines = BufReader::new(&mut stream).lines();
     let held = loop {
-        let line = lines.next_line().await.expect("a text");
-        let line = line.expect("an answer");
+        let line = lines.next_line().await.expect("text");
+        let line = line.expect("a response");
         if line.contains(r#"{"result":{"held":{"fencing_token":""#) {
             break line;
         }
     };
     assert!(held.ends_with("}}"), "{held}");
-    until_line_has(site.client(), "job", 1).await;
+    until_queue_len(fixture.client(), "job", 1).await;
     drop(stream);
-    until_line_has(site.client(), "job", 0).await;
+    until_queue_len(fixture.client(), "job", 0).await;
 }
 
 #[tokio::test]
-async fn a_leader_hands_over_to_the_candidate_that_is_named() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_leader_hands_over_to_the_named_candidate() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let mut baton = BatonClient::new(client.channel());
     let candidate = |value: &str, priority| HoldRequest {
         what: Some(What::Election("main".to_owned())),
@@ -422,9 +427,9 @@ async fn a_leader_hands_over_to_the_candidate_that_is_named() {
     best.event().await;
     let mut named = Call::of(client, candidate("three", 9)).await;
     named.event().await;
-    // Whoever asks why one waits sees them all, the next one first.
+    // `Why` lists all candidates in order of succession.
     let of = Some(why_request::Of::Lock("main".to_owned()));
-    let why = baton.why(WhyRequest { of }).await.expect("an answer");
+    let why = baton.why(WhyRequest { of }).await.expect("a response");
     let places = why.into_inner().places.into_iter();
     let values: Vec<_> = places.map(|place| place.value).collect();
     assert_eq!(values, ["one", "two", "early", "three"]);
@@ -437,23 +442,23 @@ async fn a_leader_hands_over_to_the_candidate_that_is_named() {
     let fencing_token = handed.expect("a successor").into_inner().fencing_token;
     leader.lost().await;
     assert_eq!(named.eventually_held().await.fencing_token, fencing_token);
-    // Who leads no more has nothing to hand over.
+    // A former leader cannot hand over.
     let late = HandOverRequest {
         to: Some(hand_over_request::To::Value("two".to_owned())),
         ..hand_over
     };
-    let refusal = baton.hand_over(late).await.unwrap_err();
+    let error = baton.hand_over(late).await.unwrap_err();
     let expected = (Code::FailedPrecondition, "election: not leader");
-    assert_eq!((refusal.code(), refusal.message()), expected);
+    assert_eq!((error.code(), error.message()), expected);
     drop(named);
     best.eventually_held().await;
 }
 
-/// It gives up while it is being named, or right after, before it has taken up the lead.
+/// The successor disconnects during the handover or right after it, before it has read that it leads.
 #[tokio::test]
-async fn a_candidate_that_gives_up_as_it_is_named_leaves_nobody_leading() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_successor_that_disconnects_during_a_handover_leaves_no_leader() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let candidate = |value: &str| HoldRequest {
         what: Some(What::Election("main".to_owned())),
         value: value.to_owned(),
@@ -475,21 +480,21 @@ async fn a_candidate_that_gives_up_as_it_is_named_leaves_nobody_leading() {
         let mut baton = BatonClient::new(client.channel());
         let named = tokio::spawn(async move { baton.hand_over(hand_over).await });
         if is_late {
-            named.await.expect("an answer").expect("a successor");
+            named.await.expect("a response").expect("a successor");
             drop(next);
         } else {
             drop(next);
             let _ = named.await;
         }
         drop(leader);
-        until_line_has(client, "main", 0).await;
+        until_queue_len(client, "main", 0).await;
     }
 }
 
 #[tokio::test]
-async fn a_leader_with_a_priority_goes_on_by_another_call_while_others_wait() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_leader_with_a_priority_resumes_while_candidates_wait() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let candidate = |priority| HoldRequest {
         what: Some(What::Election("main".to_owned())),
         priority: Some(priority),
@@ -527,9 +532,9 @@ pub async fn push(client: &Client, queue: &str) {
 }
 
 #[tokio::test]
-async fn a_job_that_no_worker_survives_is_dead_after_as_many_attempts() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_job_whose_workers_all_disconnect_is_dead_lettered() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     push(client, "jobs").await;
     let request = HoldRequest {
         attempts: 2,
@@ -556,23 +561,23 @@ async fn a_job_that_no_worker_survives_is_dead_after_as_many_attempts() {
 }
 
 #[tokio::test]
-async fn calls_with_the_same_session_have_a_job_each() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn calls_that_share_a_session_claim_different_jobs() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     push(client, "jobs").await;
     push(client, "jobs").await;
     let mut first = Call::of(client, job_of("jobs")).await;
-    let answer = first.response().await.expect("no error");
-    let Some(Event::Held(held)) = answer.event else {
-        panic!("there is a job: {answer:?}");
+    let response = first.response().await.expect("no error");
+    let Some(Event::Held(held)) = response.event else {
+        panic!("no job was claimed: {response:?}");
     };
     let request = HoldRequest {
-        session: answer.session,
+        session: response.session,
         ..job_of("jobs")
     };
     let mut second = Call::of(client, request.clone()).await;
     assert_ne!(second.held().await.key, held.key);
-    // One that goes on has its own again, and no other.
+    // A resumed call gets its own job back.
     let request = HoldRequest {
         fencing_token: held.fencing_token,
         ..request
@@ -581,11 +586,11 @@ async fn calls_with_the_same_session_have_a_job_each() {
     assert_eq!(again.held().await.job, held.job);
 }
 
-/// At any moment: the claim may be on its way.
+/// The worker disconnects at varying times, some while the claim is in flight.
 #[tokio::test]
-async fn whoever_goes_away_as_it_gets_a_job_gives_it_back() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_worker_that_disconnects_during_a_claim_returns_the_job() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     push(client, "jobs").await;
     for round in 0..100 {
         let call = Call::of(client, job_of("jobs")).await;
@@ -599,9 +604,9 @@ async fn whoever_goes_away_as_it_gets_a_job_gives_it_back() {
 }
 
 #[tokio::test]
-async fn a_holder_hears_who_would_like_to_have_it_and_its_value_can_change() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_holder_receives_release_requests_and_can_proclaim_a_value() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let mut baton = BatonClient::new(client.channel());
     let request = HoldRequest {
         ttl_ms: 300_000,
@@ -614,10 +619,10 @@ async fn a_holder_hears_who_would_like_to_have_it_and_its_value_can_change() {
         reason: "a release".to_owned(),
         fencing_token: 0,
     };
-    let asked = baton.ask_to_release(ask).await.expect("an answer");
+    let asked = baton.ask_to_release(ask).await.expect("a response");
     assert_eq!(asked.into_inner().asked, 1);
     let Event::ReleaseRequested(asked) = holder.event().await else {
-        panic!("it hears of something else");
+        panic!("expected a release request");
     };
     assert_eq!(asked.reason, "a release");
     let proclaim = ProclaimRequest {
@@ -625,58 +630,58 @@ async fn a_holder_hears_who_would_like_to_have_it_and_its_value_can_change() {
         fencing_token,
         value: "soon".to_owned(),
     };
-    baton.proclaim(proclaim).await.expect("it holds");
-    assert_eq!(line_at(client, "job").await.0[0].value, "soon");
-    // That somebody wrote the key doesn't keep it.
+    baton.proclaim(proclaim).await.expect("proclaim");
+    assert_eq!(read_queue(client, "job").await.0[0].value, "soon");
+    // A write to the key does not stop the disconnect from releasing it.
     drop(holder);
-    until_line_has(client, "job", 0).await;
+    until_queue_len(client, "job", 0).await;
 }
 
-/// The session of a call that holds a lock, and another call with that session.
+/// Acquires a lock, and returns the call and its session.
 async fn holder(client: &Client, name: &str) -> (Call, i64) {
     let mut call = Call::of(client, lock(name)).await;
-    let answer = call.response().await.expect("no error");
-    assert!(matches!(answer.event, Some(Event::Held(_))));
-    (call, answer.session)
+    let response = call.response().await.expect("no error");
+    assert!(matches!(response.event, Some(Event::Held(_))));
+    (call, response.session)
 }
 
 #[tokio::test]
-async fn whoever_would_wait_for_itself_is_refused_with_the_circle() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_call_that_would_deadlock_is_rejected_with_the_cycle() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let (_a, session) = holder(client, "a").await;
-    // A client of etcd's lock service has one lock and waits for another.
+    // A client of etcd's lock service holds one lock and waits for another.
     let lease = grant(client, 600).await;
-    let held = crate::support::lock(client, "b", lease).answer().await;
-    held.expect("it is free");
+    let held = crate::support::lock(client, "b", lease).response().await;
+    held.expect("acquire");
     let _waits = crate::support::lock(client, "a", lease);
-    until_line_has(client, "a", 2).await;
-    let circle = format!(
+    until_queue_len(client, "a", 2).await;
+    let cycle = format!(
         "session {session} waits for \"b\", and session {lease} is before it; \
          session {lease} waits for \"a\", and session {session} is before it"
     );
-    // Also if it would not wait.
+    // A try-lock reports the deadlock too.
     for wait_ms in [None, Some(0)] {
         let request = HoldRequest {
             session,
             wait_ms,
             ..lock("b")
         };
-        let refusal = Call::of(client, request)
+        let error = Call::of(client, request)
             .await
             .response()
             .await
             .unwrap_err();
-        assert_eq!(refusal.code(), Code::Aborted);
-        assert!(refusal.message().ends_with(&circle), "{refusal}");
-        until_line_has(client, "b", 1).await;
+        assert_eq!(error.code(), Code::Aborted);
+        assert!(error.message().ends_with(&cycle), "{error}");
+        until_queue_len(client, "b", 1).await;
     }
 
-    // Whoever asks why one waits for the other is told from either side.
+    // `Why` on "b" also reports what its holder is waiting for.
     let mut baton = BatonClient::new(client.channel());
     for (name, waits) in [("a", 0), ("b", 1)] {
         let of = Some(why_request::Of::Lock(name.to_owned()));
-        let why = baton.why(WhyRequest { of }).await.expect("an answer");
+        let why = baton.why(WhyRequest { of }).await.expect("a response");
         let why = why.into_inner();
         assert!(why.places[0].holds);
         let waits_for_a =
@@ -689,9 +694,9 @@ async fn whoever_would_wait_for_itself_is_refused_with_the_circle() {
 }
 
 #[tokio::test]
-async fn a_leader_that_would_wait_for_a_candidate_with_a_priority_is_refused() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn deadlock_detection_covers_candidates_with_a_priority() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let (_a, session) = holder(client, "a").await;
     let candidate = |session| HoldRequest {
         what: Some(What::Election("main".to_owned())),
@@ -700,26 +705,26 @@ async fn a_leader_that_would_wait_for_a_candidate_with_a_priority_is_refused() {
         ..HoldRequest::default()
     };
     let mut leader = Call::of(client, candidate(0)).await;
-    let answer = leader.response().await.expect("no error");
-    assert!(matches!(answer.event, Some(Event::Held(_))));
+    let response = leader.response().await.expect("no error");
+    assert!(matches!(response.event, Some(Event::Held(_))));
     let mut next = Call::of(client, candidate(session)).await;
     assert_eq!(next.event().await, Event::Waiting(Waiting { ahead: 1 }));
     let request = HoldRequest {
-        session: answer.session,
+        session: response.session,
         ..lock("a")
     };
-    let refusal = Call::of(client, request)
+    let error = Call::of(client, request)
         .await
         .response()
         .await
         .unwrap_err();
-    assert_eq!(refusal.code(), Code::Aborted);
+    assert_eq!(error.code(), Code::Aborted);
 }
 
 #[tokio::test]
-async fn of_two_that_close_a_circle_at_once_one_is_refused_and_the_other_goes_on() {
-    let site = Site::of(3).await;
-    let (one, other) = (&site.clients[0], &site.clients[1]);
+async fn exactly_one_of_two_concurrent_calls_that_deadlock_is_rejected() {
+    let fixture = Fixture::of(3).await;
+    let (one, other) = (&fixture.clients[0], &fixture.clients[1]);
     for round in 0..5 {
         let names = [format!("a{round}"), format!("b{round}")];
         let (a, first) = holder(one, &names[0]).await;
@@ -732,13 +737,13 @@ async fn of_two_that_close_a_circle_at_once_one_is_refused_and_the_other_goes_on
             let mut call = Call::of(client, request).await;
             loop {
                 match call.next().await {
-                    Err(refusal) => {
-                        assert_eq!(refusal.code(), Code::Aborted);
+                    Err(error) => {
+                        assert_eq!(error.code(), Code::Aborted);
                         drop(holds);
                         return false;
                     }
-                    Ok(answer) => {
-                        if matches!(answer.expect("an answer").event, Some(Event::Held(_))) {
+                    Ok(response) => {
+                        if matches!(response.expect("a response").event, Some(Event::Held(_))) {
                             return true;
                         }
                     }
@@ -754,8 +759,8 @@ async fn of_two_that_close_a_circle_at_once_one_is_refused_and_the_other_goes_on
 }
 
 #[tokio::test]
-async fn a_counter_gives_no_number_twice() {
-    let site = Site::of(3).await;
+async fn concurrent_additions_at_different_members_reserve_disjoint_ranges() {
+    let fixture = Fixture::of(3).await;
     let add = async |client: &Client| {
         let add = CountRequest {
             counter: "ids".to_owned(),
@@ -764,16 +769,16 @@ async fn a_counter_gives_no_number_twice() {
         let counted = BatonClient::new(client.channel()).count(add).await;
         counted.expect("a number").into_inner().before
     };
-    let clients = site.clients.iter().cycle().take(12);
+    let clients = fixture.clients.iter().cycle().take(12);
     let mut first = futures_util::future::join_all(clients.map(add)).await;
     first.sort_unstable();
     assert!(first.into_iter().eq((0..12).map(|at| at * 10)));
 }
 
 #[tokio::test]
-async fn whoever_waits_at_a_latch_goes_when_all_have_arrived() {
-    let site = Site::of(1).await;
-    let mut baton = BatonClient::new(site.client().channel());
+async fn a_latch_waiter_receives_the_remaining_count_until_it_opens() {
+    let fixture = Fixture::of(1).await;
+    let mut baton = BatonClient::new(fixture.client().channel());
     let latch = "migrated".to_owned();
     let wait = WaitAtLatchRequest {
         latch: latch.clone(),
@@ -782,31 +787,28 @@ async fn whoever_waits_at_a_latch_goes_when_all_have_arrived() {
     let waiting = baton.wait_at_latch(wait).await.expect("a stream");
     let mut waiting = waiting.into_inner();
     for (who, missing) in [("one", 2), ("other", 1)] {
-        let told = waiting.message().await.expect("no error");
-        assert_eq!(told.map(|told| told.missing), Some(missing));
+        let progress = waiting.message().await.expect("no error");
+        assert_eq!(progress.map(|progress| progress.missing), Some(missing));
         let arrive = ArriveAtLatchRequest {
             latch: latch.clone(),
             count: 2,
             who: who.to_owned(),
         };
-        // The second time changes nothing.
+        // Arriving is idempotent.
         for _ in 0..2 {
             let arrived = baton.arrive_at_latch(arrive.clone()).await;
-            assert_eq!(
-                arrived.expect("it counts").into_inner().missing,
-                missing - 1
-            );
+            assert_eq!(arrived.expect("arrive").into_inner().missing, missing - 1);
         }
     }
-    let told = waiting.message().await.expect("no error");
-    assert_eq!(told.map(|told| told.missing), Some(0));
+    let progress = waiting.message().await.expect("no error");
+    assert_eq!(progress.map(|progress| progress.missing), Some(0));
     assert_eq!(waiting.message().await.expect("no error"), None);
 }
 
 #[tokio::test]
-async fn a_service_is_found_while_its_instances_are_there() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn watch_service_reports_registration_draining_and_removal() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let mut baton = BatonClient::new(client.channel());
     let service = "services/mail".to_owned();
     let instance = |status: Status| HoldRequest {
@@ -825,16 +827,16 @@ async fn a_service_is_found_while_its_instances_are_there() {
     let found = baton.watch_service(find).await.expect("a stream");
     let mut found = found.into_inner();
     let mut next = async || {
-        let answer = tokio::time::timeout(PATIENCE, found.message()).await;
-        let answer = answer.expect("an answer in time").expect("no error");
-        let instances = answer.expect("an answer").instances;
+        let response = tokio::time::timeout(TIMEOUT, found.message()).await;
+        let response = response.expect("timed out").expect("no error");
+        let instances = response.expect("a response").instances;
         instances.iter().map(Instance::status).collect::<Vec<_>>()
     };
     assert_eq!(next().await, []);
     let mut first = Call::of(client, instance(Status::Ready)).await;
     first.held().await;
     assert_eq!(next().await, [Status::Ready]);
-    // Somebody else has it get no more calls, as `batonctl service drain` does.
+    // Another client drains the instance, as `batonctl service drain` does.
     let drained = r#"{"Op":0,"Addr":"","Unready":{"Address":"10.0.0.7:8080","Status":"draining"}}"#;
     let drain = PutRequest {
         key: "services/mail/10.0.0.7:8080".into(),
@@ -843,14 +845,14 @@ async fn a_service_is_found_while_its_instances_are_there() {
         ..PutRequest::default()
     };
     let drained = KvClient::new(client.channel()).put(drain).await;
-    drained.expect("it is there");
+    drained.expect("the target exists");
     assert_eq!(next().await, [Status::Draining]);
     drop(first);
     assert_eq!(next().await, []);
     let mut first = Call::of(client, instance(Status::Ready)).await;
     first.held().await;
     assert_eq!(next().await, [Status::Ready]);
-    // The same program says that it ends soon.
+    // The instance registers again to drain itself.
     let mut second = Call::of(client, instance(Status::Draining)).await;
     second.held().await;
     assert_eq!(next().await, [Status::Draining]);
@@ -860,11 +862,11 @@ async fn a_service_is_found_while_its_instances_are_there() {
 }
 
 #[tokio::test]
-async fn whoever_follows_a_prefix_gets_all_its_text_at_each_change() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn follow_sends_all_text_values_under_the_prefix_on_each_change() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let put = async |key: &'static str, value: &'static [u8]| {
-        client.put(key, value).await.expect("it is written");
+        client.put(key, value).await.expect("write");
     };
     put("config/mail/workers", b"8").await;
     put("config/mail/logo", &[0xff]).await;
@@ -872,12 +874,12 @@ async fn whoever_follows_a_prefix_gets_all_its_text_at_each_change() {
     let request = FollowRequest {
         prefix: "config/mail/".to_owned(),
     };
-    let answers = BatonClient::new(client.channel()).follow(request).await;
-    let mut answers = answers.expect("a stream").into_inner();
+    let responses = BatonClient::new(client.channel()).follow(request).await;
+    let mut responses = responses.expect("a stream").into_inner();
     let mut values = async || {
-        let answer = tokio::time::timeout(PATIENCE, answers.message()).await;
-        let answer = answer.expect("an answer in time").expect("no error");
-        let values = answer.expect("an answer").values;
+        let response = tokio::time::timeout(TIMEOUT, responses.message()).await;
+        let response = response.expect("timed out").expect("no error");
+        let values = response.expect("a response").values;
         let values = values.iter().map(|(key, value)| format!("{key}={value}"));
         values.collect::<Vec<_>>().join(" ")
     };
@@ -885,25 +887,25 @@ async fn whoever_follows_a_prefix_gets_all_its_text_at_each_change() {
     put("config/mail/greeting", b"hello").await;
     assert_eq!(values().await, "greeting=hello workers=8");
     let all = FollowRequest::default();
-    let refusal = BatonClient::new(client.channel()).follow(all).await;
-    let refusal = refusal.expect("a stream").into_inner().message().await;
-    assert_eq!(refusal.unwrap_err().code(), Code::InvalidArgument);
+    let error = BatonClient::new(client.channel()).follow(all).await;
+    let error = error.expect("a stream").into_inner().message().await;
+    assert_eq!(error.unwrap_err().code(), Code::InvalidArgument);
 }
 
 #[tokio::test]
-async fn a_hold_may_be_shorter_than_a_second_but_not_than_its_renewals_take() {
-    let site = Site::of(1).await;
+async fn a_ttl_may_be_below_a_second_but_not_below_three_heartbeats() {
+    let fixture = Fixture::of(1).await;
     let short = |ttl_ms| HoldRequest {
         ttl_ms,
         ..lock("job")
     };
-    let mut baton = BatonClient::new(site.client().channel());
+    let mut baton = BatonClient::new(fixture.client().channel());
     let refused = baton.hold(short(299)).await;
-    let refused = refused.expect_err("nobody could renew it");
+    let refused = refused.expect_err("the TTL is too short");
     assert!(refused.message().contains("heartbeats"), "{refused}");
     let mut response = None;
     until("a lease that outlives the enqueue", async || {
-        match Call::of(site.client(), short(900)).await.next().await {
+        match Call::of(fixture.client(), short(900)).await.next().await {
             Ok(first) => response = Some(first.expect("the stream is open")),
             Err(error) => assert!(error.message().ends_with("lease not found"), "{error}"),
         }

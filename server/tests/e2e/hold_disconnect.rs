@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::baton;
 use crate::hold::{Call, lock};
 use crate::hold_permissions::every_kind;
-use crate::support::{Site, until_line_has};
+use crate::support::{Fixture, until_queue_len};
 
 /// A TTL that does not run out during a test.
 const HOUR_MS: u32 = 3_600_000;
@@ -28,15 +28,15 @@ fn kept(request: HoldRequest, ttl_ms: u32) -> HoldRequest {
     }
 }
 
-/// Disconnects, and returns once the member would have removed the keys of these calls: it has removed that of a later one.
+/// Disconnects `calls`, and waits until the member has cleaned up after a later call, and therefore after these too.
 async fn disconnect(client: &Client, calls: impl IntoIterator<Item = Call>) {
     let mut holder = Call::of(client, lock("probe")).await;
     let held = holder.held().await;
     let mut waiter = Call::of(client, lock("probe")).await;
-    waiter.response().await.expect("it waits");
+    waiter.response().await.expect("a waiting event");
     calls.into_iter().for_each(drop);
     drop(waiter);
-    until_line_has(client, "probe", 1).await;
+    until_queue_len(client, "probe", 1).await;
     release(client, "probe", held.fencing_token).await;
 }
 
@@ -60,8 +60,8 @@ async fn exists(client: &Client, key: bytes::Bytes) -> bool {
 
 #[tokio::test]
 async fn every_kind_of_hold_survives_a_disconnect() {
-    let site = Site::of(1).await;
-    let client = site.client();
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let push = PushJobRequest {
         queue: "q".into(),
         ..PushJobRequest::default()
@@ -82,8 +82,8 @@ async fn every_kind_of_hold_survives_a_disconnect() {
 
 #[tokio::test]
 async fn the_flag_keeps_holds_but_not_waiters() {
-    let site = Site::with(&baton().flag("--keep-holds-on-disconnect"), 1).await;
-    let client = site.client();
+    let fixture = Fixture::with(&baton().flag("--keep-holds-on-disconnect"), 1).await;
+    let client = fixture.client();
     let request = HoldRequest {
         ttl_ms: HOUR_MS,
         ..lock("job")
@@ -93,14 +93,14 @@ async fn the_flag_keeps_holds_but_not_waiters() {
     let mut waiter = Call::of(client, request).await;
     waiter.next().await.unwrap();
     disconnect(client, [holder, waiter]).await;
-    until_line_has(client, "job", 1).await;
+    until_queue_len(client, "job", 1).await;
     assert!(exists(client, held.key).await);
 }
 
 #[tokio::test]
 async fn a_kept_hold_ends_after_the_promised_time_even_if_its_session_lives_on() {
-    let site = Site::of(1).await;
-    let client = site.client();
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let mut other = Call::of(client, kept(lock("other"), 4000)).await;
     let (session, _) = other.held_with_session().await;
     let joined = HoldRequest {
@@ -112,14 +112,14 @@ async fn a_kept_hold_ends_after_the_promised_time_even_if_its_session_lives_on()
     let response = holder.response().await.unwrap();
     assert!(matches!(response.event, Some(Event::Held(_))));
     drop(holder);
-    until_line_has(client, "job", 0).await;
+    until_queue_len(client, "job", 0).await;
     assert!(sent.elapsed() >= Duration::from_millis(response.safe_until_ms));
 }
 
 #[tokio::test]
 async fn an_explicit_release_after_a_disconnect_frees_all_locks_of_the_hold() {
-    let site = Site::of(1).await;
-    let client = site.client();
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let both = HoldRequest {
         also: vec!["b".into()],
         ..kept(lock("a"), HOUR_MS)
@@ -128,7 +128,7 @@ async fn an_explicit_release_after_a_disconnect_frees_all_locks_of_the_hold() {
     let held = holder.held().await;
     disconnect(client, [holder]).await;
     release(client, "a", held.fencing_token).await;
-    until_line_has(client, "b", 0).await;
+    until_queue_len(client, "b", 0).await;
 }
 
 #[tokio::test]
@@ -147,8 +147,8 @@ async fn a_leader_with_a_priority_resumed_at_another_member_stays_the_leader() {
 }
 
 async fn outlives_the_first_call(request: HoldRequest) {
-    let site = Site::of(3).await;
-    let (here, there) = (&site.clients[0], &site.clients[1]);
+    let fixture = Fixture::of(3).await;
+    let (here, there) = (&fixture.clients[0], &fixture.clients[1]);
     let mut first = Call::of(here, kept(request.clone(), 5000)).await;
     let (session, held) = first.held_with_session().await;
     drop(first);
@@ -159,7 +159,7 @@ async fn outlives_the_first_call(request: HoldRequest) {
     };
     let mut second = Call::of(there, resume).await;
     assert_eq!(second.held().await, held);
-    // Three renewals take a TTL.
+    // The lease is renewed three times per TTL.
     for _ in 0..4 {
         assert_eq!(second.next().await.unwrap().unwrap().event, None);
     }
@@ -168,8 +168,8 @@ async fn outlives_the_first_call(request: HoldRequest) {
 
 #[tokio::test]
 async fn a_resumed_group_member_is_not_removed_by_the_call_that_it_replaces() {
-    let site = Site::of(3).await;
-    let (here, there) = (&site.clients[0], &site.clients[1]);
+    let fixture = Fixture::of(3).await;
+    let (here, there) = (&fixture.clients[0], &fixture.clients[1]);
     let member = HoldRequest {
         what: Some(What::Group("group".into())),
         member: "m".into(),
@@ -188,8 +188,8 @@ async fn a_resumed_group_member_is_not_removed_by_the_call_that_it_replaces() {
 
 #[tokio::test]
 async fn the_time_limit_ends_a_kept_hold() {
-    let site = Site::of(1).await;
-    let client = site.client();
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let limited = HoldRequest {
         time_limit_ms: 1000,
         ..kept(lock("job"), HOUR_MS)
@@ -197,5 +197,5 @@ async fn the_time_limit_ends_a_kept_hold() {
     let mut holder = Call::of(client, limited).await;
     holder.next().await.unwrap();
     drop(holder);
-    until_line_has(client, "job", 0).await;
+    until_queue_len(client, "job", 0).await;
 }

@@ -13,43 +13,43 @@ use tonic::{Code, Request, Status};
 
 use crate::baton;
 use crate::hold::{Call, lock};
-use crate::support::auth::{ask, guard, log_in, with_token};
-use crate::support::{PATIENCE, Site, until};
+use crate::support::auth::{authenticate, call_rpc, enable_auth, with_token};
+use crate::support::{Fixture, TIMEOUT, until};
 
 /// May read and write `k/` and nothing else.
 const USER: &str = "both";
 const HOLD: &str = "/baton.v1.Baton/Hold";
 
 struct Server {
-    site: Site,
+    fixture: Fixture,
     root: String,
     user: String,
 }
 
 impl Server {
     async fn start() -> Self {
-        let site = Site::with(&baton().flag("--bcrypt-cost=4"), 1).await;
-        let channel = site.client().channel();
-        guard(&channel).await;
+        let fixture = Fixture::with(&baton().flag("--bcrypt-cost=4"), 1).await;
+        let channel = fixture.client().channel();
+        enable_auth(&channel).await;
         Self {
-            root: log_in(&channel, "root").await,
-            user: log_in(&channel, USER).await,
-            site,
+            root: authenticate(&channel, "root").await,
+            user: authenticate(&channel, USER).await,
+            fixture,
         }
     }
 
-    async fn ask<Q: Message + 'static, A: Message + Default + 'static>(
+    async fn call_rpc<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         token: &str,
         path: &'static str,
         message: Q,
     ) -> Result<A, Status> {
-        let channel = self.site.client().channel();
-        ask(channel, path, Some(token.to_owned()), message).await
+        let channel = self.fixture.client().channel();
+        call_rpc(channel, path, Some(token.to_owned()), message).await
     }
 
     async fn as_root(&self, path: &'static str, message: impl Message + 'static) {
-        self.ask(&self.root, path, message).await.expect(path)
+        self.call_rpc(&self.root, path, message).await.expect(path)
     }
 
     fn as_user<T>(&self, message: T) -> Request<T> {
@@ -57,7 +57,7 @@ impl Server {
     }
 
     async fn hold(&self, request: HoldRequest) -> Call {
-        Call::of(self.site.client(), self.as_user(request)).await
+        Call::of(self.fixture.client(), self.as_user(request)).await
     }
 
     async fn grant_reserved_keys(&self) {
@@ -101,7 +101,9 @@ impl Server {
             key: key.to_vec().into(),
             ..Default::default()
         };
-        let found = self.ask(&self.root, "/etcdserverpb.KV/Range", range).await;
+        let found = self
+            .call_rpc(&self.root, "/etcdserverpb.KV/Range", range)
+            .await;
         let found: pb::RangeResponse = found.expect("a range");
         found.count > 0
     }
@@ -158,7 +160,7 @@ async fn a_release_request_leaves_the_lease_to_its_holder_and_to_no_other_user()
     server
         .as_root("/baton.v1.Baton/AskToRelease", request)
         .await;
-    let stranger = log_in(&server.site.client().channel(), "reader").await;
+    let stranger = authenticate(&server.fixture.client().channel(), "reader").await;
     for (token, code) in [
         (&stranger, Some(Code::PermissionDenied)),
         (&server.user, None),
@@ -172,11 +174,11 @@ async fn a_release_request_leaves_the_lease_to_its_holder_and_to_no_other_user()
         let revoke = pb::LeaseRevokeRequest { id };
         let outcomes: [Result<(), Status>; 3] = [
             server
-                .ask(token, "/etcdserverpb.Lease/LeaseKeepAlive", renew)
+                .call_rpc(token, "/etcdserverpb.Lease/LeaseKeepAlive", renew)
                 .await,
-            server.ask(token, "/etcdserverpb.KV/Put", put).await,
+            server.call_rpc(token, "/etcdserverpb.KV/Put", put).await,
             server
-                .ask(token, "/etcdserverpb.Lease/LeaseRevoke", revoke)
+                .call_rpc(token, "/etcdserverpb.Lease/LeaseRevoke", revoke)
                 .await,
         ];
         assert_eq!(outcomes.map(|it| it.err().map(|it| it.code())), [code; 3]);
@@ -237,8 +239,8 @@ async fn a_revoked_permission_ends_the_call_but_keeps_the_promised_time() {
         .as_root("/etcdserverpb.Auth/UserRevokeRole", revoke)
         .await;
     assert!(holder.lost().await.contains("permission"));
-    let refusal = waiter.next().await.unwrap_err();
-    assert_eq!(refusal.code(), Code::PermissionDenied);
+    let error = waiter.next().await.unwrap_err();
+    assert_eq!(error.code(), Code::PermissionDenied);
     let place = format!("k/lock/{:x}", waiting.session);
     server.until_gone(place.as_bytes()).await;
     assert!(server.exists(&held.key).await);
@@ -253,11 +255,11 @@ async fn a_waiting_take_ends_with_its_user() {
         wait_ms: 3_600_000,
         ..Default::default()
     };
-    let taking = server.ask::<_, ()>(&server.user, "/baton.v1.Baton/TakeJobs", take);
+    let taking = server.call_rpc::<_, ()>(&server.user, "/baton.v1.Baton/TakeJobs", take);
     let deleting = async {
         loop {
             let stats = v1::QueueStatsRequest { queue: "q".into() };
-            let stats = server.ask(&server.root, "/baton.v1.Baton/QueueStats", stats);
+            let stats = server.call_rpc(&server.root, "/baton.v1.Baton/QueueStats", stats);
             let stats: v1::QueueStatsResponse = stats.await.unwrap();
             if stats.waiting > 0 {
                 break server.delete_user().await;
@@ -265,7 +267,7 @@ async fn a_waiting_take_ends_with_its_user() {
             poll_again().await;
         }
     };
-    let both = tokio::time::timeout(PATIENCE, async { tokio::join!(taking, deleting) });
+    let both = tokio::time::timeout(TIMEOUT, async { tokio::join!(taking, deleting) });
     let (taken, ()) = both.await.expect("the call ends");
     assert_eq!(taken.unwrap_err().code(), Code::PermissionDenied);
 }
@@ -280,7 +282,7 @@ async fn open_calls_survive_a_password_change() {
     let follow = server.as_user(v1::FollowRequest {
         prefix: "k/".into(),
     });
-    let mut client = BatonClient::new(server.site.client().channel());
+    let mut client = BatonClient::new(server.fixture.client().channel());
     let mut values = client.follow(follow).await.unwrap().into_inner();
     values.message().await.unwrap();
 
@@ -299,7 +301,7 @@ async fn open_calls_survive_a_password_change() {
 async fn a_candidate_needs_permission_for_the_election() {
     let server = Server::start().await;
     server.grant_reserved_keys().await;
-    let mut client = BatonClient::new(server.site.client().channel());
+    let mut client = BatonClient::new(server.fixture.client().channel());
     let refused = client.hold(server.as_user(candidate("other"))).await;
     assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
     // As the Rust library and batonctl do it.
@@ -307,12 +309,12 @@ async fn a_candidate_needs_permission_for_the_election() {
         key: "baton.recipes/candidates/other/00000/1".into(),
         ..Default::default()
     };
-    let refused = server.ask::<_, ()>(&server.user, "/etcdserverpb.KV/Put", put);
+    let refused = server.call_rpc::<_, ()>(&server.user, "/etcdserverpb.KV/Put", put);
     assert_eq!(refused.await.unwrap_err().code(), Code::PermissionDenied);
 }
 
 #[tokio::test]
-async fn reserved_names_are_refused_even_for_root() {
+async fn reserved_names_are_rejected_even_for_root() {
     let server = Server::start().await;
     let root = &server.root;
     for name in ["baton.recipes", "baton.recipes/queue/q/job/01000"] {
@@ -323,33 +325,37 @@ async fn reserved_names_are_refused_even_for_root() {
         };
         let paths = every_kind(&format!("{name}/")).into_iter().take(4);
         for request in paths.chain([lock(name), also]) {
-            outcomes.push(server.ask(root, HOLD, request).await);
+            outcomes.push(server.call_rpc(root, HOLD, request).await);
         }
         let barrier = v1::BarrierRequest {
             barrier: name.into(),
         };
-        let close = server.ask(root, "/baton.v1.Baton/CloseBarrier", barrier);
+        let close = server.call_rpc(root, "/baton.v1.Baton/CloseBarrier", barrier);
         outcomes.push(close.await);
         let release = v1::ReleaseRequest {
             of: Some(v1::release_request::Of::Lock(name.into())),
             fencing_token: 1,
         };
-        outcomes.push(server.ask(root, "/baton.v1.Baton/Release", release).await);
+        outcomes.push(
+            server
+                .call_rpc(root, "/baton.v1.Baton/Release", release)
+                .await,
+        );
         let lock = v3lockpb::LockRequest {
             name: name.into(),
             lease: 0,
         };
-        outcomes.push(server.ask(root, "/v3lockpb.Lock/Lock", lock).await);
+        outcomes.push(server.call_rpc(root, "/v3lockpb.Lock/Lock", lock).await);
         let campaign = v3electionpb::CampaignRequest {
             name: name.into(),
             ..Default::default()
         };
-        let campaign = server.ask(root, "/v3electionpb.Election/Campaign", campaign);
+        let campaign = server.call_rpc(root, "/v3electionpb.Election/Campaign", campaign);
         outcomes.push(campaign.await);
         for (at, outcome) in outcomes.into_iter().enumerate() {
-            let refusal = outcome.expect_err(&format!("call {at} with {name}"));
-            assert_eq!(refusal.code(), Code::InvalidArgument);
-            assert!(refusal.message().contains(name), "{refusal}");
+            let error = outcome.expect_err(&format!("call {at} with {name}"));
+            assert_eq!(error.code(), Code::InvalidArgument);
+            assert!(error.message().contains(name), "{error}");
         }
     }
 }
@@ -358,6 +364,6 @@ async fn reserved_names_are_refused_even_for_root() {
 async fn the_lock_of_the_once_recipe_is_accepted() {
     let server = Server::start().await;
     let once = lock("baton.recipes/once/work/line");
-    let first: HoldResponse = server.ask(&server.root, HOLD, once).await.unwrap();
+    let first: HoldResponse = server.call_rpc(&server.root, HOLD, once).await.unwrap();
     assert!(matches!(first.event, Some(Event::Held(_))));
 }

@@ -11,13 +11,13 @@ use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
 use crate::hold::{Call, push, until_leases_are};
-use crate::support::Site;
+use crate::support::Fixture;
 use crate::wait_queue_stress::calls;
 
 const JOBS: usize = 20;
 const PERMITS: u32 = 3;
 
-/// Its lease outlives the test: whatever a call leaves behind is still there in the end.
+/// Returns a request whose lease outlives the test, so that expiry cannot hide a leaked key.
 fn request(what: What) -> HoldRequest {
     HoldRequest {
         what: Some(what),
@@ -49,7 +49,7 @@ fn any(rng: &mut StdRng) -> HoldRequest {
         },
         5 => HoldRequest {
             instance: Some(Instance {
-                // Whoever comes with the address of another one takes its place.
+                // Addresses are random because a second registration of an address replaces the first.
                 address: format!("10.0.0.1:{}", rng.random::<u32>()),
                 ..Instance::default()
             }),
@@ -59,7 +59,7 @@ fn any(rng: &mut StdRng) -> HoldRequest {
     }
 }
 
-/// Whether all of them can be had at once.
+/// Acquires all of `requests` at the same time.
 async fn can_hold(client: &Client, requests: impl Iterator<Item = HoldRequest>) {
     let mut held = Vec::new();
     for request in requests {
@@ -71,29 +71,28 @@ async fn can_hold(client: &Client, requests: impl Iterator<Item = HoldRequest>) 
 }
 
 #[tokio::test]
-async fn holds_dropped_at_any_moment_leave_nothing() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn cancelled_holds_leak_no_leases_locks_permits_or_jobs() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     for _ in 0..JOBS {
         push(client, "jobs").await;
     }
     let mut rng = StdRng::seed_from_u64(41);
     let storm = (0..calls(1_000)).map(|_| {
         let request = any(&mut rng);
-        let patience = 10_u64.pow(rng.random_range(1..6)) * rng.random_range(1..10);
+        let timeout = 10_u64.pow(rng.random_range(1..6)) * rng.random_range(1..10);
         async move {
             let hold = async {
                 let mut call = Call::of(client, request).await;
                 loop {
-                    let answer = call.next().await;
+                    let response = call.next().await;
                     assert!(
-                        matches!(answer, Ok(Some(_))),
-                        "it ends by itself: {answer:?}"
+                        matches!(response, Ok(Some(_))),
+                        "the stream ended: {response:?}"
                     );
                 }
             };
-            let _: Result<(), _> =
-                tokio::time::timeout(Duration::from_micros(patience), hold).await;
+            let _: Result<(), _> = tokio::time::timeout(Duration::from_micros(timeout), hold).await;
         }
     });
     let storm = futures_util::stream::iter(storm).buffer_unordered(64);

@@ -59,7 +59,7 @@ async fn raise_no_space(cluster: &Cluster) {
 }
 
 #[tokio::test]
-async fn health_says_true_over_both_protocols() {
+async fn health_is_true_over_http1_and_http2() {
     let cluster = start_single().await;
     let member = &cluster.members[0];
     for path in ["/health", "/health?serializable=true"] {
@@ -118,7 +118,7 @@ async fn a_member_without_quorum_is_unhealthy_but_alive() {
 }
 
 #[tokio::test]
-async fn a_member_without_a_leader_still_serves_says_grpc_health() {
+async fn grpc_health_reports_serving_without_a_leader() {
     let mut cluster = Cluster::start(&baton(), 3)
         .await
         .expect("the cluster starts");
@@ -131,8 +131,8 @@ async fn a_member_without_a_leader_still_serves_says_grpc_health() {
     until("the loss of the leader", is_leaderless).await;
     let channel = Endpoint::from_shared(member.url()).expect("a URL");
     let mut health = HealthClient::new(channel.connect_lazy());
-    let answer = health.check(HealthCheckRequest::default()).await;
-    let status = answer.expect("an answer").into_inner().status();
+    let response = health.check(HealthCheckRequest::default()).await;
+    let status = response.expect("a response").into_inner().status();
     assert_eq!(status, ServingStatus::Serving);
 }
 
@@ -166,7 +166,7 @@ async fn liveness_and_readiness_list_their_checks() {
 }
 
 #[tokio::test]
-async fn full_space_does_not_make_a_member_unready() {
+async fn a_nospace_alarm_does_not_affect_readiness() {
     let cluster = start_single().await;
     raise_no_space(&cluster).await;
     assert_eq!(
@@ -225,7 +225,7 @@ async fn metrics_count_puts_under_etcds_names() {
 }
 
 #[tokio::test]
-async fn what_a_member_did_and_how_long_it_took_is_in_its_metrics() {
+async fn metrics_record_operations_and_their_durations() {
     let cluster = start_single().await;
     let member = &cluster.members[0];
     let client = member.client();
@@ -284,7 +284,7 @@ fn range_of(key: &'static str) -> pb::RangeRequest {
 }
 
 #[tokio::test]
-async fn other_methods_than_get_are_refused_and_unknown_paths_not_found() {
+async fn other_methods_return_405_and_unknown_paths_404() {
     let cluster = start_single().await;
     let member = &cluster.members[0];
     for path in ["/health", "/version"] {
@@ -309,7 +309,7 @@ async fn state_hashes(member: &Member) -> BTreeMap<u64, String> {
 }
 
 #[tokio::test]
-async fn members_tell_the_same_state_hashes_also_after_a_restart() {
+async fn members_report_the_same_state_hashes_after_a_restart() {
     let mut cluster = Cluster::start(&baton(), 3)
         .await
         .expect("the cluster starts");
@@ -328,7 +328,7 @@ async fn members_tell_the_same_state_hashes_also_after_a_restart() {
         .arg("inspect")
         .arg(cluster.members[2].data_directory())
         .output()
-        .expect("it runs");
+        .expect("start");
     let stored: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
     let applied = stored["state"]["applied"]["index"]
         .as_u64()
@@ -336,7 +336,7 @@ async fn members_tell_the_same_state_hashes_also_after_a_restart() {
     let other = state_hashes(&cluster.members[0]).await;
     assert_eq!(stored["state"]["state_hash"], other[&applied]);
 
-    cluster.members[2].start().expect("it starts");
+    cluster.members[2].start().expect("start");
     cluster.ready().await.expect("all are ready");
     cluster.members[1]
         .client()

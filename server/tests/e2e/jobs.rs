@@ -8,7 +8,7 @@ use baton_test_cluster::client::Client;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::support::Site;
+use crate::support::Fixture;
 
 fn queue() -> String {
     "mails".to_owned()
@@ -27,7 +27,7 @@ async fn push(baton: &mut BatonClient<Channel>, jobs: &[pb::NewJob]) -> Vec<pb::
         jobs: jobs.to_vec(),
         capacity: 0,
     };
-    let pushed = baton.push_jobs(request).await.expect("they are pushed");
+    let pushed = baton.push_jobs(request).await.expect("push");
     pushed.into_inner().jobs
 }
 
@@ -45,13 +45,13 @@ async fn taken(
     request: pb::TakeJobsRequest,
 ) -> pb::TakeJobsResponse {
     let taken = baton.take_jobs(request).await;
-    taken.expect("an answer").into_inner()
+    taken.expect("a response").into_inner()
 }
 
 fn text(job: &pb::Job) -> &str {
     match &job.content {
         Some(job::Content::Text(text)) => text,
-        other => panic!("no text: {other:?}"),
+        other => panic!("not text: {other:?}"),
     }
 }
 
@@ -76,11 +76,11 @@ async fn acknowledge(baton: &mut BatonClient<Channel>, jobs: &[pb::Job]) -> Vec<
         queue: queue(),
         jobs: jobs.iter().map(done).collect(),
     };
-    let answer = baton.acknowledge_jobs(request).await.expect("an answer");
-    answer.into_inner().lost
+    let response = baton.acknowledge_jobs(request).await.expect("a response");
+    response.into_inner().lost
 }
 
-/// Of a prefix that ends with a slash.
+/// Counts the keys under `prefix`, which must end with a slash.
 async fn count(client: &Client, prefix: &str) -> i64 {
     let request = RangeRequest {
         key: prefix.to_owned().into(),
@@ -93,9 +93,9 @@ async fn count(client: &Client, prefix: &str) -> i64 {
 }
 
 #[tokio::test]
-async fn jobs_are_pushed_taken_and_acknowledged_many_at_once() {
-    let site = Site::of(1).await;
-    let mut baton = BatonClient::new(site.client().channel());
+async fn jobs_are_pushed_claimed_and_acknowledged_in_batches() {
+    let fixture = Fixture::of(1).await;
+    let mut baton = BatonClient::new(fixture.client().channel());
     let of_group = |text| pb::NewJob {
         group: "42".to_owned(),
         ..new(text)
@@ -141,24 +141,24 @@ async fn jobs_are_pushed_taken_and_acknowledged_many_at_once() {
         fencing_token: first.jobs[0].fencing_token,
         results: Vec::new(),
     };
-    let refusal = baton.acknowledge_job(again).await.unwrap_err();
-    assert_eq!(refusal.code(), Code::FailedPrecondition);
+    let error = baton.acknowledge_job(again).await.unwrap_err();
+    assert_eq!(error.code(), Code::FailedPrecondition);
     let second = taken(&mut baton, take(10)).await;
     assert_eq!(texts(&second.jobs), ["second"]);
     assert!(acknowledge(&mut baton, &second.jobs).await.is_empty());
-    assert_eq!(count(site.client(), "sent/").await, 5);
-    assert_eq!(count(site.client(), "baton.recipes/").await, 0);
+    assert_eq!(count(fixture.client(), "sent/").await, 5);
+    assert_eq!(count(fixture.client(), "baton.recipes/").await, 0);
 }
 
 #[tokio::test]
-async fn a_time_limit_that_nobody_could_extend_is_refused_by_its_name() {
-    let site = Site::of(1).await;
-    let mut baton = BatonClient::new(site.client().channel());
+async fn a_visibility_timeout_that_is_too_short_is_rejected() {
+    let fixture = Fixture::of(1).await;
+    let mut baton = BatonClient::new(fixture.client().channel());
     push(&mut baton, &[new("job")]).await;
     let short = pb::TakeJobsRequest {
         time_limit_ms: 10,
         ..take(1)
     };
-    let refusal = baton.take_jobs(short).await.unwrap_err();
-    assert!(refusal.message().contains("time_limit_ms"), "{refusal}");
+    let error = baton.take_jobs(short).await.unwrap_err();
+    assert!(error.message().contains("time_limit_ms"), "{error}");
 }

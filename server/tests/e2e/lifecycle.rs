@@ -18,32 +18,32 @@ async fn value_of(cluster: &Cluster, key: &'static str) -> Option<Bytes> {
         key: Bytes::from_static(key.as_bytes()),
         ..Default::default()
     };
-    let answer = cluster.members[0]
+    let response = cluster.members[0]
         .client()
         .kv()
         .range(request)
         .await
         .expect("range")
         .into_inner();
-    answer.kvs.into_iter().next().map(|kv| kv.value)
+    response.kvs.into_iter().next().map(|kv| kv.value)
 }
 
 #[tokio::test]
-async fn a_terminated_server_ends_with_success_and_its_successor_has_its_data() {
+async fn a_terminated_server_exits_cleanly_and_keeps_its_data() {
     let mut cluster = start_single().await;
     let revision = cluster.members[0]
         .client()
         .put("k", "v")
         .await
         .expect("put");
-    let status = cluster.members[0].terminate().await.expect("it leaves");
+    let status = cluster.members[0].terminate().await.expect("stop");
     assert!(
         status.success()
             || cfg!(unix) && std::os::unix::process::ExitStatusExt::signal(&status) == Some(15)
     );
 
-    cluster.members[0].start().expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[0].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
     assert_eq!(value_of(&cluster, "k").await.as_deref(), Some(&b"v"[..]));
     assert_eq!(
         cluster.members[0]
@@ -56,15 +56,15 @@ async fn a_terminated_server_ends_with_success_and_its_successor_has_its_data() 
 }
 
 #[tokio::test]
-async fn a_killed_server_has_every_acknowledged_write_when_it_is_back() {
+async fn a_killed_server_keeps_every_acknowledged_write() {
     let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     for number in 0..50 {
         client.put("k", number.to_string()).await.expect("put");
     }
     cluster.members[0].kill();
-    cluster.members[0].start().expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[0].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
     assert_eq!(value_of(&cluster, "k").await.as_deref(), Some(&b"49"[..]));
 }
 
@@ -79,8 +79,8 @@ async fn member_and_cluster_ids_are_the_same_after_a_restart() {
         .header
         .expect("a header");
     cluster.members[0].kill();
-    cluster.members[0].start().expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[0].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
     let after = cluster.members[0]
         .client()
         .status()
@@ -143,7 +143,7 @@ async fn ids_are_those_etcd_computes_from_the_same_flags() {
 }
 
 #[tokio::test]
-async fn a_second_server_on_the_same_directory_is_refused() {
+async fn a_second_server_on_the_same_directory_is_rejected() {
     let cluster = start_single().await;
     let address = format!(
         "http://127.0.0.1:{}",
@@ -157,7 +157,7 @@ async fn a_second_server_on_the_same_directory_is_refused() {
     let directory = cluster.members[0].data_directory();
     assert!(
         text.contains(&directory.display().to_string()),
-        "it does not name the directory: {text}"
+        "the error omits the directory: {text}"
     );
     cluster.members[0]
         .client()
@@ -166,14 +166,14 @@ async fn a_second_server_on_the_same_directory_is_refused() {
         .expect("the first one still serves");
 }
 
-/// Cluster id, member id and peer URLs, as the only member reports them.
+/// Returns the cluster ID, member ID and peer URLs that the only member reports.
 async fn identity(cluster: &Cluster) -> (u64, u64, Vec<String>) {
     let request = pb::MemberListRequest { linearizable: true };
     let client = cluster.members[0].client();
-    let answer = client.cluster().member_list(request).await;
-    let answer = answer.expect("member list").into_inner();
-    let header = answer.header.expect("a header");
-    let urls = answer
+    let response = client.cluster().member_list(request).await;
+    let response = response.expect("member list").into_inner();
+    let header = response.header.expect("a header");
+    let urls = response
         .members
         .into_iter()
         .flat_map(|member| member.peer_ur_ls);
@@ -181,7 +181,7 @@ async fn identity(cluster: &Cluster) -> (u64, u64, Vec<String>) {
 }
 
 #[tokio::test]
-async fn flags_for_a_first_start_are_ignored_once_there_is_data() {
+async fn bootstrap_flags_are_ignored_once_there_is_data() {
     let mut cluster = start_single().await;
     cluster.members[0]
         .client()
@@ -195,7 +195,7 @@ async fn flags_for_a_first_start_are_ignored_once_there_is_data() {
         baton_test_cluster::process::free_port()
     );
     for flags in [
-        // The host has another address.
+        // The host's address has changed.
         vec![
             format!("--listen-peer-urls={elsewhere}"),
             format!("--initial-advertise-peer-urls={elsewhere}"),
@@ -213,8 +213,8 @@ async fn flags_for_a_first_start_are_ignored_once_there_is_data() {
         vec!["--initial-cluster-state=existing".to_owned()],
         vec!["--name=another".to_owned()],
     ] {
-        cluster.members[0].terminate().await.expect("it leaves");
-        cluster.members[0].start_with(&flags).expect("it starts");
+        cluster.members[0].terminate().await.expect("stop");
+        cluster.members[0].start_with(&flags).expect("start");
         let served = cluster.ready().await;
         served.unwrap_or_else(|error| panic!("with {flags:?}: {error}"));
         assert_eq!(value_of(&cluster, "k").await.as_deref(), Some(&b"v"[..]));
@@ -223,7 +223,7 @@ async fn flags_for_a_first_start_are_ignored_once_there_is_data() {
 }
 
 #[tokio::test]
-async fn a_first_start_refuses_a_cluster_it_cannot_form() {
+async fn invalid_bootstrap_flags_fail_the_first_start() {
     let cluster = Cluster::new(&baton(), 1).expect("a directory");
     for (flag, error) in [
         ("--initial-cluster=garbage", "empty URL or name given"),
@@ -247,8 +247,8 @@ async fn a_first_start_accepts_another_name_of_the_same_host() {
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let port = cluster.members[0].peer_port();
     let listed = format!("--initial-cluster=m0=http://localhost:{port}");
-    cluster.members[0].start_with(&[listed]).expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[0].start_with(&[listed]).expect("start");
+    cluster.ready().await.expect("wait until ready");
     assert_eq!(
         identity(&cluster).await.2,
         [format!("http://localhost:{port}")]
@@ -256,31 +256,31 @@ async fn a_first_start_accepts_another_name_of_the_same_host() {
 }
 
 #[tokio::test]
-async fn a_client_port_in_use_is_refused_by_name() {
+async fn a_client_port_in_use_fails_startup_and_is_named() {
     let cluster = Cluster::new(&baton(), 1).expect("a directory");
     let address = cluster.members[0].address();
     let _taken = TcpListener::bind(&address).expect("the port is free");
     let text = startup_error(cluster.members[0].command()).await;
     assert!(
         text.contains(&address),
-        "it does not name the address: {text}"
+        "the error omits the address: {text}"
     );
 }
 
 #[tokio::test]
-async fn a_peer_port_in_use_is_refused_by_name() {
+async fn a_peer_port_in_use_fails_startup_and_is_named() {
     let cluster = Cluster::new(&baton(), 1).expect("a directory");
     let port = cluster.members[0].peer_port();
     let _taken = TcpListener::bind(("127.0.0.1", port)).expect("the port is free");
     let text = startup_error(cluster.members[0].command()).await;
     assert!(
         text.contains(&format!("127.0.0.1:{port}")),
-        "it does not name the address: {text}"
+        "the error omits the address: {text}"
     );
 }
 
 #[tokio::test]
-async fn an_unknown_flag_is_refused_by_name() {
+async fn an_unknown_flag_fails_startup_and_is_named() {
     let cluster = Cluster::new(&baton(), 1).expect("a directory");
     let text = startup_error(
         cluster.members[0].command_with(&["--listen-cleint-urls=http://127.0.0.1:1".to_owned()]),
@@ -288,7 +288,7 @@ async fn an_unknown_flag_is_refused_by_name() {
     .await;
     assert!(
         text.contains("listen-cleint-urls"),
-        "it does not name the flag: {text}"
+        "the error omits the flag: {text}"
     );
 }
 
@@ -304,9 +304,9 @@ async fn a_rolling_restart_keeps_every_write() {
             .put("k", format!("{index}"))
             .await
             .expect("put");
-        cluster.members[index].terminate().await.expect("it leaves");
-        cluster.members[index].start().expect("it starts");
-        cluster.ready().await.expect("it serves");
+        cluster.members[index].terminate().await.expect("stop");
+        cluster.members[index].start().expect("start");
+        cluster.ready().await.expect("wait until ready");
     }
     for member in &cluster.members {
         assert_eq!(
@@ -321,7 +321,7 @@ async fn a_rolling_restart_keeps_every_write() {
 #[tokio::test]
 async fn a_member_stops_at_an_entry_of_a_later_release_and_names_it() {
     let mut cluster = start_single().await;
-    cluster.members[0].terminate().await.expect("it leaves");
+    cluster.members[0].terminate().await.expect("stop");
     let disk = RealDisk::new(cluster.members[0].data_directory().join("member/log"));
     let log = Log::open(disk, LogOptions::default(), Driver::Thread).expect("its log");
     let last = log.state().last.expect("entries");
@@ -329,16 +329,13 @@ async fn a_member_stops_at_an_entry_of_a_later_release_and_names_it() {
         index: last.index + 1,
         ..last
     };
-    // Field 99, in which this release knows nothing.
+    // Protobuf field 99, which this release does not know.
     let unknown_kind = Payload::Command(Bytes::from_static(&[0x9a, 0x06, 0]));
     let entry = LogEntry {
         id,
         payload: unknown_kind,
     };
-    log.append(
-        vec![entry],
-        Box::new(|written| written.expect("it is written")),
-    );
+    log.append(vec![entry], Box::new(|written| written.expect("write")));
     drop(log);
     let text = startup_error(cluster.members[0].command_with(&[])).await;
     let names_it = text.contains(&format!("entry {} of the log", id.index));
@@ -346,7 +343,7 @@ async fn a_member_stops_at_an_entry_of_a_later_release_and_names_it() {
 }
 
 #[tokio::test]
-async fn members_on_one_host_talk_through_sockets() {
+async fn peers_communicate_over_unix_sockets() {
     for scheme in ["unix", "unixs"] {
         let mut cluster = Cluster::new(&baton(), 3).expect("a directory");
         let directory = cluster.directory().to_owned();
@@ -362,18 +359,18 @@ async fn members_on_one_host_talk_through_sockets() {
                 format!("--initial-cluster={all}"),
                 "--peer-auto-tls".to_owned(),
             ];
-            member.start_with(&flags).expect("it starts");
+            member.start_with(&flags).expect("start");
         }
-        cluster.ready().await.expect("a majority speaks");
+        cluster.ready().await.expect("wait until ready");
         let client = cluster.members[0].client();
         client.put("k", "v").await.expect("put");
     }
 }
 
 #[tokio::test]
-async fn changes_that_take_too_long_to_apply_are_logged() {
-    let hasty = baton().flag("--warning-apply-duration=1ns");
-    let cluster = Cluster::start(&hasty, 1).await.expect("a server");
+async fn slow_applies_are_logged() {
+    let program = baton().flag("--warning-apply-duration=1ns");
+    let cluster = Cluster::start(&program, 1).await.expect("a server");
     cluster.members[0].client().put("k", "v").await.unwrap();
     until_logged(&cluster.members[0], "apply request took too long").await;
 }

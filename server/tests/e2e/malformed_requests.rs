@@ -18,9 +18,9 @@ use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 use tower::ServiceExt;
 
-use crate::support::{PATIENCE, next_response, start_single};
+use crate::support::{TIMEOUT, next_response, start_single};
 
-/// Fails unless the same process still takes a put.
+/// Asserts that the server is still running and accepts a put.
 async fn still_serves(cluster: &mut Cluster) {
     assert!(
         cluster.members[0].is_running(),
@@ -31,10 +31,10 @@ async fn still_serves(cluster: &mut Cluster) {
         .client()
         .put("after", "all that")
         .await
-        .expect("a put after all that");
+        .expect("the server still accepts puts");
 }
 
-/// Sends bytes, closes its side, and reads what comes back until the server closes or ten seconds have passed.
+/// Sends raw bytes, half-closes the connection, and reads until the server closes it or 10 s have passed.
 async fn raw(cluster: &Cluster, bytes: &[u8]) -> Vec<u8> {
     let mut stream = TcpStream::connect(cluster.members[0].address())
         .await
@@ -42,12 +42,12 @@ async fn raw(cluster: &Cluster, bytes: &[u8]) -> Vec<u8> {
     // The server may close before it has read everything.
     let _ = stream.write_all(bytes).await;
     let _ = stream.shutdown().await;
-    let mut answer = Vec::new();
-    let _ = tokio::time::timeout(Duration::from_secs(10), stream.read_to_end(&mut answer)).await;
-    answer
+    let mut response = Vec::new();
+    let _ = tokio::time::timeout(Duration::from_secs(10), stream.read_to_end(&mut response)).await;
+    response
 }
 
-/// Posts a body as it is and returns the HTTP status and, if there is one, the gRPC status.
+/// Posts a raw body. Returns the HTTP status and the gRPC status, if any.
 async fn post(
     cluster: &Cluster,
     path: &str,
@@ -61,8 +61,8 @@ async fn post(
         .header("te", "trailers")
         .body(tonic::body::Body::new(Full::new(Bytes::from(body))))
         .expect("a request");
-    let response = tokio::time::timeout(PATIENCE, channel.oneshot(request)).await;
-    let response = response.expect("an answer in time").expect("an answer");
+    let response = tokio::time::timeout(TIMEOUT, channel.oneshot(request)).await;
+    let response = response.expect("timed out").expect("a response");
     let http_status = response.status().as_u16();
     let in_headers = response
         .headers()
@@ -77,7 +77,7 @@ async fn post(
     (http_status, in_headers.or(in_trailers))
 }
 
-/// A gRPC frame around a message.
+/// Wraps a message in a gRPC frame.
 fn frame(message: &[u8]) -> Vec<u8> {
     let length = u32::try_from(message.len()).expect("a small message");
     let mut frame = vec![0];
@@ -89,7 +89,7 @@ fn frame(message: &[u8]) -> Vec<u8> {
 const PUT: &str = "/etcdserverpb.KV/Put";
 
 #[tokio::test]
-async fn garbage_on_the_socket_disturbs_nobody() {
+async fn garbage_on_a_connection_does_not_affect_other_clients() {
     let mut cluster = start_single().await;
     for bytes in [
         &b""[..],
@@ -115,7 +115,7 @@ async fn garbage_on_the_socket_disturbs_nobody() {
 }
 
 #[tokio::test]
-async fn a_message_that_is_no_protobuf_is_refused() {
+async fn invalid_protobuf_is_rejected() {
     let mut cluster = start_single().await;
     for message in [
         &b"\xff\xff\xff\xff"[..],
@@ -134,7 +134,7 @@ async fn a_message_that_is_no_protobuf_is_refused() {
 }
 
 #[tokio::test]
-async fn a_frame_that_ends_early_or_lies_about_its_length_is_refused() {
+async fn a_truncated_or_invalid_grpc_frame_is_rejected() {
     let mut cluster = start_single().await;
     let cases: [&[u8]; 5] = [
         b"",
@@ -154,7 +154,7 @@ async fn a_frame_that_ends_early_or_lies_about_its_length_is_refused() {
 }
 
 #[tokio::test]
-async fn another_content_type_or_an_unknown_method_is_refused() {
+async fn another_content_type_or_an_unknown_method_is_rejected() {
     let mut cluster = start_single().await;
     let good = frame(b"\x0a\x01k\x12\x01v");
     let (http_status, status) = post(&cluster, PUT, "text/plain", good.clone()).await;
@@ -173,7 +173,7 @@ async fn another_content_type_or_an_unknown_method_is_refused() {
 }
 
 #[tokio::test]
-async fn a_request_above_the_limit_is_refused_with_etcds_words() {
+async fn an_oversized_request_is_rejected_with_etcds_error() {
     let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     let put = |length| pb::PutRequest {
@@ -202,7 +202,7 @@ async fn a_request_above_the_limit_is_refused_with_etcds_words() {
 }
 
 #[tokio::test]
-async fn numbers_at_the_ends_of_their_range_are_answered() {
+async fn extreme_integers_get_a_response() {
     let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     client.put("k", "v").await.expect("put");
@@ -218,7 +218,7 @@ async fn numbers_at_the_ends_of_their_range_are_answered() {
             ..Default::default()
         };
         client.kv().range(range).await.expect("a range");
-        // These answer an error or not, as the contract has it; what counts is that they are answered.
+        // These calls may succeed or fail, but must return.
         let range = pb::RangeRequest {
             key: key.clone(),
             revision: extreme,
@@ -280,7 +280,7 @@ async fn numbers_at_the_ends_of_their_range_are_answered() {
 }
 
 #[tokio::test]
-async fn unknown_enum_numbers_are_answered() {
+async fn unknown_enum_values_get_a_response() {
     let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     client.put("a", "1").await.expect("put");
@@ -346,7 +346,7 @@ async fn unknown_enum_numbers_are_answered() {
     still_serves(&mut cluster).await;
 }
 
-/// A transaction that holds a transaction that holds ... `depth` times, and a put in the innermost.
+/// Returns a put inside `depth` nested transactions.
 fn nested(depth: usize) -> pb::TxnRequest {
     let put = pb::PutRequest {
         key: Bytes::from_static(b"deep"),
@@ -370,14 +370,14 @@ fn nested(depth: usize) -> pb::TxnRequest {
 }
 
 #[tokio::test]
-async fn deeply_nested_transactions_are_answered() {
+async fn deeply_nested_transactions_get_a_response() {
     let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     client
         .kv()
         .txn(nested(10))
         .await
-        .expect("ten levels are no trouble");
+        .expect("ten levels are accepted");
     for depth in [60, 126, 127, 128, 400] {
         let _ = client.kv().txn(nested(depth)).await;
         still_serves(&mut cluster).await;
@@ -385,7 +385,7 @@ async fn deeply_nested_transactions_are_answered() {
 }
 
 #[tokio::test]
-async fn a_transaction_of_many_operations_is_refused() {
+async fn a_transaction_with_too_many_operations_is_rejected() {
     let mut cluster = start_single().await;
     let client = cluster.members[0].client();
     let put = |number: usize| {
@@ -433,7 +433,7 @@ async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
     for _ in 0..WATCHERS {
         assert!(next_response(&mut stream).await.created);
     }
-    asking.await.expect("all asked");
+    asking.await.expect("all requests are sent");
     let put = pb::PutRequest {
         key: Bytes::from_static(b"watched"),
         ..Default::default()
@@ -453,12 +453,12 @@ async fn ten_thousand_watchers_on_one_stream_each_get_their_event() {
 }
 
 #[tokio::test]
-async fn a_hundred_thousand_small_messages_at_once_are_all_answered() {
+async fn a_hundred_thousand_pipelined_keepalives_all_get_a_response() {
     const MESSAGES: usize = 100_000;
     let cluster = start_single().await;
     let endpoint = Endpoint::from_shared(cluster.members[0].url()).expect("a URL");
     let channel = endpoint.connect().await.expect("a connection");
-    // Each in a frame of its own, as Go's client sends them.
+    // One HTTP/2 frame per message, as the Go client sends them.
     let messages = (0..MESSAGES).map(|n| {
         let id = i64::try_from(n).expect("a small number") + 1;
         let message = pb::LeaseKeepAliveRequest { id }.encode_to_vec();
@@ -471,12 +471,12 @@ async fn a_hundred_thousand_small_messages_at_once_are_all_answered() {
             messages,
         ))))
         .expect("a request");
-    let response = channel.oneshot(request).await.expect("an answer");
-    let answers = response.into_body().collect().await;
-    let answers = answers.expect("the connection stays");
-    let status = answers.trailers().and_then(|map| map.get("grpc-status"));
+    let response = channel.oneshot(request).await.expect("a response");
+    let responses = response.into_body().collect().await;
+    let responses = responses.expect("the connection stays");
+    let status = responses.trailers().and_then(|map| map.get("grpc-status"));
     assert_eq!(status.expect("a status"), "0");
-    let mut bytes = answers.to_bytes();
+    let mut bytes = responses.to_bytes();
     let mut answered = 0;
     while bytes.has_remaining() {
         assert_eq!(bytes.get_u8(), 0, "not compressed");
@@ -488,7 +488,7 @@ async fn a_hundred_thousand_small_messages_at_once_are_all_answered() {
 }
 
 #[tokio::test]
-async fn odd_requests_on_a_watch_stream_leave_it_working() {
+async fn invalid_requests_do_not_break_a_watch_stream() {
     use pb::watch_request::RequestUnion;
     let mut cluster = start_single().await;
     let client = cluster.members[0].client();
@@ -527,7 +527,7 @@ async fn odd_requests_on_a_watch_stream_leave_it_working() {
 }
 
 #[tokio::test]
-async fn connections_that_say_nothing_do_not_keep_others_out() {
+async fn silent_connections_do_not_block_other_clients() {
     let mut cluster = start_single().await;
     let mut silent = Vec::new();
     for _ in 0..500 {

@@ -9,9 +9,9 @@ use baton_test_cluster::process::{Cluster, Program, poll_again};
 use tonic::{Code, Status};
 
 use crate::baton;
-use crate::support::{PATIENCE, id_of, log, until};
+use crate::support::{TIMEOUT, id_of, log, until};
 
-/// Members that do not first have to be connected for seconds.
+/// Returns a server that accepts membership changes without waiting for stable peer connections.
 fn lenient() -> Program {
     baton().flag("--strict-reconfig-check=false")
 }
@@ -25,16 +25,16 @@ async fn add(client: &Client, url: String, is_learner: bool) -> Result<u64, Stat
         peer_ur_ls: vec![url],
         is_learner,
     };
-    let answer = client.cluster().member_add(request).await?.into_inner();
-    let member = answer.member.expect("the new member");
-    assert!(answer.members.contains(&member));
+    let response = client.cluster().member_add(request).await?.into_inner();
+    let member = response.member.expect("the new member");
+    assert!(response.members.contains(&member));
     Ok(member.id)
 }
 
 async fn remove(client: &Client, id: u64) -> Result<Vec<pb::Member>, Status> {
     let request = pb::MemberRemoveRequest { id };
-    let answer = client.cluster().member_remove(request).await?;
-    Ok(answer.into_inner().members)
+    let response = client.cluster().member_remove(request).await?;
+    Ok(response.into_inner().members)
 }
 
 async fn promote(client: &Client, id: u64) -> Result<(), Status> {
@@ -44,38 +44,38 @@ async fn promote(client: &Client, id: u64) -> Result<(), Status> {
 
 async fn names(client: &Client) -> Vec<String> {
     let request = pb::MemberListRequest { linearizable: true };
-    let answer = client.cluster().member_list(request).await.expect("a list");
-    let members = answer.into_inner().members.into_iter();
+    let response = client.cluster().member_list(request).await.expect("a list");
+    let members = response.into_inner().members.into_iter();
     let mut names: Vec<String> = members.map(|member| member.name).collect();
     names.sort();
     names
 }
 
-/// Never returns.
+/// Writes forever, and panics if a write fails.
 async fn write(client: &Client) -> Infallible {
     for n in 0_u64.. {
         client.put("n", n.to_string()).await.expect("a write");
     }
-    unreachable!("there are more numbers than time")
+    unreachable!("u64 does not run out")
 }
 
 #[tokio::test]
-async fn one_comes_and_the_leader_goes_without_a_failed_write() {
+async fn no_write_fails_while_a_member_is_added_and_the_leader_is_removed() {
     let mut cluster = start(3).await;
     let leader = cluster.leader().await.expect("a leader");
     let follower = cluster.members[(leader + 1) % 3].client();
     let changes = async {
         let url = cluster.another().peer_url();
         add(&follower, url, false).await.expect("a new member");
-        cluster.members[3].start().expect("it starts");
-        cluster.ready().await.expect("it serves");
+        cluster.members[3].start().expect("start");
+        cluster.ready().await.expect("wait until ready");
         let leaving = cluster.members[leader].client();
         let gone = id_of(&leaving).await;
-        // It is asked itself, and answers before it leaves.
-        let left = remove(&leaving, gone).await.expect("it is removed");
+        // The leader handles its own removal, and responds before it exits.
+        let left = remove(&leaving, gone).await.expect("remove the member");
         assert_eq!(left.len(), 3);
-        let status = cluster.members[leader].ended(PATIENCE).await;
-        assert!(status.expect("it leaves").success());
+        let status = cluster.members[leader].ended(TIMEOUT).await;
+        assert!(status.expect("stop").success());
         let twice = remove(&follower, gone).await.unwrap_err();
         assert_eq!(
             (twice.code(), twice.message()),
@@ -89,84 +89,86 @@ async fn one_comes_and_the_leader_goes_without_a_failed_write() {
 }
 
 #[tokio::test]
-async fn whoever_lost_its_disk_is_replaced_and_starts_with_the_flags_it_always_had() {
+async fn a_member_that_lost_its_data_is_replaced_and_starts_with_its_original_flags() {
     let mut cluster = start(3).await;
     let client = cluster.members[0].client();
     client.put("k", "v").await.expect("a write");
     let lost = id_of(&cluster.members[2].client()).await;
     cluster.members[2].kill();
-    std::fs::remove_dir_all(cluster.members[2].data_directory()).expect("its disk is gone");
+    std::fs::remove_dir_all(cluster.members[2].data_directory())
+        .expect("delete the data directory");
 
-    cluster.members[2].start().expect("it runs");
-    let status = cluster.members[2].ended(PATIENCE).await;
-    assert!(!status.expect("it is refused").success());
+    cluster.members[2].start().expect("start");
+    let status = cluster.members[2].ended(TIMEOUT).await;
+    assert!(!status.expect("exit").success());
     let advice = "run `batonctl member replace NAME`";
     assert!(cluster.members[2].log_tail().contains(advice));
 
-    remove(&client, lost).await.expect("it is removed");
+    remove(&client, lost).await.expect("remove the member");
     let url = cluster.members[2].peer_url();
-    let new = add(&client, url, true).await.expect("its place is free");
-    cluster.members[2].start().expect("it starts");
+    let new = add(&client, url, true).await.expect("add the member");
+    cluster.members[2].start().expect("start");
     let again = cluster.members[2].client();
     while promote(&client, new).await.is_err() {
         poll_again().await;
     }
-    cluster.ready().await.expect("it serves");
+    cluster.ready().await.expect("wait until ready");
     assert_eq!(id_of(&again).await, new);
     assert_eq!(again.revision().await.expect("a read"), 2);
-    // What it is stands in its directory from now on.
+    // The new member ID is now stored in the data directory.
     cluster.members[2].kill();
-    cluster.members[2].start().expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[2].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
     assert_eq!(id_of(&again).await, new);
 }
 
-/// One member, and two that came later, of which the first one's flags know nothing.
-async fn grown() -> Cluster {
+/// Starts one member and adds two more, which the first member's flags do not list.
+async fn grown_cluster() -> Cluster {
     let mut cluster = start(1).await;
     let client = cluster.members[0].client();
     for at in [1, 2] {
         let url = cluster.another().peer_url();
         add(&client, url, false).await.expect("a new member");
-        cluster.members[at].start().expect("it starts");
-        cluster.ready().await.expect("it serves");
+        cluster.members[at].start().expect("start");
+        cluster.ready().await.expect("wait until ready");
     }
     cluster
 }
 
-/// Kills a member and removes all it has.
-async fn lose(cluster: &mut Cluster, at: usize) {
+/// Kills a member and deletes its data directory.
+async fn wipe(cluster: &mut Cluster, at: usize) {
     cluster.members[at].kill();
-    std::fs::remove_dir_all(cluster.members[at].data_directory()).expect("its disk is gone");
+    std::fs::remove_dir_all(cluster.members[at].data_directory())
+        .expect("delete the data directory");
 }
 
-/// Waits for a member that served before, as its log tells.
-async fn serves_again(client: &Client) {
+/// Waits until the member responds to `Status`.
+async fn until_serving(client: &Client) {
     while client.status().await.is_err() {
         poll_again().await;
     }
 }
 
-async fn is_refused(cluster: &mut Cluster, at: usize, why: &str) {
-    let status = cluster.members[at].ended(PATIENCE).await;
-    assert!(!status.expect("it ends").success());
+async fn assert_exits_with(cluster: &mut Cluster, at: usize, why: &str) {
+    let status = cluster.members[at].ended(TIMEOUT).await;
+    assert!(!status.expect("exit").success());
     let log = cluster.members[at].log_tail();
     assert!(log.contains(why), "{log}");
 }
 
 #[tokio::test]
-async fn the_first_member_of_a_cluster_that_grew_begins_no_other_when_its_disk_is_lost() {
-    let mut cluster = grown().await;
+async fn a_founding_member_that_lost_its_data_does_not_bootstrap_again() {
+    let mut cluster = grown_cluster().await;
     let lost = id_of(&cluster.members[0].client()).await;
-    lose(&mut cluster, 0).await;
+    wipe(&mut cluster, 0).await;
     for _ in 0..2 {
-        // The member waits only briefly for a peer to dial in. If the peers are slower, it starts and is stopped later, as in
-        // `whoever_began_anew_while_all_others_were_away_stops_when_one_comes_back`.
+        // The member waits only briefly for a peer to dial in. If the peers are slower, the member bootstraps a new cluster and
+        // is stopped later, which another test covers.
         until("a peer that dials in during startup", async || {
             let member = &mut cluster.members[0];
             std::fs::remove_file(member.log_file()).expect("remove the log");
-            member.start().expect("it runs");
-            assert!(!member.ended(PATIENCE).await.expect("it ends").success());
+            member.start().expect("start");
+            assert!(!member.ended(TIMEOUT).await.expect("exit").success());
             let is_late = log(member).contains("it has lost its data and begun anew");
             if is_late {
                 std::fs::remove_dir_all(member.data_directory()).expect("remove the data");
@@ -180,28 +182,28 @@ async fn the_first_member_of_a_cluster_that_grew_begins_no_other_when_its_disk_i
             "{output}"
         );
         let left = cluster.members[0].data_directory().exists();
-        assert!(!left, "the next start sees the same");
+        assert!(!left, "a failed start left a data directory");
     }
     let client = cluster.members[1].client();
-    remove(&client, lost).await.expect("it is removed");
+    remove(&client, lost).await.expect("remove the member");
     let url = cluster.members[0].peer_url();
-    let new = add(&client, url, false).await.expect("its place is free");
-    cluster.members[0].start().expect("it starts");
-    cluster.ready().await.expect("all serve");
+    let new = add(&client, url, false).await.expect("add the member");
+    cluster.members[0].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
     assert_eq!(id_of(&cluster.members[0].client()).await, new);
 }
 
-/// As after a change of all addresses: no id comes from today's flags.
+/// The changed token has the effect of changing all addresses: no member ID can be derived from the flags.
 #[tokio::test]
-async fn a_majority_without_data_begins_no_new_cluster_beside_a_member_that_has_them() {
+async fn a_majority_without_data_does_not_bootstrap_while_a_member_has_data() {
     let mut cluster = start(3).await;
     let others = ["--initial-cluster-token=another".to_owned()];
-    lose(&mut cluster, 2).await;
-    cluster.members[2].start_with(&others).expect("it runs");
-    is_refused(&mut cluster, 2, "has already served in this cluster").await;
-    lose(&mut cluster, 1).await;
+    wipe(&mut cluster, 2).await;
+    cluster.members[2].start_with(&others).expect("start");
+    assert_exits_with(&mut cluster, 2, "has already served in this cluster").await;
+    wipe(&mut cluster, 1).await;
     for member in &mut cluster.members[1..] {
-        member.start_with(&others).expect("it runs");
+        member.start_with(&others).expect("start");
     }
     for member in &cluster.members[1..] {
         while !member.log_tail().contains("without a majority") {
@@ -211,87 +213,88 @@ async fn a_majority_without_data_begins_no_new_cluster_beside_a_member_that_has_
 }
 
 #[tokio::test]
-async fn whoever_began_anew_while_all_others_were_away_stops_when_one_comes_back() {
-    let mut cluster = grown().await;
-    lose(&mut cluster, 0).await;
+async fn a_member_that_bootstrapped_again_stops_when_an_old_peer_returns() {
+    let mut cluster = grown_cluster().await;
+    wipe(&mut cluster, 0).await;
     cluster.members[1].kill();
     cluster.members[2].kill();
-    cluster.members[0].start().expect("it starts");
-    serves_again(&cluster.members[0].client()).await;
-    cluster.members[1].start().expect("it starts");
-    is_refused(&mut cluster, 0, "it has lost its data and begun anew").await;
+    cluster.members[0].start().expect("start");
+    until_serving(&cluster.members[0].client()).await;
+    cluster.members[1].start().expect("start");
+    assert_exits_with(&mut cluster, 0, "it has lost its data and begun anew").await;
 }
 
 #[tokio::test]
-async fn whoever_was_replaced_with_all_whom_its_flags_name_finds_the_cluster_by_its_callers() {
+async fn a_replacement_whose_flags_list_no_live_peer_joins_through_inbound_connections() {
     let mut cluster = start(2).await;
     let client = cluster.members[0].client();
     let url = cluster.another().peer_url();
     add(&client, url, false).await.expect("a third member");
-    cluster.members[2].start().expect("it starts");
-    cluster.ready().await.expect("all serve");
+    cluster.members[2].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
     let client = cluster.members[2].client();
     let gone = id_of(&cluster.members[1].client()).await;
     remove(&client, gone).await.expect("the second one leaves");
     let lost = id_of(&cluster.members[0].client()).await;
-    remove(&client, lost).await.expect("it leaves");
+    remove(&client, lost).await.expect("stop");
     for at in [0, 1] {
-        let left = cluster.members[at].ended(PATIENCE).await;
-        assert!(left.expect("it leaves").success());
+        let left = cluster.members[at].ended(TIMEOUT).await;
+        assert!(left.expect("stop").success());
     }
-    lose(&mut cluster, 0).await;
+    wipe(&mut cluster, 0).await;
     let url = cluster.members[0].peer_url();
-    let new = add(&client, url, false).await.expect("its place is free");
+    let new = add(&client, url, false).await.expect("add the member");
 
-    cluster.members[0].start().expect("it runs");
-    is_refused(&mut cluster, 0, "--initial-cluster-state=existing").await;
-    lose(&mut cluster, 0).await;
+    cluster.members[0].start().expect("start");
+    assert_exits_with(&mut cluster, 0, "--initial-cluster-state=existing").await;
+    wipe(&mut cluster, 0).await;
     let joins = ["--initial-cluster-state=existing".to_owned()];
-    cluster.members[0].start_with(&joins).expect("it starts");
+    cluster.members[0].start_with(&joins).expect("start");
     let client = cluster.members[0].client();
-    serves_again(&client).await;
+    until_serving(&client).await;
     assert_eq!(id_of(&client).await, new);
 }
 
 #[tokio::test]
-async fn a_new_member_does_not_take_the_place_of_its_predecessor_from_an_old_list() {
+async fn a_replacement_does_not_adopt_its_predecessors_id_from_a_stale_member_list() {
     let mut cluster = start(5).await;
     let client = cluster.members[0].client();
     let lost = id_of(&cluster.members[4].client()).await;
-    // It knows nothing of what follows.
+    // Member 3 misses the following membership changes.
     cluster.members[3].kill();
     cluster.members[4].kill();
-    std::fs::remove_dir_all(cluster.members[4].data_directory()).expect("its disk is gone");
-    remove(&client, lost).await.expect("it is removed");
+    std::fs::remove_dir_all(cluster.members[4].data_directory())
+        .expect("delete the data directory");
+    remove(&client, lost).await.expect("remove the member");
     let url = cluster.members[4].peer_url();
-    let new = add(&client, url, false).await.expect("its place is free");
+    let new = add(&client, url, false).await.expect("add the member");
     for member in &mut cluster.members[..3] {
         member.kill();
     }
-    cluster.members[3].start().expect("it runs");
+    cluster.members[3].start().expect("start");
     let joins = ["--initial-cluster-state=existing".to_owned()];
-    cluster.members[4].start_with(&joins).expect("it runs");
+    cluster.members[4].start_with(&joins).expect("start");
     while !cluster.members[4].log_tail().contains("without a majority") {
         poll_again().await;
     }
     for member in &mut cluster.members[..3] {
-        member.start().expect("it runs");
+        member.start().expect("start");
     }
-    cluster.ready().await.expect("all serve");
+    cluster.ready().await.expect("wait until ready");
     assert_eq!(id_of(&cluster.members[4].client()).await, new);
 }
 
 #[tokio::test]
-async fn a_member_that_was_removed_while_it_was_away_ends_when_it_comes_back() {
+async fn a_member_that_was_removed_while_down_exits_on_restart() {
     let mut cluster = start(3).await;
     let client = cluster.members[0].client();
     let gone = id_of(&cluster.members[2].client()).await;
     cluster.members[2].kill();
-    remove(&client, gone).await.expect("it is removed");
+    remove(&client, gone).await.expect("remove the member");
     for _ in 0..2 {
-        cluster.members[2].start().expect("it starts");
-        let status = cluster.members[2].ended(PATIENCE).await;
-        assert!(status.expect("it leaves").success());
+        cluster.members[2].start().expect("start");
+        let status = cluster.members[2].ended(TIMEOUT).await;
+        assert!(status.expect("stop").success());
         let log = cluster.members[2].log_tail();
         assert!(log.contains("this member was removed from the cluster for good"));
     }
@@ -310,8 +313,8 @@ async fn a_learner_has_no_vote_and_no_linearizable_reads_until_it_is_promoted() 
     let early = promote(&client, id).await.unwrap_err();
     assert!(early.message().ends_with("in sync with leader"), "{early}");
 
-    cluster.members[1].start().expect("it starts");
-    cluster.members[1].serves().await.expect("it serves");
+    cluster.members[1].start().expect("start");
+    cluster.members[1].serves().await.expect("wait until ready");
     let learner = cluster.members[1].client();
     let read = learner.revision().await.unwrap_err();
     assert_eq!(read.message(), "etcdserver: rpc not supported for learner");
@@ -329,65 +332,69 @@ async fn a_learner_has_no_vote_and_no_linearizable_reads_until_it_is_promoted() 
     let twice = promote(&client, id).await.unwrap_err();
     let no_learner = "etcdserver: can only promote a learner member";
     assert_eq!(twice.message(), no_learner);
-    cluster.ready().await.expect("both serve");
+    cluster.ready().await.expect("wait until ready");
 }
 
 #[tokio::test]
-async fn a_second_member_comes_while_the_first_goes_on_alone() {
+async fn a_single_member_stays_available_while_a_second_is_added() {
     let mut cluster = start(1).await;
     let client = cluster.members[0].client();
     let url = cluster.another().peer_url();
     add(&client, url, false).await.expect("a second member");
     let alone = client.put("k", "v").await;
     alone.expect("the second one is not needed before it starts");
-    cluster.members[1].start().expect("it starts");
-    cluster.ready().await.expect("both serve");
+    cluster.members[1].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
     cluster.members[1].kill();
     let read = tokio::time::timeout(Duration::from_secs(1), client.revision()).await;
-    assert!(!matches!(read, Ok(Ok(_))), "each has a vote");
+    assert!(
+        !matches!(read, Ok(Ok(_))),
+        "a read succeeded without quorum"
+    );
 }
 
 #[tokio::test]
-async fn whoever_lost_all_others_goes_on_alone_by_force() {
+async fn force_new_cluster_recovers_from_a_single_survivor() {
     let mut cluster = start(3).await;
     cluster.members[0].client().put("k", "v").await.unwrap();
     for member in &mut cluster.members {
         member.kill();
     }
     let force = ["--force-new-cluster".to_owned()];
-    cluster.members[0].start_with(&force).expect("it starts");
-    cluster.ready().await.expect("it serves alone");
+    cluster.members[0].start_with(&force).expect("start");
+    cluster.ready().await.expect("wait until ready");
     let client = cluster.members[0].client();
     assert_eq!(client.revision().await.expect("a read"), 2);
     assert_eq!(names(&client).await, ["m0"]);
 
-    cluster.members[1].start().expect("it starts");
-    let status = cluster.members[1].ended(PATIENCE).await;
-    assert!(status.expect("it is no member any more").success());
-    std::fs::remove_dir_all(cluster.members[1].data_directory()).expect("its old data");
+    cluster.members[1].start().expect("start");
+    let status = cluster.members[1].ended(TIMEOUT).await;
+    assert!(status.expect("the removed member exits").success());
+    std::fs::remove_dir_all(cluster.members[1].data_directory())
+        .expect("delete the data directory");
     let url = cluster.members[1].peer_url();
-    add(&client, url, false).await.expect("its place is free");
-    cluster.members[1].start().expect("it starts");
-    cluster.ready().await.expect("both serve");
+    add(&client, url, false).await.expect("add the member");
+    cluster.members[1].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
 }
 
 #[tokio::test]
-async fn whoever_has_lost_all_but_its_log_goes_on_with_that_by_force() {
+async fn force_new_cluster_recovers_from_the_wal_alone() {
     let mut cluster = Cluster::new(&lenient(), 1).expect("a cluster");
     let log = format!("--wal-dir={}", cluster.directory().join("log").display());
     let log = [log];
     let force = [log[0].clone(), "--force-new-cluster".to_owned()];
-    cluster.members[0].start_with(&log).expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[0].start_with(&log).expect("start");
+    cluster.ready().await.expect("wait until ready");
     let client = cluster.members[0].client();
     client.put("k", "v").await.expect("a write");
-    lose(&mut cluster, 0).await;
+    wipe(&mut cluster, 0).await;
 
-    cluster.members[0].start_with(&log).expect("it runs");
-    is_refused(&mut cluster, 0, "start it once with --force-new-cluster").await;
+    cluster.members[0].start_with(&log).expect("start");
+    assert_exits_with(&mut cluster, 0, "start it once with --force-new-cluster").await;
     for flags in [&force[..], &log] {
-        cluster.members[0].start_with(flags).expect("it starts");
-        serves_again(&client).await;
+        cluster.members[0].start_with(flags).expect("start");
+        until_serving(&client).await;
         assert_eq!(client.revision().await.expect("a read"), 2);
         cluster.members[0].kill();
     }

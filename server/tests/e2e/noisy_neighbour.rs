@@ -15,7 +15,7 @@ use prost::Message;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::baton;
-use crate::support::auth::{ask, guard, log_in, with_token};
+use crate::support::auth::{authenticate, call_rpc, enable_auth, with_token};
 use crate::support::http::{http1, send};
 
 const TTL: Duration = Duration::from_secs(4);
@@ -30,7 +30,7 @@ struct User {
 impl User {
     async fn at(member: &Member, name: &str) -> Self {
         let channel = member.client().channel();
-        let token = log_in(&channel, name).await;
+        let token = authenticate(&channel, name).await;
         Self { channel, token }
     }
 
@@ -40,7 +40,7 @@ impl User {
         A: Message + Default + 'static,
     {
         let token = Some(self.token.clone());
-        ask(self.channel.clone(), path, token, request).await
+        call_rpc(self.channel.clone(), path, token, request).await
     }
 }
 
@@ -185,7 +185,7 @@ async fn locks_survive_comparisons(members: usize, success: Vec<pb::RequestOp>) 
     let mut cluster = Cluster::start(&program, members).await.expect("a cluster");
     let leader = cluster.leader().await.expect("a leader");
     let leader = &cluster.members[leader];
-    guard(&leader.client().channel()).await;
+    enable_auth(&leader.client().channel()).await;
     let neighbour = User::at(leader, "both").await;
     for batch in 0..10 {
         let keys = (0..100).map(|n| put(format!("k/big/{batch}-{n}"), 0));

@@ -14,11 +14,11 @@ use crate::support::until;
 
 const SETTINGS: &str = include_str!("../../../packaging/batond.yaml");
 const ALERTS: &str = include_str!("../../../packaging/alerts.yaml");
-const BOARD: &str = include_str!("../../../packaging/grafana.json");
+const DASHBOARD: &str = include_str!("../../../packaging/grafana.json");
 const CONTAINER: &str = include_str!("../../../packaging/Containerfile");
 const KUBERNETES: &str = include_str!("../../../packaging/kubernetes.yaml");
 
-/// Starts a member with the packaged settings, but for its directory and its ports.
+/// Starts a member with the packaged settings, changing only the data directory and the ports.
 async fn starts_as_packaged(program: &Program) {
     let mut cluster = Cluster::new(program, 1).expect("a directory");
     let settings = cluster.directory().join("batond.yaml");
@@ -35,10 +35,10 @@ async fn starts_as_packaged(program: &Program) {
         );
     std::fs::write(&settings, here).expect("written");
     let flag = format!("--config-file={}", settings.display());
-    member.start_with(&[flag]).expect("it starts");
-    cluster.ready().await.expect("it serves");
+    member.start_with(&[flag]).expect("start");
+    cluster.ready().await.expect("wait until ready");
     let put = cluster.members[0].client().put("key", "value").await;
-    put.expect("it takes writes");
+    put.expect("put");
 }
 
 #[tokio::test]
@@ -55,7 +55,7 @@ async fn the_packaged_settings_start_an_etcd() {
 }
 
 #[test]
-fn what_the_packaged_settings_leave_out_can_be_taken_in() {
+fn the_commented_out_settings_are_valid() {
     let lines = SETTINGS.lines().map(|line| match line.strip_prefix('#') {
         Some(setting) if setting.starts_with(|first: char| first.is_lowercase()) => setting,
         Some(inner) if inner.starts_with("  ") && !inner.contains('=') => inner,
@@ -75,8 +75,8 @@ fn what_the_packaged_settings_leave_out_can_be_taken_in() {
 }
 
 #[tokio::test]
-async fn alerts_and_board_use_metrics_that_there_are() {
-    let authority = Authority::new().expect("an authority");
+async fn alerts_and_the_dashboard_use_only_exported_metrics() {
+    let authority = Authority::new().expect("a CA");
     let identity = authority.certify("member", &["127.0.0.1"]);
     let identity = identity.expect("a certificate");
     let mut cluster = Cluster::new(&baton(), 2).expect("a directory");
@@ -90,16 +90,16 @@ async fn alerts_and_board_use_metrics_that_there_are() {
             format!("--cert-file={}", identity.certificate.display()),
             format!("--key-file={}", identity.key.display()),
         ];
-        member.start_with(&flags).expect("it starts");
+        member.start_with(&flags).expect("start");
     }
-    cluster.ready().await.expect("they serve");
+    cluster.ready().await.expect("wait until ready");
     cluster.members[0]
         .client()
         .put("key", "value")
         .await
         .expect("put");
 
-    let words = format!("{ALERTS}{BOARD}");
+    let words = format!("{ALERTS}{DASHBOARD}");
     let words = words.split(|letter: char| !(letter.is_ascii_alphanumeric() || letter == '_'));
     let used: BTreeSet<&str> = words
         .filter(|word| {

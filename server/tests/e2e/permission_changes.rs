@@ -15,18 +15,18 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::baton;
-use crate::support::auth::{USERS, ask, guard, log_in, with_token};
+use crate::support::auth::{USERS, authenticate, call_rpc, enable_auth, with_token};
 use crate::support::http::http1;
 use crate::support::until;
 
-/// A member whose users have to say who they are.
-struct Guarded {
+/// A single member with authentication enabled.
+struct AuthServer {
     cluster: Cluster,
     channel: Channel,
     root: String,
 }
 
-impl Guarded {
+impl AuthServer {
     async fn start(flags: &[&str]) -> Self {
         let program = flags
             .iter()
@@ -34,8 +34,8 @@ impl Guarded {
         let program = program.flag("--bcrypt-cost=4");
         let cluster = Cluster::start(&program, 1).await.expect("a member");
         let channel = cluster.members[0].client().channel();
-        guard(&channel).await;
-        let root = log_in(&channel, "root").await;
+        enable_auth(&channel).await;
+        let root = authenticate(&channel, "root").await;
         Self {
             cluster,
             channel,
@@ -43,11 +43,11 @@ impl Guarded {
         }
     }
 
-    /// Has root ask something.
+    /// Makes a call as root.
     async fn root<Q: Message + 'static>(&self, path: &'static str, message: Q) {
         let token = Some(self.root.clone());
-        let asked = ask::<_, ()>(self.channel.clone(), path, token, message);
-        asked.await.expect("root may do everything");
+        let result = call_rpc::<_, ()>(self.channel.clone(), path, token, message);
+        result.await.expect("root is authorized");
     }
 
     async fn put(&self, key: &'static str) {
@@ -58,8 +58,8 @@ impl Guarded {
         self.root("/etcdserverpb.KV/Put", put).await;
     }
 
-    /// Takes the role from a user that has the user's name.
-    async fn take_role(&self, name: &str) {
+    /// Revokes the role that has the same name as the user.
+    async fn revoke_role(&self, name: &str) {
         let revoke = pb::AuthUserRevokeRoleRequest {
             name: name.into(),
             role: name.into(),
@@ -68,7 +68,7 @@ impl Guarded {
     }
 
     async fn as_user<T>(&self, name: &str, message: T) -> Request<T> {
-        with_token(&log_in(&self.channel, name).await, message)
+        with_token(&authenticate(&self.channel, name).await, message)
     }
 
     async fn watch(&self, name: &str, key: &'static str) -> BoxStream<'static, WatchResponse> {
@@ -82,21 +82,21 @@ impl Guarded {
         let requests = stream::iter([request]).chain(stream::pending());
         let request = self.as_user(name, requests).await;
         let mut client = self.cluster.members[0].client().watch();
-        let answers = client.watch(request).await.expect("a stream").into_inner();
-        answers
-            .map(|answer| answer.expect("the stream goes on"))
+        let responses = client.watch(request).await.expect("a stream").into_inner();
+        responses
+            .map(|response| response.expect("the stream stays open"))
             .boxed()
     }
 
-    /// Asks for the lock `k/job`, in the name of a user, by a lease of its own that outlives the test.
+    /// Returns a call by user `name` for the lock `k/job`, with a new lease that outlives the test.
     async fn lock(
         &self,
         name: &str,
     ) -> impl Future<Output = Result<Response<lock::LockResponse>, Status>> + use<> {
         let grant = pb::LeaseGrantRequest { ttl: 600, id: 0 };
         let (channel, token) = (self.channel.clone(), Some(self.root.clone()));
-        let granted = ask(channel, "/etcdserverpb.Lease/LeaseGrant", token, grant);
-        let granted: pb::LeaseGrantResponse = granted.await.expect("root may do everything");
+        let granted = call_rpc(channel, "/etcdserverpb.Lease/LeaseGrant", token, grant);
+        let granted: pb::LeaseGrantResponse = granted.await.expect("root is authorized");
         let request = lock::LockRequest {
             name: "k/job".into(),
             lease: granted.id,
@@ -106,8 +106,8 @@ impl Guarded {
         async move { client.lock(request).await }
     }
 
-    /// Returns once as many keys stand in line for the lock.
-    async fn until_line_has(&self, count: i64) {
+    /// Waits until the lock's wait queue has `count` keys.
+    async fn until_queue_len(&self, count: i64) {
         let range = || pb::RangeRequest {
             key: "k/job/".into(),
             range_end: "k/job0".into(),
@@ -116,7 +116,7 @@ impl Guarded {
         };
         until(&format!("a wait queue of {count}"), async || {
             let token = Some(self.root.clone());
-            let response = ask(
+            let response = call_rpc(
                 self.channel.clone(),
                 "/etcdserverpb.KV/Range",
                 token,
@@ -130,33 +130,35 @@ impl Guarded {
 }
 
 #[tokio::test]
-async fn a_watch_ends_with_the_right_to_it_and_tells_nothing_that_came_later() {
-    let site = Guarded::start(&[]).await;
-    let mut told = site.watch("reader", "k/a").await;
-    assert!(told.next().await.expect("an answer").created);
-    site.put("k/a").await;
-    assert_eq!(told.next().await.expect("an event").events.len(), 1);
-    site.take_role("reader").await;
-    site.put("k/a").await;
-    let last = told.next().await.expect("a reason");
+async fn revoking_a_permission_cancels_a_watch_before_later_events() {
+    let fixture = AuthServer::start(&[]).await;
+    let mut watch = fixture.watch("reader", "k/a").await;
+    assert!(watch.next().await.expect("a response").created);
+    fixture.put("k/a").await;
+    assert_eq!(watch.next().await.expect("an event").events.len(), 1);
+    fixture.revoke_role("reader").await;
+    fixture.put("k/a").await;
+    let last = watch.next().await.expect("a reason");
     assert!(last.canceled && last.events.is_empty());
     let reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     assert_eq!(last.cancel_reason, reason);
 }
 
 #[tokio::test]
-async fn an_observer_is_told_that_it_has_lost_its_right_while_nothing_else_happens() {
-    let site = Guarded::start(&[]).await;
+async fn revoking_a_permission_ends_an_idle_observer() {
+    let fixture = AuthServer::start(&[]).await;
     let campaign = election::CampaignRequest {
         name: "k/office".into(),
         ..election::CampaignRequest::default()
     };
-    site.root("/v3electionpb.Election/Campaign", campaign).await;
+    fixture
+        .root("/v3electionpb.Election/Campaign", campaign)
+        .await;
     let request = election::LeaderRequest {
         name: "k/office".into(),
     };
-    let request = site.as_user("reader", request).await;
-    let mut client = site.cluster.members[0].client().election();
+    let request = fixture.as_user("reader", request).await;
+    let mut client = fixture.cluster.members[0].client().election();
     let stream = client.observe(request).await.expect("a stream");
     let mut leaders = stream.into_inner();
     leaders
@@ -164,90 +166,102 @@ async fn an_observer_is_told_that_it_has_lost_its_right_while_nothing_else_happe
         .await
         .expect("no error")
         .expect("a leader");
-    site.take_role("reader").await;
+    fixture.revoke_role("reader").await;
     let ended = leaders.message().await.expect_err("a reason");
     assert_eq!(ended.message(), "etcdserver: permission denied");
 }
 
 #[tokio::test]
-async fn whoever_waits_for_a_lock_keeps_its_place_when_its_token_ends() {
-    let site = Guarded::start(&[]).await;
-    let held = site.lock("both").await.await.expect("a lock").into_inner();
-    let waiting = tokio::spawn(site.lock("both").await);
-    site.until_line_has(2).await;
+async fn a_waiter_keeps_its_position_when_its_auth_token_is_invalidated() {
+    let fixture = AuthServer::start(&[]).await;
+    let held = fixture
+        .lock("both")
+        .await
+        .await
+        .expect("a lock")
+        .into_inner();
+    let waiting = tokio::spawn(fixture.lock("both").await);
+    fixture.until_queue_len(2).await;
     let change = pb::AuthUserChangePasswordRequest {
         name: "both".into(),
         password: "another".into(),
         ..pb::AuthUserChangePasswordRequest::default()
     };
-    site.root("/etcdserverpb.Auth/UserChangePassword", change)
+    fixture
+        .root("/etcdserverpb.Auth/UserChangePassword", change)
         .await;
     let unlock = lock::UnlockRequest { key: held.key };
-    site.root("/v3lockpb.Lock/Unlock", unlock).await;
-    waiting.await.unwrap().expect("its turn came");
+    fixture.root("/v3lockpb.Lock/Unlock", unlock).await;
+    waiting.await.unwrap().expect("acquire");
 }
 
 #[tokio::test]
-async fn whoever_goes_away_while_it_waits_leaves_the_line() {
-    let site = Guarded::start(&[]).await;
-    let held = site.lock("root").await.await;
+async fn a_cancelled_waiter_is_dequeued_with_authentication_enabled() {
+    let fixture = AuthServer::start(&[]).await;
+    let held = fixture.lock("root").await.await;
     held.expect("a lock");
-    let waiting = tokio::spawn(site.lock("both").await);
-    site.until_line_has(2).await;
+    let waiting = tokio::spawn(fixture.lock("both").await);
+    fixture.until_queue_len(2).await;
     waiting.abort();
-    site.until_line_has(1).await;
+    fixture.until_queue_len(1).await;
 }
 
 #[tokio::test]
-async fn whoever_has_lost_the_right_to_a_lock_does_not_get_it_and_leaves_the_line() {
-    let site = Guarded::start(&[]).await;
-    let held = site.lock("root").await.await.expect("a lock").into_inner();
-    let waiting = tokio::spawn(site.lock("both").await);
-    site.until_line_has(2).await;
-    site.take_role("both").await;
+async fn a_waiter_whose_permission_is_revoked_fails_and_is_dequeued() {
+    let fixture = AuthServer::start(&[]).await;
+    let held = fixture
+        .lock("root")
+        .await
+        .await
+        .expect("a lock")
+        .into_inner();
+    let waiting = tokio::spawn(fixture.lock("both").await);
+    fixture.until_queue_len(2).await;
+    fixture.revoke_role("both").await;
     let unlock = lock::UnlockRequest { key: held.key };
-    site.root("/v3lockpb.Lock/Unlock", unlock).await;
-    let refused = waiting.await.unwrap().expect_err("it may not");
+    fixture.root("/v3lockpb.Lock/Unlock", unlock).await;
+    let refused = waiting.await.unwrap().expect_err("permission denied");
     assert_eq!(refused.message(), "etcdserver: permission denied");
-    site.until_line_has(0).await;
+    fixture.until_queue_len(0).await;
 }
 
-/// Whether a file, or one below a directory, has these bytes.
-fn holds(path: &Path, secret: &str) -> bool {
+/// Whether the file at `path`, or any file below it, contains `secret`.
+fn contains_secret(path: &Path, secret: &str) -> bool {
     if path.is_dir() {
-        let mut entries = fs::read_dir(path).expect("it is there");
-        return entries.any(|entry| holds(&entry.expect("it is there").path(), secret));
+        let mut entries = fs::read_dir(path).expect("the target exists");
+        return entries
+            .any(|entry| contains_secret(&entry.expect("the target exists").path(), secret));
     }
-    let content = fs::read(path).expect("it can be read");
+    let content = fs::read(path).expect("read");
     memchr::memmem::find(&content, secret.as_bytes()).is_some()
 }
 
-/// CVE-2021-28235, and more: passwords and tokens are in no log, on no page and not on disk.
+/// Covers CVE-2021-28235.
 #[tokio::test]
-async fn secrets_stay_secret() {
-    let mut site = Guarded::start(&["--log-level=debug"]).await;
+async fn passwords_and_tokens_appear_in_no_log_page_or_data_file() {
+    let mut fixture = AuthServer::start(&["--log-level=debug"]).await;
     let password = "Correct-Horse-7";
     let add = pb::AuthUserAddRequest {
         name: "ann".into(),
         password: password.into(),
         ..pb::AuthUserAddRequest::default()
     };
-    site.root("/etcdserverpb.Auth/UserAdd", add).await;
-    let mut secrets = vec![password.to_owned(), site.root.clone()];
+    fixture.root("/etcdserverpb.Auth/UserAdd", add).await;
+    let mut secrets = vec![password.to_owned(), fixture.root.clone()];
     for (name, _) in USERS {
-        secrets.push(log_in(&site.channel, name).await);
+        secrets.push(authenticate(&fixture.channel, name).await);
     }
     let wrong = pb::AuthenticateRequest {
         name: "ann".into(),
         password: "Wrong-Horse-8".into(),
     };
     let path = "/etcdserverpb.Auth/Authenticate";
-    ask::<_, ()>(site.channel.clone(), path, None, wrong)
+    call_rpc::<_, ()>(fixture.channel.clone(), path, None, wrong)
         .await
         .unwrap_err();
     secrets.push("Wrong-Horse-8".to_owned());
 
-    let member = &mut site.cluster.members[0];
+    let member = &mut fixture.cluster.members[0];
     let debug = http1(member, "GET", "/debug/vars").await;
     assert_eq!(
         (debug.status, debug.body.trim_end()),
@@ -262,13 +276,13 @@ async fn secrets_stay_secret() {
     }
     // Stopping flushes the server log, and no file disappears during the search.
     member.terminate().await.expect("stop");
-    for place in [member.log_file(), member.data_directory()] {
+    for path in [member.log_file(), member.data_directory()] {
         for secret in &secrets {
             let letters = secret.split('.').next().unwrap_or_default();
             assert!(
-                !holds(&place, letters),
+                !contains_secret(&path, letters),
                 "{secret} is in {}",
-                place.display()
+                path.display()
             );
         }
     }

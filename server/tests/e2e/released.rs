@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::baton;
 
-/// Everything, or one key as it was at `revision`.
+/// Reads `key` at `revision`, or all keys if `key` is `"\0"`.
 async fn read(client: &Client, key: &'static str, revision: i64) -> pb::RangeResponse {
     let everything = key == "\0";
     let request = pb::RangeRequest {
@@ -21,8 +21,8 @@ async fn read(client: &Client, key: &'static str, revision: i64) -> pb::RangeRes
         revision,
         ..Default::default()
     };
-    let answer = client.kv().range(request).await.expect("a read");
-    answer.into_inner()
+    let response = client.kv().range(request).await.expect("a read");
+    response.into_inner()
 }
 
 fn as_described(kv: &mvccpb::KeyValue) -> String {
@@ -37,7 +37,7 @@ fn as_described(kv: &mvccpb::KeyValue) -> String {
     )
 }
 
-/// Starts a member from `name` in the archive, compares it with what stands beside it, and goes on writing.
+/// Starts a member from the data directory `name` in the archive, checks it against the expected contents, and writes to it.
 async fn opens(name: &str) {
     let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/format-1.tar.gz");
@@ -51,15 +51,15 @@ async fn opens(name: &str) {
     }
     let unpacked = |name: String| cluster.directory().join(name);
     let expected = std::fs::read_to_string(unpacked(format!("expected-{name}.txt")));
-    let expected = expected.expect("what it holds");
+    let expected = expected.expect("the expected contents");
     std::fs::rename(
         unpacked(name.to_owned()),
         cluster.members[0].data_directory(),
     )
     .expect("a data directory");
 
-    cluster.members[0].start().expect("it starts");
-    cluster.ready().await.expect("it serves");
+    cluster.members[0].start().expect("start");
+    cluster.ready().await.expect("wait until ready");
     let client = cluster.members[0].client();
     let now = read(&client, "\0", 0).await;
     let revision = now.header.expect("a header").revision;
@@ -85,8 +85,8 @@ async fn opens(name: &str) {
     let next = client.put("cfg/001", "later").await.expect("a write");
     assert_eq!(next, revision + 1);
     cluster.members[0].kill();
-    cluster.members[0].start().expect("it starts again");
-    cluster.ready().await.expect("it serves again");
+    cluster.members[0].start().expect("restart");
+    cluster.ready().await.expect("wait until ready");
     let again = read(&client, "cfg/001", 0).await;
     assert_eq!(
         (&*again.kvs[0].value, again.kvs[0].version),
@@ -95,11 +95,11 @@ async fn opens(name: &str) {
 }
 
 #[tokio::test]
-async fn a_member_of_the_first_release_that_was_stopped_goes_on() {
+async fn a_cleanly_stopped_data_directory_of_the_first_release_opens() {
     opens("stopped").await;
 }
 
 #[tokio::test]
-async fn a_member_of_the_first_release_that_was_killed_goes_on() {
+async fn a_crashed_data_directory_of_the_first_release_opens() {
     opens("killed").await;
 }

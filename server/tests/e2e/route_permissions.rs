@@ -28,7 +28,7 @@ use tonic::transport::{Channel, Endpoint};
 use tower::{ServiceExt, service_fn};
 
 use crate::baton;
-use crate::support::auth::{add_user, ask, log_in};
+use crate::support::auth::{add_user, authenticate, call_rpc};
 
 /// The callers that may use a route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -261,8 +261,8 @@ impl Server {
             "--listen-client-urls={},https://127.0.0.1:{port}",
             member.url()
         ));
-        member.start_with(&flags).expect("it starts");
-        cluster.ready().await.expect("it serves");
+        member.start_with(&flags).expect("start");
+        cluster.ready().await.expect("wait until ready");
 
         let plain = cluster.members[0].client().channel();
         let mut auth = AuthClient::new(plain.clone());
@@ -300,15 +300,15 @@ impl Server {
     }
 
     async fn enable_auth(&mut self) {
-        let enable = ask::<(), ()>(
+        let enable = call_rpc::<(), ()>(
             self.certified.clone(),
             "/etcdserverpb.Auth/AuthEnable",
             None,
             (),
         );
         enable.await.expect("root exists");
-        self.team_token = log_in(&self.plain, "team").await;
-        self.root_token = log_in(&self.plain, "root").await;
+        self.team_token = authenticate(&self.plain, "team").await;
+        self.root_token = authenticate(&self.plain, "root").await;
     }
 
     fn credentials(&self, caller: Caller) -> (Channel, Option<String>) {
@@ -347,9 +347,9 @@ impl Server {
                 ..PutRequest::default()
             };
             let root = || self.certified.clone();
-            let granted = ask::<_, ()>(root(), "/etcdserverpb.Lease/LeaseGrant", None, grant);
+            let granted = call_rpc::<_, ()>(root(), "/etcdserverpb.Lease/LeaseGrant", None, grant);
             granted.await.expect("a lease");
-            let put = ask::<_, ()>(root(), "/etcdserverpb.KV/Put", None, put);
+            let put = call_rpc::<_, ()>(root(), "/etcdserverpb.KV/Put", None, put);
             put.await.expect("a key");
         }
         template
@@ -366,10 +366,10 @@ impl Server {
         let (channel, token) = self.credentials(caller);
         let result = match rpc {
             "/etcdserverpb.Watch/Watch" => {
-                let response = ask::<_, WatchResponse>(channel, rpc, token, request).await;
+                let response = call_rpc::<_, WatchResponse>(channel, rpc, token, request).await;
                 response.map(|response| response.cancel_reason)
             }
-            _ => ask(channel, rpc, token, request)
+            _ => call_rpc(channel, rpc, token, request)
                 .await
                 .map(|()| String::new()),
         };

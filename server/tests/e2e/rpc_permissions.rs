@@ -19,9 +19,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::baton;
-use crate::support::auth::{Caller, add_user, ask, guard, log_in};
+use crate::support::auth::{Caller, add_user, authenticate, call_rpc, enable_auth};
 
-/// What a row asks for. The keys concerned lie in `k/` but for those that only root may touch.
+/// The permission that a row requires. Keys are under `k/`, except for those that only root may access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Needs {
     Nothing,
@@ -29,24 +29,24 @@ enum Needs {
     Read,
     Write,
     ReadAndWrite,
-    /// What concerns this user alone.
-    Being(&'static str),
-    Everything,
+    /// The caller must be this user.
+    User(&'static str),
+    Root,
 }
 
-use Needs::{Being, Everything, Identity, Nothing, Read, ReadAndWrite, Write};
+use Needs::{Identity, Nothing, Read, ReadAndWrite, Root, User, Write};
 
-/// Why a call is refused, if it is.
-fn refusal(caller: Caller, needs: Needs) -> Option<&'static str> {
+/// Returns the expected authorization error, if any.
+fn expected_error(caller: Caller, needs: Needs) -> Option<&'static str> {
     let denied = Some("etcdserver: permission denied");
     match (caller, needs) {
         (_, Nothing) | (Caller::Root, _) | (Caller::User(_), Identity) => None,
-        (Caller::Nobody, _) => Some("etcdserver: user name is empty"),
-        (Caller::Impostor | Caller::Former | Caller::Late, _) => {
+        (Caller::Anonymous, _) => Some("etcdserver: user name is empty"),
+        (Caller::InvalidToken | Caller::DeletedUser | Caller::ExpiredToken, _) => {
             Some("etcdserver: invalid auth token")
         }
-        (Caller::User(_), Everything) => denied,
-        (Caller::User(name), Being(whom)) => denied.filter(|_| name != whom),
+        (Caller::User(_), Root) => denied,
+        (Caller::User(name), User(user)) => denied.filter(|_| name != user),
         (Caller::User(name), Read) => denied.filter(|_| !["reader", "both"].contains(&name)),
         (Caller::User(name), Write) => denied.filter(|_| !["writer", "both"].contains(&name)),
         (Caller::User(name), ReadAndWrite) => denied.filter(|_| name != "both"),
@@ -71,14 +71,14 @@ fn group(_: i64) -> v1::ListGroupRequest {
     }
 }
 
-type Answer = BoxFuture<'static, Result<(), Status>>;
+type CallFuture = BoxFuture<'static, Result<(), Status>>;
 
 struct Row {
     path: &'static str,
     needs: Needs,
-    /// Makes the call with a token. The number is fresh, and for calls about leases that of one to which the key `k/{number}`
-    /// is attached.
-    call: Box<dyn Fn(Channel, Option<String>, i64) -> Answer>,
+    /// Makes the call with a token and a fresh number. For lease calls, the number is the ID of a lease with the key
+    /// `k/{number}`.
+    call: Box<dyn Fn(Channel, Option<String>, i64) -> CallFuture>,
 }
 
 fn row<Q: Message + Send + Sync + 'static>(
@@ -86,8 +86,9 @@ fn row<Q: Message + Send + Sync + 'static>(
     needs: Needs,
     request: impl Fn(i64) -> Q + 'static,
 ) -> Row {
-    let call =
-        move |channel, token, number| ask::<Q, ()>(channel, path, token, request(number)).boxed();
+    let call = move |channel, token, number| {
+        call_rpc::<Q, ()>(channel, path, token, request(number)).boxed()
+    };
     Row {
         path,
         needs,
@@ -95,7 +96,7 @@ fn row<Q: Message + Send + Sync + 'static>(
     }
 }
 
-/// A watch that is refused says so in an answer.
+/// A denied watch is reported in a response, not as a gRPC status.
 fn watch(needs: Needs, key: &'static str, range_end: &'static str) -> Row {
     let path = "/etcdserverpb.Watch/Watch";
     let call = move |channel, token, _| {
@@ -108,8 +109,8 @@ fn watch(needs: Needs, key: &'static str, range_end: &'static str) -> Row {
             request_union: Some(RequestUnion::CreateRequest(create)),
         };
         async move {
-            let answer: pb::WatchResponse = ask(channel, path, token, request).await?;
-            match answer.cancel_reason.split_once(" desc = ") {
+            let response: pb::WatchResponse = call_rpc(channel, path, token, request).await?;
+            match response.cancel_reason.split_once(" desc = ") {
                 Some((_, reason)) => Err(Status::unknown(reason)),
                 None => Ok(()),
             }
@@ -151,7 +152,7 @@ fn delete(key: Bytes, prev_kv: bool) -> pb::DeleteRangeRequest {
     }
 }
 
-/// A transaction with `operation` in another, in the branch that is not taken.
+/// Returns a transaction with `operation` nested in the branch that is not taken.
 fn nested(operation: Operation) -> pb::TxnRequest {
     let failure = |operation| pb::TxnRequest {
         failure: vec![RequestOp {
@@ -179,70 +180,68 @@ fn rows() -> Vec<Row> {
         row("/etcdserverpb.Auth/Authenticate", Nothing, |_| {
             pb::AuthenticateRequest::default()
         }),
-        row("/etcdserverpb.Auth/RoleAdd", Everything, |_| {
+        row("/etcdserverpb.Auth/RoleAdd", Root, |_| {
             pb::AuthRoleAddRequest::default()
         }),
-        row("/etcdserverpb.Auth/RoleDelete", Everything, |_| {
+        row("/etcdserverpb.Auth/RoleDelete", Root, |_| {
             pb::AuthRoleDeleteRequest::default()
         }),
-        row("/etcdserverpb.Auth/RoleGet", Being("reader"), |_| {
+        row("/etcdserverpb.Auth/RoleGet", User("reader"), |_| {
             pb::AuthRoleGetRequest {
                 role: "reader".into(),
             }
         }),
-        row("/etcdserverpb.Auth/RoleGrantPermission", Everything, |_| {
+        row("/etcdserverpb.Auth/RoleGrantPermission", Root, |_| {
             pb::AuthRoleGrantPermissionRequest::default()
         }),
-        row("/etcdserverpb.Auth/RoleList", Everything, |_| {
+        row("/etcdserverpb.Auth/RoleList", Root, |_| {
             pb::AuthRoleListRequest {}
         }),
-        row(
-            "/etcdserverpb.Auth/RoleRevokePermission",
-            Everything,
-            |_| pb::AuthRoleRevokePermissionRequest::default(),
-        ),
-        row("/etcdserverpb.Auth/UserAdd", Everything, |_| {
+        row("/etcdserverpb.Auth/RoleRevokePermission", Root, |_| {
+            pb::AuthRoleRevokePermissionRequest::default()
+        }),
+        row("/etcdserverpb.Auth/UserAdd", Root, |_| {
             pb::AuthUserAddRequest {
                 name: "root".into(),
                 ..pb::AuthUserAddRequest::default()
             }
         }),
-        row("/etcdserverpb.Auth/UserChangePassword", Everything, |_| {
+        row("/etcdserverpb.Auth/UserChangePassword", Root, |_| {
             pb::AuthUserChangePasswordRequest::default()
         }),
-        row("/etcdserverpb.Auth/UserDelete", Everything, |_| {
+        row("/etcdserverpb.Auth/UserDelete", Root, |_| {
             pb::AuthUserDeleteRequest::default()
         }),
-        row("/etcdserverpb.Auth/UserGet", Being("none"), |_| {
+        row("/etcdserverpb.Auth/UserGet", User("none"), |_| {
             pb::AuthUserGetRequest {
                 name: "none".into(),
             }
         }),
-        row("/etcdserverpb.Auth/UserGrantRole", Everything, |_| {
+        row("/etcdserverpb.Auth/UserGrantRole", Root, |_| {
             pb::AuthUserGrantRoleRequest::default()
         }),
-        row("/etcdserverpb.Auth/UserList", Everything, |_| {
+        row("/etcdserverpb.Auth/UserList", Root, |_| {
             pb::AuthUserListRequest {}
         }),
-        row("/etcdserverpb.Auth/UserRevokeRole", Everything, |_| {
+        row("/etcdserverpb.Auth/UserRevokeRole", Root, |_| {
             pb::AuthUserRevokeRoleRequest::default()
         }),
-        row("/etcdserverpb.Cluster/MemberAdd", Everything, |_| {
+        row("/etcdserverpb.Cluster/MemberAdd", Root, |_| {
             pb::MemberAddRequest::default()
         }),
         row("/etcdserverpb.Cluster/MemberList", Identity, |_| {
             pb::MemberListRequest::default()
         }),
-        row("/etcdserverpb.Cluster/MemberPromote", Everything, |_| {
+        row("/etcdserverpb.Cluster/MemberPromote", Root, |_| {
             pb::MemberPromoteRequest::default()
         }),
-        row("/etcdserverpb.Cluster/MemberRemove", Everything, |_| {
+        row("/etcdserverpb.Cluster/MemberRemove", Root, |_| {
             pb::MemberRemoveRequest::default()
         }),
-        row("/etcdserverpb.Cluster/MemberUpdate", Everything, |_| {
+        row("/etcdserverpb.Cluster/MemberUpdate", Root, |_| {
             pb::MemberUpdateRequest::default()
         }),
-        row("/etcdserverpb.KV/Compact", Everything, |_| {
+        row("/etcdserverpb.KV/Compact", Root, |_| {
             pb::CompactionRequest::default()
         }),
         row("/etcdserverpb.KV/DeleteRange", Write, |n| {
@@ -251,48 +250,40 @@ fn rows() -> Vec<Row> {
         row("/etcdserverpb.KV/DeleteRange", ReadAndWrite, |n| {
             delete(key(n), true)
         }),
-        row("/etcdserverpb.KV/DeleteRange", Everything, move |_| {
+        row("/etcdserverpb.KV/DeleteRange", Root, move |_| {
             delete(outside(), false)
         }),
         row("/etcdserverpb.KV/Put", Write, |n| put(key(n), false)),
         row("/etcdserverpb.KV/Put", ReadAndWrite, |n| put(key(n), true)),
-        row("/etcdserverpb.KV/Put", Everything, move |_| {
-            put(outside(), false)
-        }),
+        row("/etcdserverpb.KV/Put", Root, move |_| put(outside(), false)),
         row("/etcdserverpb.KV/Range", Read, |n| range(key(n), "")),
         row("/etcdserverpb.KV/Range", Read, |_| range("k/".into(), "k0")),
-        row("/etcdserverpb.KV/Range", Everything, |_| {
-            range("k/".into(), "k1")
-        }),
-        row("/etcdserverpb.KV/Range", Everything, |_| {
-            range("k/".into(), "\0")
-        }),
-        row("/etcdserverpb.KV/Range", Everything, |_| pb::RangeRequest {
+        row("/etcdserverpb.KV/Range", Root, |_| range("k/".into(), "k1")),
+        row("/etcdserverpb.KV/Range", Root, |_| range("k/".into(), "\0")),
+        row("/etcdserverpb.KV/Range", Root, |_| pb::RangeRequest {
             serializable: true,
             count_only: true,
             ..range("\0".into(), "\0")
         }),
         row("/etcdserverpb.KV/RangeStream", Read, |n| range(key(n), "")),
-        row("/etcdserverpb.KV/RangeStream", Everything, move |_| {
+        row("/etcdserverpb.KV/RangeStream", Root, move |_| {
             range(outside(), "")
         }),
         row("/etcdserverpb.KV/Txn", Read, |n| {
             nested(Operation::RequestRange(range(key(n), "")))
         }),
-        row("/etcdserverpb.KV/Txn", Everything, move |_| {
+        row("/etcdserverpb.KV/Txn", Root, move |_| {
             nested(Operation::RequestRange(range(outside(), "")))
         }),
         row("/etcdserverpb.KV/Txn", ReadAndWrite, |n| {
             nested(Operation::RequestPut(put(key(n), true)))
         }),
-        row("/etcdserverpb.KV/Txn", Everything, move |_| {
-            pb::TxnRequest {
-                compare: vec![pb::Compare {
-                    key: outside(),
-                    ..pb::Compare::default()
-                }],
-                ..pb::TxnRequest::default()
-            }
+        row("/etcdserverpb.KV/Txn", Root, move |_| pb::TxnRequest {
+            compare: vec![pb::Compare {
+                key: outside(),
+                ..pb::Compare::default()
+            }],
+            ..pb::TxnRequest::default()
         }),
         row("/etcdserverpb.Lease/LeaseGrant", Identity, |_| {
             pb::LeaseGrantRequest { ttl: 60, id: 0 }
@@ -316,28 +307,28 @@ fn rows() -> Vec<Row> {
         row("/etcdserverpb.Maintenance/Alarm", Identity, |_| {
             pb::AlarmRequest::default()
         }),
-        row("/etcdserverpb.Maintenance/Alarm", Everything, |_| {
+        row("/etcdserverpb.Maintenance/Alarm", Root, |_| {
             pb::AlarmRequest {
                 action: pb::alarm_request::AlarmAction::Deactivate.into(),
                 ..pb::AlarmRequest::default()
             }
         }),
-        row("/etcdserverpb.Maintenance/Defragment", Everything, |_| {
+        row("/etcdserverpb.Maintenance/Defragment", Root, |_| {
             pb::DefragmentRequest {}
         }),
-        row("/etcdserverpb.Maintenance/Downgrade", Everything, |_| {
+        row("/etcdserverpb.Maintenance/Downgrade", Root, |_| {
             pb::DowngradeRequest::default()
         }),
-        row("/etcdserverpb.Maintenance/Hash", Everything, |_| {
+        row("/etcdserverpb.Maintenance/Hash", Root, |_| {
             pb::HashRequest {}
         }),
-        row("/etcdserverpb.Maintenance/HashKV", Everything, |_| {
+        row("/etcdserverpb.Maintenance/HashKV", Root, |_| {
             pb::HashKvRequest::default()
         }),
-        row("/etcdserverpb.Maintenance/MoveLeader", Everything, |_| {
+        row("/etcdserverpb.Maintenance/MoveLeader", Root, |_| {
             pb::MoveLeaderRequest::default()
         }),
-        row("/etcdserverpb.Maintenance/Snapshot", Everything, |_| {
+        row("/etcdserverpb.Maintenance/Snapshot", Root, |_| {
             pb::SnapshotRequest {}
         }),
         row("/etcdserverpb.Maintenance/Status", Identity, |_| {
@@ -345,9 +336,9 @@ fn rows() -> Vec<Row> {
         }),
         watch(Read, "k/1", ""),
         watch(Read, "k/", "k0"),
-        watch(Everything, "other", ""),
+        watch(Root, "other", ""),
         // GHSA-xg4h-6gfc-h4m8
-        watch(Everything, "k/", "\0"),
+        watch(Root, "k/", "\0"),
         row("/v3electionpb.Election/Campaign", ReadAndWrite, |n| {
             v3electionpb::CampaignRequest {
                 name: format!("k/election/{n}").into(),
@@ -373,7 +364,7 @@ fn rows() -> Vec<Row> {
             lock: "k/lock".into(),
             after: 0,
         }),
-        row("/baton.v1.Baton/KeepHistory", Everything, |_| {
+        row("/baton.v1.Baton/KeepHistory", Root, |_| {
             v1::KeepHistoryRequest::default()
         }),
         row("/baton.v1.Baton/Hold", ReadAndWrite, |n| v1::HoldRequest {
@@ -420,42 +411,38 @@ fn rows() -> Vec<Row> {
         row("/baton.v1.Baton/WatchService", Read, service),
         row("/baton.v1.Baton/ListGroup", Read, group),
         row("/baton.v1.Baton/WatchGroup", Read, group),
-        // Semaphores, counters, latches and queues lie elsewhere.
-        row("/baton.v1.Baton/SetLimit", Everything, |_| {
-            v1::SetLimitRequest {
-                semaphore: "s".to_owned(),
-                limit: 1,
-            }
+        // The keys of semaphores, counters, latches and queues are outside `k/`.
+        row("/baton.v1.Baton/SetLimit", Root, |_| v1::SetLimitRequest {
+            semaphore: "s".to_owned(),
+            limit: 1,
         }),
-        row("/baton.v1.Baton/Count", Everything, |_| v1::CountRequest {
+        row("/baton.v1.Baton/Count", Root, |_| v1::CountRequest {
             counter: "c".to_owned(),
             add: 1,
         }),
-        row("/baton.v1.Baton/ArriveAtLatch", Everything, |_| {
+        row("/baton.v1.Baton/ArriveAtLatch", Root, |_| {
             v1::ArriveAtLatchRequest {
                 latch: "l".to_owned(),
                 count: 1,
                 who: "w".to_owned(),
             }
         }),
-        row("/baton.v1.Baton/WaitAtLatch", Everything, |_| {
+        row("/baton.v1.Baton/WaitAtLatch", Root, |_| {
             v1::WaitAtLatchRequest {
                 latch: "l".to_owned(),
                 count: 1,
             }
         }),
-        row("/baton.v1.Baton/ResetLatch", Everything, |_| {
+        row("/baton.v1.Baton/ResetLatch", Root, |_| {
             v1::ResetLatchRequest {
                 latch: "l".to_owned(),
             }
         }),
-        row("/baton.v1.Baton/PushJob", Everything, |_| {
-            v1::PushJobRequest {
-                queue: "q".to_owned(),
-                ..v1::PushJobRequest::default()
-            }
+        row("/baton.v1.Baton/PushJob", Root, |_| v1::PushJobRequest {
+            queue: "q".to_owned(),
+            ..v1::PushJobRequest::default()
         }),
-        row("/baton.v1.Baton/AcknowledgeJob", Everything, |_| {
+        row("/baton.v1.Baton/AcknowledgeJob", Root, |_| {
             v1::AcknowledgeJobRequest {
                 queue: "q".to_owned(),
                 id: "01000/a".to_owned(),
@@ -463,68 +450,60 @@ fn rows() -> Vec<Row> {
                 results: Vec::new(),
             }
         }),
-        row("/baton.v1.Baton/AddGuard", Everything, |number| {
+        row("/baton.v1.Baton/AddGuard", Root, |number| {
             v1::AddGuardRequest {
                 prefix: format!("guarded/{number}"),
                 lock: "lock".into(),
             }
         }),
-        row("/baton.v1.Baton/ListGuards", Everything, |_| {
+        row("/baton.v1.Baton/ListGuards", Root, |_| {
             v1::ListGuardsRequest {}
         }),
-        row("/baton.v1.Baton/RemoveGuard", Everything, |_| {
+        row("/baton.v1.Baton/RemoveGuard", Root, |_| {
             v1::RemoveGuardRequest::default()
         }),
-        row("/baton.v1.Baton/PushJobs", Everything, |_| {
-            v1::PushJobsRequest {
-                queue: "q".to_owned(),
-                jobs: vec![v1::NewJob::default()],
-                capacity: 0,
-            }
+        row("/baton.v1.Baton/PushJobs", Root, |_| v1::PushJobsRequest {
+            queue: "q".to_owned(),
+            jobs: vec![v1::NewJob::default()],
+            capacity: 0,
         }),
-        row("/baton.v1.Baton/TakeJobs", Everything, |_| {
-            v1::TakeJobsRequest {
-                queue: "q".to_owned(),
-                ..v1::TakeJobsRequest::default()
-            }
+        row("/baton.v1.Baton/TakeJobs", Root, |_| v1::TakeJobsRequest {
+            queue: "q".to_owned(),
+            ..v1::TakeJobsRequest::default()
         }),
-        row("/baton.v1.Baton/AcknowledgeJobs", Everything, |_| {
+        row("/baton.v1.Baton/AcknowledgeJobs", Root, |_| {
             v1::AcknowledgeJobsRequest {
                 queue: "q".to_owned(),
                 jobs: vec![v1::DoneJob::default()],
             }
         }),
-        row("/baton.v1.Baton/FailJob", Everything, |_| {
-            v1::FailJobRequest {
-                queue: "q".to_owned(),
-                ..v1::FailJobRequest::default()
-            }
+        row("/baton.v1.Baton/FailJob", Root, |_| v1::FailJobRequest {
+            queue: "q".to_owned(),
+            ..v1::FailJobRequest::default()
         }),
-        row("/baton.v1.Baton/ReturnJob", Everything, |_| {
+        row("/baton.v1.Baton/ReturnJob", Root, |_| {
             v1::ReturnJobRequest {
                 queue: "q".to_owned(),
                 ..v1::ReturnJobRequest::default()
             }
         }),
-        row("/baton.v1.Baton/DeadJobs", Everything, |_| {
-            v1::DeadJobsRequest {
-                queue: "q".to_owned(),
-                ..v1::DeadJobsRequest::default()
-            }
+        row("/baton.v1.Baton/DeadJobs", Root, |_| v1::DeadJobsRequest {
+            queue: "q".to_owned(),
+            ..v1::DeadJobsRequest::default()
         }),
-        row("/baton.v1.Baton/ReviveJobs", Everything, |_| {
+        row("/baton.v1.Baton/ReviveJobs", Root, |_| {
             v1::ReviveJobsRequest {
                 queue: "q".to_owned(),
                 ids: vec!["01000/a".to_owned()],
             }
         }),
-        row("/baton.v1.Baton/DiscardJobs", Everything, |_| {
+        row("/baton.v1.Baton/DiscardJobs", Root, |_| {
             v1::DiscardJobsRequest {
                 queue: "q".to_owned(),
                 ids: vec!["01000/a".to_owned()],
             }
         }),
-        row("/baton.v1.Baton/QueueStats", Everything, |_| {
+        row("/baton.v1.Baton/QueueStats", Root, |_| {
             v1::QueueStatsRequest {
                 queue: "q".to_owned(),
             }
@@ -554,24 +533,24 @@ fn rows() -> Vec<Row> {
 
 /// Grants a lease under a fresh number, and attaches a key to it.
 async fn lease(channel: &Channel, root: &Option<String>, number: i64) {
-    let ask = |path, message| ask::<_, ()>(channel.clone(), path, root.clone(), message);
+    let call_rpc = |path, message| call_rpc::<_, ()>(channel.clone(), path, root.clone(), message);
     let grant = pb::LeaseGrantRequest {
         ttl: 3600,
         id: number,
     };
-    ask("/etcdserverpb.Lease/LeaseGrant", grant)
+    call_rpc("/etcdserverpb.Lease/LeaseGrant", grant)
         .await
         .expect("a lease");
     let put = pb::PutRequest {
         lease: number,
         ..put(key(number), false)
     };
-    let put = self::ask::<_, ()>(channel.clone(), "/etcdserverpb.KV/Put", root.clone(), put);
+    let put = self::call_rpc::<_, ()>(channel.clone(), "/etcdserverpb.KV/Put", root.clone(), put);
     put.await.expect("a key");
 }
 
-/// Makes each call as each caller, and checks who is refused, and why.
-async fn judge(
+/// Makes each call as each caller, and checks the authorization error.
+async fn check_rows(
     channel: &Channel,
     rows: &[Row],
     callers: &[(Caller, Option<String>)],
@@ -586,31 +565,31 @@ async fn judge(
             if row.path.starts_with("/etcdserverpb.Lease/") || row.path.ends_with("/ExtendJobs") {
                 lease(channel, root, number).await;
             }
-            let answer = (row.call)(channel.clone(), token.clone(), number).await;
-            let refused = answer.err().map(|status| status.message().to_owned());
-            let about_callers = [
+            let response = (row.call)(channel.clone(), token.clone(), number).await;
+            let refused = response.err().map(|status| status.message().to_owned());
+            let auth_errors = [
                 "user name is empty",
                 "invalid auth token",
                 "permission denied",
             ];
-            let refused = refused.filter(|text| about_callers.iter().any(|a| text.contains(a)));
+            let refused = refused.filter(|text| auth_errors.iter().any(|a| text.contains(a)));
             let what = format!("{} that needs {:?}, by {caller:?}", row.path, row.needs);
             assert_eq!(refused.as_deref(), expected(*caller, row.needs), "{what}");
         }
     }
 }
 
-/// Among them CVE-2026-33413: of etcd's RPCs some asked nobody who is calling.
+/// Covers CVE-2026-33413: some of etcd's RPCs did not authenticate the caller.
 #[tokio::test]
-async fn each_call_is_for_those_who_may() {
+async fn every_rpc_enforces_its_permission() {
     let program = baton().flag("--bcrypt-cost=4");
     let cluster = Cluster::start(&program, 1).await.expect("a member");
     let channel = cluster.members[0].client().channel();
     let rows = rows();
-    let enable = row("/etcdserverpb.Auth/AuthEnable", Everything, |_| {
+    let enable = row("/etcdserverpb.Auth/AuthEnable", Root, |_| {
         pb::AuthEnableRequest {}
     });
-    let disable = row("/etcdserverpb.Auth/AuthDisable", Everything, |_| {
+    let disable = row("/etcdserverpb.Auth/AuthDisable", Root, |_| {
         pb::AuthDisableRequest {}
     });
     let covered = rows.iter().chain([&enable, &disable]).map(|row| row.path);
@@ -620,16 +599,23 @@ async fn each_call_is_for_those_who_may() {
         "each RPC has a row"
     );
 
-    let callers = guard(&channel).await;
-    judge(&channel, &rows, &callers, 1_000, refusal).await;
-    // Root is the last to call, and makes everyone free.
-    judge(&channel, &[enable, disable], &callers, 10_000, refusal).await;
-    judge(&channel, &rows, &callers, 20_000, |_, _| None).await;
+    let callers = enable_auth(&channel).await;
+    check_rows(&channel, &rows, &callers, 1_000, expected_error).await;
+    // Root calls last, and disables authentication.
+    check_rows(
+        &channel,
+        &[enable, disable],
+        &callers,
+        10_000,
+        expected_error,
+    )
+    .await;
+    check_rows(&channel, &rows, &callers, 20_000, |_, _| None).await;
 }
 
-/// With tokens that say themselves when they end, for these need no waiting.
+/// Uses a JWT, because an expired one can be created without waiting.
 #[tokio::test]
-async fn no_call_is_for_those_whose_token_has_ended() {
+async fn every_protected_rpc_rejects_an_expired_token() {
     let directory = tempfile::tempdir().expect("a directory");
     let secret = directory.path().join("secret").display().to_string();
     std::fs::write(&secret, "secret").expect("a file");
@@ -642,7 +628,7 @@ async fn no_call_is_for_those_whose_token_has_ended() {
     add_user(&mut auth, "root", Some("root")).await;
     auth.auth_enable(pb::AuthEnableRequest {})
         .await
-        .expect("root is there");
+        .expect("enable authentication");
     let status = auth.auth_status(pb::AuthStatusRequest {}).await;
     let revision = status.expect("a status").into_inner().auth_revision;
 
@@ -652,21 +638,21 @@ async fn no_call_is_for_those_whose_token_has_ended() {
         private_key: Some(&secret),
         ttl: Duration::from_secs(60),
     });
-    let late = jwt
+    let expired = jwt
         .expect("a secret")
         .sign("root", revision, Duration::ZERO);
-    let root = log_in(&channel, "root").await;
-    let callers = [(Caller::Late, late), (Caller::Root, Some(root))];
-    judge(&channel, &rows(), &callers, 1_000, refusal).await;
+    let root = authenticate(&channel, "root").await;
+    let callers = [(Caller::ExpiredToken, expired), (Caller::Root, Some(root))];
+    check_rows(&channel, &rows(), &callers, 1_000, expected_error).await;
 }
 
-/// CVE-2026-33186: a path that is spelled otherwise finds its way to the call, but not to what the call asks for.
+/// CVE-2026-33186: a non-canonical path reached the handler but bypassed its authorization check.
 #[tokio::test]
-async fn a_call_is_found_under_its_own_path_alone() {
+async fn non_canonical_rpc_paths_are_not_routed() {
     let program = baton().flag("--bcrypt-cost=4");
     let cluster = Cluster::start(&program, 1).await.expect("a member");
     let channel = cluster.members[0].client().channel();
-    guard(&channel).await;
+    enable_auth(&channel).await;
     for (path, code) in [
         ("/etcdserverpb.KV/Compact", Code::InvalidArgument),
         ("//etcdserverpb.KV/Compact", Code::Unimplemented),
@@ -677,7 +663,7 @@ async fn a_call_is_found_under_its_own_path_alone() {
         ("/./etcdserverpb.KV/Compact", Code::Unimplemented),
     ] {
         let compact = pb::CompactionRequest::default();
-        let asked = ask::<_, ()>(channel.clone(), path, None, compact).await;
-        assert_eq!(asked.expect_err(path).code(), code, "{path}");
+        let result = call_rpc::<_, ()>(channel.clone(), path, None, compact).await;
+        assert_eq!(result.expect_err(path).code(), code, "{path}");
     }
 }

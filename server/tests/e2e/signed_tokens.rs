@@ -7,7 +7,7 @@ use pb::auth_client::AuthClient;
 use tonic::Status;
 
 use crate::baton;
-use crate::support::auth::{add_user, log_in, with_token};
+use crate::support::auth::{add_user, authenticate, with_token};
 
 const KEY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/auth/testdata/rsa.pem");
 
@@ -21,7 +21,7 @@ async fn put(member: &Member, token: &str) -> Result<(), Status> {
 }
 
 #[tokio::test]
-async fn a_token_is_good_for_all_members_until_users_or_roles_change() {
+async fn a_jwt_is_valid_at_all_members_until_the_auth_revision_changes() {
     let program = baton()
         .flag("--bcrypt-cost=4")
         .flag(format!("--auth-token=jwt,sign-method=RS256,priv-key={KEY}"));
@@ -32,9 +32,11 @@ async fn a_token_is_good_for_all_members_until_users_or_roles_change() {
     let mut auth = AuthClient::new(first.client().channel());
     add_user(&mut auth, "root", Some("root")).await;
     let enable = pb::AuthEnableRequest::default();
-    auth.auth_enable(enable).await.expect("users are asked for");
+    auth.auth_enable(enable)
+        .await
+        .expect("enable authentication");
 
-    let token = log_in(&first.client().channel(), "root").await;
+    let token = authenticate(&first.client().channel(), "root").await;
     for member in [first, second, third] {
         put(member, &token).await.expect("put");
     }
@@ -48,10 +50,10 @@ async fn a_token_is_good_for_all_members_until_users_or_roles_change() {
     let refused = put(first, &token).await.expect_err("the token is old");
     let reason = "etcdserver: revision of auth store is old";
     assert_eq!(refused.message(), reason);
-    let token = log_in(&first.client().channel(), "root").await;
+    let token = authenticate(&first.client().channel(), "root").await;
     put(third, &token).await.expect("put");
 
     let forged = format!("{token}x");
-    let refused = put(first, &forged).await.expect_err("it is not signed");
+    let refused = put(first, &forged).await.expect_err("an invalid signature");
     assert_eq!(refused.message(), "etcdserver: invalid auth token");
 }

@@ -22,8 +22,8 @@ use tonic::{Code, Response, Status};
 
 use crate::baton;
 
-/// What turns a hang into a failure.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Upper bound on every wait, so that a hang fails the test.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns a server whose followers do not campaign when the leader stalls, for tests that depend on who the leader is.
 pub fn stable_leader() -> Program {
@@ -32,7 +32,7 @@ pub fn stable_leader() -> Program {
 
 /// Polls until `condition` holds.
 pub async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let reached = tokio::time::timeout(PATIENCE, async {
+    let reached = tokio::time::timeout(TIMEOUT, async {
         while !condition().await {
             poll_again().await;
         }
@@ -58,7 +58,7 @@ pub async fn start_single() -> Cluster {
         .expect("the server starts")
 }
 
-/// What a server that has to refuse its start says, after it has ended with a failure.
+/// Runs a server that must fail to start, and returns its output.
 pub async fn startup_error(mut command: Command) -> String {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("output");
@@ -71,12 +71,12 @@ pub async fn startup_error(mut command: Command) -> String {
         .kill_on_drop(true)
         .spawn()
         .expect("the server runs");
-    let ended = tokio::time::timeout(PATIENCE, child.wait()).await;
-    let text = std::fs::read_to_string(file).expect("its output");
+    let ended = tokio::time::timeout(TIMEOUT, child.wait()).await;
+    let text = std::fs::read_to_string(file).expect("the output");
     let status = ended
-        .unwrap_or_else(|_| panic!("it was not refused: {text}"))
+        .unwrap_or_else(|_| panic!("the server did not exit: {text}"))
         .expect("a status");
-    assert!(!status.success(), "it ended as if all were well: {text}");
+    assert!(!status.success(), "the server exited successfully: {text}");
     text
 }
 
@@ -88,12 +88,12 @@ pub async fn id_of(client: &Client) -> u64 {
 
 /// Returns the next response on a watch stream.
 pub async fn next_response(stream: &mut Stream) -> pb::WatchResponse {
-    let response = tokio::time::timeout(PATIENCE, stream.responses.message()).await;
+    let response = tokio::time::timeout(TIMEOUT, stream.responses.message()).await;
     let response = response.expect("timed out waiting for a watch response");
     response.expect("no error").expect("an open stream")
 }
 
-/// A lock call under way. Aborted when it is dropped.
+/// An RPC in flight. Dropping it cancels the RPC.
 pub struct Call<T>(JoinHandle<Result<Response<T>, Status>>);
 
 impl<T: Send + 'static> Call<T> {
@@ -101,19 +101,19 @@ impl<T: Send + 'static> Call<T> {
         Self(tokio::spawn(call))
     }
 
-    /// What it was answered.
-    pub async fn answer(mut self) -> Result<Response<T>, Status> {
-        let answered = tokio::time::timeout(PATIENCE, &mut self.0).await;
-        answered.expect("an answer in time").expect("no panic")
+    /// Waits for the RPC to complete.
+    pub async fn response(mut self) -> Result<Response<T>, Status> {
+        let answered = tokio::time::timeout(TIMEOUT, &mut self.0).await;
+        answered.expect("timed out").expect("no panic")
     }
 
-    /// The client goes away.
+    /// Cancels the RPC.
     pub async fn abort(mut self) {
         self.0.abort();
         let _ = (&mut self.0).await;
     }
 
-    pub fn is_answered(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.0.is_finished()
     }
 }
@@ -125,12 +125,12 @@ impl<T> Drop for Call<T> {
 }
 
 /// A cluster, and a client of each member.
-pub struct Site {
+pub struct Fixture {
     pub cluster: Cluster,
     pub clients: Vec<Client>,
 }
 
-impl Site {
+impl Fixture {
     pub async fn of(members: usize) -> Self {
         Self::with(&baton(), members).await
     }
@@ -158,10 +158,10 @@ pub async fn grant(client: &Client, ttl: i64) -> i64 {
 /// Renews a lease once.
 pub async fn renew(client: &Client, id: i64) {
     let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
-    let answers = client.lease().lease_keep_alive(requests).await;
-    let answer = answers.expect("a stream").into_inner().message().await;
-    let ttl = answer.expect("an answer").expect("an open stream").ttl;
-    assert!(ttl > 0, "the lease is over");
+    let responses = client.lease().lease_keep_alive(requests).await;
+    let response = responses.expect("a stream").into_inner().message().await;
+    let ttl = response.expect("a response").expect("an open stream").ttl;
+    assert!(ttl > 0, "the lease has expired");
 }
 
 pub async fn revoke(client: &Client, id: i64) {
@@ -197,16 +197,16 @@ pub fn campaign(
     Call::start(async move { client.campaign(request).await })
 }
 
-/// The token an answer carries.
-pub fn token<T>(answer: &Response<T>) -> i64 {
-    let token = answer.metadata().get("baton-fencing-token");
+/// Returns the fencing token in a response's metadata.
+pub fn token<T>(response: &Response<T>) -> i64 {
+    let token = response.metadata().get("baton-fencing-token");
     let token = token.expect("a fencing token").to_str().expect("text");
     token.parse().expect("a number")
 }
 
-/// Code and text of a refusal.
-pub fn refusal<T>(answer: Result<Response<T>, Status>) -> (Code, String) {
-    match answer {
+/// Returns the status code and message of an RPC's result.
+pub fn code_and_message<T>(response: Result<Response<T>, Status>) -> (Code, String) {
+    match response {
         Ok(_) => (Code::Ok, String::new()),
         Err(status) => (status.code(), status.message().to_owned()),
     }
@@ -216,8 +216,8 @@ fn prefix_of(name: &str) -> (Bytes, Bytes) {
     (format!("{name}/").into(), format!("{name}0").into())
 }
 
-/// The keys in line for `name`, first created first, and the revision they were read at.
-pub async fn line_at(client: &Client, name: &str) -> (Vec<KeyValue>, i64) {
+/// Returns the keys in the wait queue of `name`, ordered by create revision, and the revision of the read.
+pub async fn read_queue(client: &Client, name: &str) -> (Vec<KeyValue>, i64) {
     let (key, range_end) = prefix_of(name);
     let request = pb::RangeRequest {
         key,
@@ -231,14 +231,14 @@ pub async fn line_at(client: &Client, name: &str) -> (Vec<KeyValue>, i64) {
     (range.kvs, range.header.expect("a header").revision)
 }
 
-/// The leases that stand in line for `name`, first come first.
-pub async fn line(client: &Client, name: &str) -> Vec<i64> {
-    let (kvs, _) = line_at(client, name).await;
+/// Returns the leases in the wait queue of `name`, in order.
+pub async fn queued_leases(client: &Client, name: &str) -> Vec<i64> {
+    let (kvs, _) = read_queue(client, name).await;
     kvs.iter().map(|kv| kv.lease).collect()
 }
 
-/// What happens in the line for `name` from `revision` on.
-async fn happenings(client: &Client, name: &str, revision: i64) -> Stream {
+/// Watches the wait queue of `name` from `revision`.
+async fn watch_queue(client: &Client, name: &str, revision: i64) -> Stream {
     let (key, range_end) = prefix_of(name);
     let create = pb::WatchCreateRequest {
         key,
@@ -250,41 +250,41 @@ async fn happenings(client: &Client, name: &str, revision: i64) -> Stream {
     stream.expect("a stream")
 }
 
-/// Returns once exactly these leases stand in line, in this order.
-pub async fn until_line_is(client: &Client, name: &str, leases: &[i64]) {
-    let mut stream = happenings(client, name, 0).await;
+/// Waits until the wait queue has exactly these leases, in this order.
+pub async fn until_queue_is(client: &Client, name: &str, leases: &[i64]) {
+    let mut stream = watch_queue(client, name, 0).await;
     loop {
         next_response(&mut stream).await;
-        if line(client, name).await == leases {
+        if queued_leases(client, name).await == leases {
             return;
         }
     }
 }
 
-/// Returns once so many stand in line.
-pub async fn until_line_has(client: &Client, name: &str, count: usize) {
-    let (line, revision) = line_at(client, name).await;
-    let mut standing = line.len();
-    let mut stream = happenings(client, name, revision + 1).await;
-    while standing != count {
+/// Waits until the wait queue has `count` keys.
+pub async fn until_queue_len(client: &Client, name: &str, count: usize) {
+    let (entries, revision) = read_queue(client, name).await;
+    let mut len = entries.len();
+    let mut stream = watch_queue(client, name, revision + 1).await;
+    while len != count {
         for event in next_response(&mut stream).await.events {
             let kv = event.kv.as_ref().expect("a pair");
             match event.r#type() {
-                EventType::Put => standing += usize::from(kv.version == 1),
-                EventType::Delete => standing -= 1,
+                EventType::Put => len += usize::from(kv.version == 1),
+                EventType::Delete => len -= 1,
             }
         }
     }
 }
 
-/// Returns once a key in line was written again after it was created.
-pub async fn until_written_again(client: &Client, name: &str) {
-    let mut stream = happenings(client, name, 1).await;
+/// Waits until a key in the wait queue has been overwritten.
+pub async fn until_overwritten(client: &Client, name: &str) {
+    let mut stream = watch_queue(client, name, 1).await;
     let is_again = |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.version > 1);
     while !next_response(&mut stream).await.events.iter().any(is_again) {}
 }
 
-/// The leases in line as a set.
-pub async fn standing(client: &Client, name: &str) -> BTreeSet<i64> {
-    line(client, name).await.into_iter().collect()
+/// Returns the leases in the wait queue as a set.
+pub async fn queued_lease_set(client: &Client, name: &str) -> BTreeSet<i64> {
+    queued_leases(client, name).await.into_iter().collect()
 }

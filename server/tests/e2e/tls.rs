@@ -13,15 +13,15 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::baton;
-use crate::file_descriptors::{CROWD, crowd, limited};
+use crate::file_descriptors::{TOO_MANY_CONNECTIONS, limited, silent_connections};
 use crate::support::until_logged;
 
 fn flag(name: &str, path: PathBuf) -> String {
     format!("--{name}={}", path.display())
 }
 
-/// Somebody who trusts `authority`, and shows `identity` if it has one.
-fn caller(authority: &Authority, identity: Option<&Identity>) -> Arc<Tls> {
+/// Returns a TLS client that trusts `authority` and presents `identity`, if any.
+fn tls_client(authority: &Authority, identity: Option<&Identity>) -> Arc<Tls> {
     let mut flags = vec![flag("peer-trusted-ca-file", authority.certificate())];
     if let Some(identity) = identity {
         flags.push(flag("peer-cert-file", identity.certificate.clone()));
@@ -33,42 +33,42 @@ fn caller(authority: &Authority, identity: Option<&Identity>) -> Arc<Tls> {
     }
 }
 
-/// Whether a request gets any answer.
-async fn is_answered(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> bool {
+/// Whether an HTTP request gets any response.
+async fn gets_response(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> bool {
     let request = "GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     let _ = stream.write_all(request.as_bytes()).await;
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).await;
-    answer.starts_with(b"HTTP/1.1 ")
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).await;
+    response.starts_with(b"HTTP/1.1 ")
 }
 
-async fn lets_in(caller: Option<&Tls>, address: &str) -> bool {
+async fn accepts(tls_client: Option<&Tls>, address: &str) -> bool {
     if address.starts_with('/') {
         let stream = UnixStream::connect(address).await.expect("a connection");
-        greet(caller, stream).await
+        request_over(tls_client, stream).await
     } else {
         let stream = TcpStream::connect(address).await.expect("a connection");
-        greet(caller, stream).await
+        request_over(tls_client, stream).await
     }
 }
 
-async fn greet(
-    caller: Option<&Tls>,
+async fn request_over(
+    tls_client: Option<&Tls>,
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
 ) -> bool {
-    match caller {
-        None => is_answered(stream).await,
-        Some(caller) => match caller.connect(stream, "127.0.0.1").await {
-            Ok(stream) => is_answered(stream).await,
+    match tls_client {
+        None => gets_response(stream).await,
+        Some(tls_client) => match tls_client.connect(stream, "127.0.0.1").await {
+            Ok(stream) => gets_response(stream).await,
             Err(_) => false,
         },
     }
 }
 
-/// GHSA-3wh4-j44w-pg92 among others: etcd forgot the revocation list where gRPC has a listener of its own.
+/// Covers GHSA-3wh4-j44w-pg92: etcd ignored the CRL when gRPC had its own listener.
 #[tokio::test]
-async fn every_encrypted_listener_lets_in_only_whom_it_should() {
-    let [ours, other] = [(), ()].map(|()| Authority::new().expect("an authority"));
+async fn every_tls_listener_accepts_only_valid_allowed_certificates() {
+    let [ours, other] = [(), ()].map(|()| Authority::new().expect("a CA"));
     let certify = |name| ours.certify(name, &["127.0.0.1"]).expect("a certificate");
     let [server, alice, revoked, mallory] = ["server", "alice", "alice", "mallory"].map(certify);
     let expired = ours
@@ -101,23 +101,23 @@ async fn every_encrypted_listener_lets_in_only_whom_it_should() {
         flags.push(flag(&format!("{kind}key-file"), server.key.clone()));
         flags.push(flag(&format!("{kind}trusted-ca-file"), ours.certificate()));
     }
-    cluster.members[0].start_with(&flags).expect("it starts");
-    cluster.members[0].serves().await.expect("it serves");
+    cluster.members[0].start_with(&flags).expect("start");
+    cluster.members[0].serves().await.expect("wait until ready");
 
-    let known = caller(&ours, Some(&alice));
-    let strangers = [
+    let known = tls_client(&ours, Some(&alice));
+    let invalid_clients = [
         ("without encryption", None),
-        ("without a certificate", Some(caller(&ours, None))),
-        ("of another authority", Some(caller(&ours, Some(&foreign)))),
-        ("expired", Some(caller(&ours, Some(&expired)))),
-        ("revoked", Some(caller(&ours, Some(&revoked)))),
-        ("not allowed", Some(caller(&ours, Some(&mallory)))),
+        ("without a certificate", Some(tls_client(&ours, None))),
+        ("from another CA", Some(tls_client(&ours, Some(&foreign)))),
+        ("expired", Some(tls_client(&ours, Some(&expired)))),
+        ("revoked", Some(tls_client(&ours, Some(&revoked)))),
+        ("not allowed", Some(tls_client(&ours, Some(&mallory)))),
     ];
     for address in [&grpc, &socket, &http, &metrics, &peers] {
-        assert!(lets_in(Some(&*known), address).await, "{address}");
-        for (what, stranger) in &strangers {
-            let is_in = lets_in(stranger.as_deref(), address).await;
-            assert!(!is_in, "{address} lets in who is {what}");
+        assert!(accepts(Some(&*known), address).await, "{address}");
+        for (what, client) in &invalid_clients {
+            let is_accepted = accepts(client.as_deref(), address).await;
+            assert!(!is_accepted, "{address} accepted an invalid client: {what}");
         }
     }
 
@@ -127,31 +127,31 @@ async fn every_encrypted_listener_lets_in_only_whom_it_should() {
     }
 }
 
-/// `BATON_SILENT` says how many connections say nothing, if not the few that any machine can bear.
+/// `BATON_SILENT` sets the number of silent connections. The default is small enough for any machine.
 #[tokio::test]
-async fn whoever_connects_and_says_nothing_keeps_nobody_out() {
-    let authority = Authority::new().expect("an authority");
+async fn pending_handshakes_do_not_block_other_clients() {
+    let authority = Authority::new().expect("a CA");
     let certify = |name| authority.certify(name, &["127.0.0.1"]);
     let identity = certify("server").expect("a certificate");
     let alice = certify("alice").expect("a certificate");
     let (program, silent) = match std::env::var("BATON_SILENT") {
         Ok(silent) => (baton(), silent.parse().expect("a number")),
-        Err(_) => (limited("ulimit -n 320"), CROWD),
+        Err(_) => (limited("ulimit -n 320"), TOO_MANY_CONNECTIONS),
     };
     let mut cluster = Cluster::new(&program, 1).expect("a directory");
     let member = &mut cluster.members[0];
     let flags = member.mutual_tls(&identity, &authority.certificate());
-    member.start_with(&flags).expect("it starts");
-    member.serves().await.expect("it serves");
+    member.start_with(&flags).expect("start");
+    member.serves().await.expect("wait until ready");
 
-    let _silent = crowd(member, silent).await;
-    let alice = caller(&authority, Some(&alice));
+    let _silent = silent_connections(member, silent).await;
+    let alice = tls_client(&authority, Some(&alice));
     for _ in 0..20 {
-        assert!(lets_in(Some(&*alice), &member.address()).await);
+        assert!(accepts(Some(&*alice), &member.address()).await);
     }
 }
 
-/// Three members that speak TLS with each other and, beside plain HTTP, with clients.
+/// Starts three members that use TLS with peers, and both TLS and plain HTTP with clients.
 async fn encrypted_cluster(flags_of: impl Fn(usize) -> Vec<String>) -> Cluster {
     let mut cluster = Cluster::new(&baton(), 3).expect("a directory");
     let peer = |port: u16| format!("https://127.0.0.1:{port}");
@@ -170,13 +170,13 @@ async fn encrypted_cluster(flags_of: impl Fn(usize) -> Vec<String>) -> Cluster {
             format!("--initial-cluster={}", all.join(",")),
         ];
         flags.extend(flags_of(number));
-        member.start_with(&flags).expect("it starts");
+        member.start_with(&flags).expect("start");
     }
-    cluster.ready().await.expect("it serves");
+    cluster.ready().await.expect("wait until ready");
     cluster
 }
 
-/// `etcdctl` with TLS, for all members.
+/// Runs `etcdctl` over TLS against all members.
 async fn put_and_get(cluster: &Cluster, flags: &[String]) {
     let urls: Vec<String> = cluster
         .members
@@ -190,7 +190,7 @@ async fn put_and_get(cluster: &Cluster, flags: &[String]) {
     let run = async |command: &[&str]| {
         let flags = flags.iter().map(String::as_str);
         let arguments: Vec<&str> = flags.chain(command.iter().copied()).collect();
-        etcdctl.run(&arguments).await.expect("it succeeds")
+        etcdctl.run(&arguments).await.expect("the command succeeds")
     };
     run(&["put", "k", "v"]).await;
     assert_eq!(run(&["get", "k"]).await, "k\nv\n");
@@ -198,8 +198,8 @@ async fn put_and_get(cluster: &Cluster, flags: &[String]) {
 }
 
 #[tokio::test]
-async fn members_and_clients_with_certificates_make_a_cluster() {
-    let authority = Authority::new().expect("an authority");
+async fn a_cluster_works_with_mutual_tls() {
+    let authority = Authority::new().expect("a CA");
     let certify = |name| {
         authority
             .certify(name, &["127.0.0.1"])
@@ -237,8 +237,8 @@ async fn members_and_clients_with_certificates_make_a_cluster() {
 }
 
 #[tokio::test]
-async fn a_member_that_the_others_refuse_says_so_in_its_log() {
-    let authority = Authority::new().expect("an authority");
+async fn a_member_whose_certificate_is_rejected_logs_the_tls_alert() {
+    let authority = Authority::new().expect("a CA");
     let mut cluster = Cluster::new(&baton(), 3).expect("a directory");
     for member in &mut cluster.members {
         let name = member.name().to_owned();
@@ -246,14 +246,14 @@ async fn a_member_that_the_others_refuse_says_so_in_its_log() {
         let mut flags =
             member.mutual_tls(&identity.expect("a certificate"), &authority.certificate());
         flags.push("--peer-cert-allowed-cn=m0,m1".to_owned());
-        member.start_with(&flags).expect("it starts");
+        member.start_with(&flags).expect("start");
     }
     let [first, second, refused] = &mut cluster.members[..] else {
         unreachable!("three members")
     };
-    first.serves().await.expect("two are enough");
-    second.serves().await.expect("two are enough");
-    // What etcd's own tests wait for.
+    first.serves().await.expect("two members are a quorum");
+    second.serves().await.expect("two members are a quorum");
+    // etcd's own tests wait for this text.
     while !refused
         .log_tail()
         .contains("remote error: tls: bad certificate")
@@ -264,7 +264,7 @@ async fn a_member_that_the_others_refuse_says_so_in_its_log() {
 }
 
 #[tokio::test]
-async fn members_without_certificates_make_their_own() {
+async fn a_cluster_works_with_auto_tls() {
     let flags = ["--auto-tls", "--peer-auto-tls"].map(str::to_owned);
     let cluster = encrypted_cluster(|_| flags.to_vec()).await;
     let trusting = ["--insecure-skip-tls-verify", "--insecure-transport=false"];
@@ -272,8 +272,8 @@ async fn members_without_certificates_make_their_own() {
 }
 
 #[tokio::test]
-async fn users_are_known_by_their_certificates() {
-    let authority = Authority::new().expect("an authority");
+async fn client_certificates_authenticate_users() {
+    let authority = Authority::new().expect("a CA");
     let certify = |name| {
         authority
             .certify(name, &["127.0.0.1"])
@@ -290,8 +290,8 @@ async fn users_are_known_by_their_certificates() {
         flag("key-file", server.key),
         flag("trusted-ca-file", authority.certificate()),
     ];
-    cluster.members[0].start_with(&flags).expect("it starts");
-    cluster.members[0].serves().await.expect("it serves");
+    cluster.members[0].start_with(&flags).expect("start");
+    cluster.members[0].serves().await.expect("wait until ready");
     let Some(etcdctl) = Etcdctl::installed(&[&url]) else {
         skip("etcdctl is not installed");
         return;
@@ -316,14 +316,13 @@ async fn users_are_known_by_their_certificates() {
         "auth enable",
         "put other v",
     ] {
-        run(&root, command).await.expect("root may");
+        run(&root, command).await.expect("root is authorized");
     }
-    run(&alice, "put hers v").await.expect("alice may");
-    let refusal = run(&alice, "put other v")
+    run(&alice, "put hers v")
         .await
-        .expect_err("it is not hers");
-    assert!(
-        refusal.to_string().contains("permission denied"),
-        "{refusal}"
-    );
+        .expect("alice is authorized");
+    let error = run(&alice, "put other v")
+        .await
+        .expect_err("permission denied");
+    assert!(error.to_string().contains("permission denied"), "{error}");
 }

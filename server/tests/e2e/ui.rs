@@ -12,22 +12,22 @@ use crate::support::auth::enable_auth_over_http;
 use crate::support::http::{base64, post};
 use crate::support::start_single;
 
-/// The name of a lock that would do something if it were taken for markup.
+/// A lock name that runs a script if the UI fails to escape it.
 const NAME: &str = "<img src=x onerror=alert(1)>";
 
-/// Has a session stand in line for the lock, as clients of etcd do.
-async fn stand_in_line(member: &Member, session: u8) {
+/// Enqueues a session for the lock, as etcd clients do.
+async fn enqueue(member: &Member, session: u8) {
     let lease = json!({ "ID": session, "TTL": 600 }).to_string();
     let granted = post(member, "/v3/lease/grant", "", &lease).await;
     assert_eq!(granted.status, 200, "{granted:?}");
     let key = base64(&format!("{NAME}/{session:x}"));
-    let place = json!({ "key": key, "lease": session }).to_string();
-    let put = post(member, "/v3/kv/put", "", &place).await;
+    let entry = json!({ "key": key, "lease": session }).to_string();
+    let put = post(member, "/v3/kv/put", "", &entry).await;
     assert_eq!(put.status, 200, "{put:?}");
 }
 
 #[tokio::test]
-async fn the_page_shows_who_holds_a_lock_and_who_is_next() {
+async fn the_ui_shows_holders_waiters_and_barriers() {
     let Some(mut browser) = Browser::start().await else {
         return;
     };
@@ -38,36 +38,36 @@ async fn the_page_shows_who_holds_a_lock_and_who_is_next() {
         .until("document.body.innerText.includes('No lock is held.')")
         .await;
 
-    stand_in_line(member, 0xa).await;
+    enqueue(member, 0xa).await;
     let link = format!("[...document.links].find(link => link.textContent === '{NAME}')");
     browser.until(&link).await;
     let images = "document.querySelectorAll('main img').length";
     assert_eq!(browser.evaluate(images).await, 0);
 
     browser.evaluate(&format!("{link}.click()")).await;
-    stand_in_line(member, 0xb).await;
-    let line = |sessions: &str| {
+    enqueue(member, 0xb).await;
+    let queue_is = |sessions: &str| {
         format!(
             "[...document.querySelectorAll('tbody th')].map(who => who.textContent).join() === '{sessions}'"
         )
     };
-    browser.until(&line("session a,session b")).await;
+    browser.until(&queue_is("session a,session b")).await;
     let revoked = post(member, "/v3/lease/revoke", "", r#"{"ID":10}"#).await;
     assert_eq!(revoked.status, 200, "{revoked:?}");
-    browser.until(&line("session b")).await;
+    browser.until(&queue_is("session b")).await;
 
     browser
         .evaluate("location.hash = '#/barrier/gate', null")
         .await;
-    let says = |text: &str| format!("document.body.innerText.includes('{text}')");
-    browser.until(&says("gate is open")).await;
+    let shows = |text: &str| format!("document.body.innerText.includes('{text}')");
+    browser.until(&shows("gate is open")).await;
     let closed = post(member, "/v1/barrier/close", "", r#"{"barrier":"gate"}"#).await;
     assert_eq!(closed.status, 200, "{closed:?}");
-    browser.until(&says("gate is closed")).await;
+    browser.until(&shows("gate is closed")).await;
 }
 
 #[tokio::test]
-async fn the_page_shows_who_has_permits_and_takes_them_away() {
+async fn the_ui_shows_and_releases_semaphore_permits() {
     let Some(mut browser) = Browser::start().await else {
         return;
     };
@@ -82,8 +82,8 @@ async fn the_page_shows_who_has_permits_and_takes_them_away() {
     let mut baton = BatonClient::new(member.client().channel());
     let held = baton.hold(two).await.expect("a stream");
     browser.open(&format!("{}/ui/#/locks", member.url())).await;
-    let says = |text: &str| format!("document.body.innerText.includes('{text}')");
-    browser.until(&says("2 of 3")).await;
+    let shows = |text: &str| format!("document.body.innerText.includes('{text}')");
+    browser.until(&shows("2 of 3")).await;
     browser
         .evaluate("location.hash = '#/semaphore/imports', null")
         .await;
@@ -93,18 +93,18 @@ async fn the_page_shows_who_has_permits_and_takes_them_away() {
         browser.until(&button).await;
         browser.evaluate(&format!("{button}.click()")).await;
     }
-    browser.until(&says("0 of 3 permits are taken")).await;
+    browser.until(&shows("0 of 3 permits are taken")).await;
     drop(held);
 }
 
 #[tokio::test]
-async fn users_sign_in_on_the_page() {
+async fn a_user_can_sign_in_to_the_ui() {
     let Some(mut browser) = Browser::start().await else {
         return;
     };
     let cluster = Cluster::start(&baton().flag("--bcrypt-cost=4"), 1)
         .await
-        .expect("it starts");
+        .expect("start");
     let member = &cluster.members[0];
     enable_auth_over_http(member).await;
     browser.open(&format!("{}/ui/", member.url())).await;

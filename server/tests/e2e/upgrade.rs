@@ -15,12 +15,10 @@ use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use batond::base::feature_level::LEVEL;
 
 use crate::baton;
-use crate::support::auth::guard;
+use crate::support::TIMEOUT;
+use crate::support::auth::enable_auth;
 
 const WORKERS: usize = 8;
-
-/// Turns a hang into a failure.
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// TTL of every lease: longer than the test.
 const TTL: Duration = Duration::from_secs(600);
@@ -117,7 +115,7 @@ async fn upgrade_under_load(has_users: bool) {
     let program = Program::new(&link).flag("--bcrypt-cost=4");
     let mut cluster = Cluster::start(&program, 3).await.expect("a cluster");
     if has_users {
-        guard(&cluster.members[0].client().channel()).await;
+        enable_auth(&cluster.members[0].client().channel()).await;
     }
     let credentials = has_users.then(|| Credentials {
         user: "root".to_owned(),

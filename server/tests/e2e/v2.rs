@@ -16,8 +16,8 @@ use rows::{Sent, rows};
 #[path = "../../src/api/v2/rows.rs"]
 mod rows;
 
-/// What is asked about users, in this order: by whom, and what.
-const OF_USERS: [(&str, &str, &str, &str); 34] = [
+/// The auth requests, in order: credentials, method, path and body.
+const AUTH_REQUESTS: [(&str, &str, &str, &str); 34] = [
     ("", "GET", "auth/enable", ""),
     ("", "GET", "auth/users", ""),
     ("", "GET", "auth/roles", ""),
@@ -115,7 +115,7 @@ async fn ask(member: &Member, sent: &Sent) -> Page {
     send(member, sent.method, &sent.target, &headers, sent.body).await
 }
 
-/// A watch that has begun.
+/// An established watch.
 struct Watch {
     stream: TcpStream,
     text: String,
@@ -142,11 +142,11 @@ impl Watch {
         while !is_enough(&self.text) {
             let read = self.stream.read(&mut bytes).await.expect("a response");
             assert!(read > 0, "the connection closed after {:?}", self.text);
-            self.text += std::str::from_utf8(&bytes[..read]).expect("a text");
+            self.text += std::str::from_utf8(&bytes[..read]).expect("text");
         }
     }
 
-    /// Its first events, a line each.
+    /// Returns the first `count` events, one line each.
     async fn events(mut self, count: usize) -> Vec<String> {
         let events = |text: &str| {
             let lines = text.lines().filter(|line| line.starts_with("{\"action"));
@@ -158,7 +158,7 @@ impl Watch {
     }
 }
 
-/// Without what differs between any two servers.
+/// Removes the expiration times and TTLs, which differ between servers.
 fn comparable(text: &str) -> String {
     let mut rest = text;
     let mut same = String::new();
@@ -166,7 +166,7 @@ fn comparable(text: &str) -> String {
         .iter()
         .cycle()
     {
-        // The two come together, or not at all.
+        // The two fields always appear together.
         let Some((before, behind)) = rest.split_once(begin) else {
             break;
         };
@@ -201,7 +201,7 @@ fn lengthen_ttl(sent: &mut Sent) {
 }
 
 fn random_request(random: &mut SmallRng) -> Sent {
-    // The rows above made more events than that, so there is an answer at once.
+    // The rows have created more events than this, so a watch returns immediately.
     let index = random.random_range(4..40);
     let mut any = |texts: &[&'static str]| texts[random.random_range(0..texts.len())];
     let key = any(&["a", "a/b", "a/b/c", "a/b-", "b", "b/_c", "b/_c/d", ""]);
@@ -232,7 +232,7 @@ fn random_request(random: &mut SmallRng) -> Sent {
 }
 
 #[tokio::test]
-async fn answers_are_those_of_etcd_with_the_v2_api() {
+async fn v2_responses_match_etcd() {
     let Some(etcd) = Program::installed_etcd() else {
         skip("etcd is not installed");
         return;
@@ -259,7 +259,7 @@ async fn answers_are_those_of_etcd_with_the_v2_api() {
         ];
         assert!(
             watches[0].text.contains("\r\nX-Etcd-Index: "),
-            "C looks for it"
+            "the C client needs this header spelling"
         );
         for sent in &row.then {
             compare(ours, theirs, sent).await;
@@ -272,7 +272,7 @@ async fn answers_are_those_of_etcd_with_the_v2_api() {
     for _ in 0..RANDOM_REQUESTS {
         compare(ours, theirs, &random_request(&mut random)).await;
     }
-    for (user, method, target, body) in OF_USERS {
+    for (user, method, target, body) in AUTH_REQUESTS {
         let mut headers = format!("Content-Length: {}\r\n", body.len());
         if !user.is_empty() {
             headers += &format!("Authorization: Basic {}\r\n", base64(user));
@@ -282,7 +282,7 @@ async fn answers_are_those_of_etcd_with_the_v2_api() {
         let (ours, theirs) = tokio::join!(ask(ours), ask(theirs));
         let what = format!("{user} {method} {target} {body}");
         assert_eq!(ours.status, theirs.status, "{what}: {ours:?}");
-        // etcd needs another number of changes for its users, so keys have other indexes.
+        // etcd uses a different number of writes for its users, so key indexes differ.
         if ours.status >= 400 || target.starts_with("auth") {
             assert_eq!(ours.body, theirs.body, "{what}");
         }
@@ -292,14 +292,12 @@ async fn answers_are_those_of_etcd_with_the_v2_api() {
 }
 
 #[tokio::test]
-async fn an_etcdctl_of_the_v2_api_works() {
+async fn etcdctl_works_with_the_v2_api() {
     let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
         skip("etcdctl is not installed");
         return;
     };
-    let cluster = Cluster::start(&with_v2(baton()), 1)
-        .await
-        .expect("it starts");
+    let cluster = Cluster::start(&with_v2(baton()), 1).await.expect("start");
     let run = |command: &str| {
         let output = Command::new(&etcdctl)
             .env("ETCDCTL_API", "2")
@@ -307,7 +305,7 @@ async fn an_etcdctl_of_the_v2_api_works() {
             .args(["--timeout=30s", "--total-timeout=60s"])
             .args(command.split(' '))
             .output()
-            .expect("it runs");
+            .expect("start");
         let errors = String::from_utf8_lossy(&output.stderr);
         String::from_utf8_lossy(&output.stdout).into_owned() + &errors
     };
@@ -350,9 +348,9 @@ async fn an_etcdctl_of_the_v2_api_works() {
     assert!(members.ends_with("isLeader=true\n"), "{members}");
 }
 
-/// Every member serves what any of them has taken, and keeps it.
+/// Every member serves the writes accepted by any member, also after a restart.
 #[tokio::test]
-async fn all_members_have_the_same_keys_and_keep_them() {
+async fn v2_keys_are_replicated_and_survive_a_restart() {
     let mut cluster = Cluster::start(&with_v2(baton()), 3)
         .await
         .expect("a cluster");
@@ -374,9 +372,9 @@ async fn all_members_have_the_same_keys_and_keep_them() {
         member.kill();
     }
     for member in &mut cluster.members {
-        member.start().expect("it starts");
+        member.start().expect("start");
     }
-    cluster.ready().await.expect("it serves");
+    cluster.ready().await.expect("wait until ready");
     for member in &cluster.members {
         let page = http1(member, "GET", "/v2/keys/a?quorum=true").await;
         assert_eq!(index_of(&page), Some("6"), "{page:?}");

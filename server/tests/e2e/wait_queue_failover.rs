@@ -12,140 +12,140 @@ use tokio::time::Instant;
 use tonic::{Code, Response};
 
 use crate::support::{
-    Call, Site, campaign, grant, line, lock, refusal, renew, token, unlock, until_line_has,
-    until_line_is,
+    Call, Fixture, campaign, code_and_message, grant, lock, queued_leases, renew, token, unlock,
+    until_queue_is, until_queue_len,
 };
 
-/// Has a waiter on each of `members` in turn, the first of which holds the lock.
+/// Enqueues a waiter through each of `members` in order. The first one holds the lock.
 async fn waiters(
-    site: &Site,
+    fixture: &Fixture,
     name: &str,
     members: impl IntoIterator<Item = usize>,
 ) -> Vec<(i64, Call<LockResponse>)> {
     let mut waiters: Vec<(i64, Call<LockResponse>)> = Vec::new();
     for member in members {
-        let client = &site.clients[member];
+        let client = &fixture.clients[member];
         let lease = grant(client, 600).await;
         waiters.push((lease, lock(client, name, lease)));
-        let standing: Vec<i64> = waiters.iter().map(|(lease, _)| *lease).collect();
-        until_line_is(client, name, &standing).await;
+        let queue: Vec<i64> = waiters.iter().map(|(lease, _)| *lease).collect();
+        until_queue_is(client, name, &queue).await;
     }
     waiters
 }
 
 async fn hold(call: Call<LockResponse>) -> Response<LockResponse> {
-    call.answer().await.expect("it is granted")
+    call.response().await.expect("acquire")
 }
 
 #[tokio::test]
-async fn waiters_on_different_members_are_served_in_the_order_of_their_creation() {
-    let site = Site::of(3).await;
+async fn waiters_on_different_members_acquire_in_fifo_order() {
+    let fixture = Fixture::of(3).await;
     let mut last = 0;
-    for (number, (lease, call)) in waiters(&site, "job", [2, 0, 1, 1, 2, 0])
+    for (number, (lease, call)) in waiters(&fixture, "job", [2, 0, 1, 1, 2, 0])
         .await
         .into_iter()
         .enumerate()
     {
-        let answer = hold(call).await;
-        assert!(token(&answer) > last);
-        last = token(&answer);
-        let anywhere = &site.clients[number % 3];
-        assert_eq!(line(anywhere, "job").await[0], lease);
-        unlock(anywhere, &answer.get_ref().key).await;
+        let response = hold(call).await;
+        assert!(token(&response) > last);
+        last = token(&response);
+        let anywhere = &fixture.clients[number % 3];
+        assert_eq!(queued_leases(anywhere, "job").await[0], lease);
+        unlock(anywhere, &response.get_ref().key).await;
     }
 }
 
 #[tokio::test]
-async fn waiters_keep_their_places_when_the_leader_is_killed_and_come_back_to_them_elsewhere() {
-    let mut site = Site::of(3).await;
-    let leader = site.cluster.leader().await.unwrap();
+async fn waiters_fail_over_and_keep_their_positions_when_the_leader_is_killed() {
+    let mut fixture = Fixture::of(3).await;
+    let leader = fixture.cluster.leader().await.unwrap();
     let others = [(leader + 1) % 3, (leader + 2) % 3];
     let members = [others[0], leader, others[1], leader, others[0]];
-    let waiters = waiters(&site, "job", members).await;
-    let standing: Vec<i64> = waiters.iter().map(|(lease, _)| *lease).collect();
-    site.cluster.members[leader].kill();
-    let client = site.clients[others[0]].clone();
+    let waiters = waiters(&fixture, "job", members).await;
+    let queue: Vec<i64> = waiters.iter().map(|(lease, _)| *lease).collect();
+    fixture.cluster.members[leader].kill();
+    let client = fixture.clients[others[0]].clone();
     let mut calls = Vec::new();
     for ((lease, call), member) in waiters.into_iter().zip(members) {
         if member == leader {
-            refusal(call.answer().await);
+            code_and_message(call.response().await);
             calls.push(lock(&client, "job", lease));
         } else {
             calls.push(call);
         }
     }
-    until_line_is(&client, "job", &standing).await;
+    until_queue_is(&client, "job", &queue).await;
     for (turn, call) in calls.into_iter().enumerate() {
-        let answer = hold(call).await;
-        assert_eq!(line(&client, "job").await, standing[turn..]);
-        unlock(&client, &answer.get_ref().key).await;
+        let response = hold(call).await;
+        assert_eq!(queued_leases(&client, "job").await, queue[turn..]);
+        unlock(&client, &response.get_ref().key).await;
     }
 }
 
 #[tokio::test]
-async fn a_stopping_member_sends_its_waiters_elsewhere_and_leaves_their_keys() {
-    let mut site = Site::of(3).await;
-    let holder = grant(&site.clients[0], 600).await;
-    let held = hold(lock(&site.clients[0], "job", holder)).await;
-    let lease = grant(&site.clients[1], 600).await;
-    let waiting = lock(&site.clients[1], "job", lease);
-    until_line_is(&site.clients[1], "job", &[holder, lease]).await;
+async fn a_stopping_member_fails_its_waiters_as_unavailable_and_keeps_their_keys() {
+    let mut fixture = Fixture::of(3).await;
+    let holder = grant(&fixture.clients[0], 600).await;
+    let held = hold(lock(&fixture.clients[0], "job", holder)).await;
+    let lease = grant(&fixture.clients[1], 600).await;
+    let waiting = lock(&fixture.clients[1], "job", lease);
+    until_queue_is(&fixture.clients[1], "job", &[holder, lease]).await;
     let candidate = campaign(
-        &site.clients[1],
+        &fixture.clients[1],
         "job",
-        grant(&site.clients[1], 600).await,
+        grant(&fixture.clients[1], 600).await,
         "v",
     );
-    until_line_has(&site.clients[1], "job", 3).await;
-    site.cluster.members[1].terminate().await.unwrap();
+    until_queue_len(&fixture.clients[1], "job", 3).await;
+    fixture.cluster.members[1].terminate().await.unwrap();
     let stopped = (Code::Unavailable, "etcdserver: server stopped".to_owned());
-    assert_eq!(refusal(waiting.answer().await), stopped);
-    assert_eq!(refusal(candidate.answer().await), stopped);
-    let client = &site.clients[2];
-    let standing = line(client, "job").await;
-    assert_eq!(
-        (standing.len(), standing[..2].to_vec()),
-        (3, vec![holder, lease])
-    );
+    assert_eq!(code_and_message(waiting.response().await), stopped);
+    assert_eq!(code_and_message(candidate.response().await), stopped);
+    let client = &fixture.clients[2];
+    let queue = queued_leases(client, "job").await;
+    assert_eq!((queue.len(), queue[..2].to_vec()), (3, vec![holder, lease]));
     let again = lock(client, "job", lease);
     unlock(client, &held.get_ref().key).await;
     hold(again).await;
-    assert_eq!(line(client, "job").await, standing[1..]);
+    assert_eq!(queued_leases(client, "job").await, queue[1..]);
 }
 
 #[tokio::test]
-async fn a_member_that_was_restarted_serves_the_lines_it_finds() {
-    let mut site = Site::of(1).await;
-    let client = site.client().clone();
+async fn wait_queues_survive_a_restart() {
+    let mut fixture = Fixture::of(1).await;
+    let client = fixture.client().clone();
     let holder = grant(&client, 600).await;
     let held = hold(lock(&client, "job", holder)).await;
     let lease = grant(&client, 600).await;
     let waiting = lock(&client, "job", lease);
-    until_line_is(&client, "job", &[holder, lease]).await;
-    site.cluster.members[0].kill();
-    assert_ne!(refusal(waiting.answer().await).0, Code::Ok);
-    site.cluster.members[0].start().unwrap();
-    site.cluster.ready().await.unwrap();
-    assert_eq!(line(&client, "job").await, [holder, lease]);
+    until_queue_is(&client, "job", &[holder, lease]).await;
+    fixture.cluster.members[0].kill();
+    assert_ne!(code_and_message(waiting.response().await).0, Code::Ok);
+    fixture.cluster.members[0].start().unwrap();
+    fixture.cluster.ready().await.unwrap();
+    assert_eq!(queued_leases(&client, "job").await, [holder, lease]);
     let again = lock(&client, "job", lease);
     unlock(&client, &held.get_ref().key).await;
     hold(again).await;
-    until_line_is(&client, "job", &[lease]).await;
+    until_queue_is(&client, "job", &[lease]).await;
 }
 
 #[tokio::test]
-async fn calls_and_etcdctl_stand_in_one_line() {
+async fn lock_rpcs_and_etcdctl_share_one_wait_queue() {
     let Some(etcdctl) = Program::installed("BATON_ETCDCTL", "etcdctl") else {
         skip("etcdctl is not installed");
         return;
     };
-    let site = Site::of(1).await;
-    let client = site.client();
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let first = grant(client, 600).await;
     let held = hold(lock(client, "job", first)).await;
     let mut child = Command::new(etcdctl)
         .env("ETCDCTL_API", "3")
-        .arg(format!("--endpoints={}", site.cluster.members[0].address()))
+        .arg(format!(
+            "--endpoints={}",
+            fixture.cluster.members[0].address()
+        ))
         .args(["--dial-timeout=30s", "lock", "job"])
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
@@ -153,37 +153,41 @@ async fn calls_and_etcdctl_stand_in_one_line() {
         .kill_on_drop(true)
         .spawn()
         .expect("etcdctl runs");
-    until_line_has(client, "job", 2).await;
+    until_queue_len(client, "job", 2).await;
     let last = grant(client, 600).await;
     let waiting = lock(client, "job", last);
-    until_line_has(client, "job", 3).await;
+    until_queue_len(client, "job", 3).await;
     unlock(client, &held.get_ref().key).await;
-    let output = child.stdout.take().expect("its output");
+    let output = child.stdout.take().expect("the output");
     let mut lines = BufReader::new(output).lines();
-    let key = lines.next_line().await.unwrap().expect("it has the lock");
-    assert!(!waiting.is_answered(), "etcdctl holds it");
+    let key = lines
+        .next_line()
+        .await
+        .unwrap()
+        .expect("etcdctl prints its key");
+    assert!(!waiting.is_finished(), "etcdctl holds it");
     unlock(client, &key.into()).await;
     hold(waiting).await;
 }
 
-/// How long after its last renewal a dead holder's lock has the next one, beyond its time to live.
-async fn handovers_of_the_dead(members: usize) -> Vec<Duration> {
+/// Measures the time from the end of a dead holder's TTL until the next waiter acquires the lock.
+async fn handoff_delays(members: usize) -> Vec<Duration> {
     let ttl = Duration::from_secs(2);
-    let site = Site::of(members).await;
+    let fixture = Fixture::of(members).await;
     let trials = (0..10).map(|number| {
-        let site = &site;
+        let fixture = &fixture;
         async move {
             let (mine, other) = (
-                &site.clients[number % members],
-                &site.clients[(number + 1) % members],
+                &fixture.clients[number % members],
+                &fixture.clients[(number + 1) % members],
             );
             let name = format!("job-{number}");
             let dying = grant(mine, 2).await;
             hold(lock(mine, &name, dying)).await;
             let next = grant(other, 600).await;
             let waiting = lock(other, &name, next);
-            until_line_is(other, &name, &[dying, next]).await;
-            // Each at another moment, so that they are not ended together.
+            until_queue_is(other, &name, &[dying, next]).await;
+            // Stagger the renewals, so that the leases do not expire in one batch.
             tokio::time::sleep(Duration::from_millis(150) * number as u32).await;
             renew(mine, dying).await;
             let renewed = Instant::now();
@@ -196,9 +200,9 @@ async fn handovers_of_the_dead(members: usize) -> Vec<Duration> {
 
 #[tokio::test]
 #[ignore = "measures: run it with --ignored --nocapture, and BATON_TEST_SUBJECT as a release build"]
-async fn the_lock_of_a_dead_holder_moves_on_right_after_its_time_to_live() {
+async fn measure_handoff_latency_after_lease_expiry() {
     for members in [1, 3] {
-        let mut late = handovers_of_the_dead(members).await;
+        let mut late = handoff_delays(members).await;
         late.sort();
         eprintln!("{members} members: beyond the time to live {late:?}");
     }

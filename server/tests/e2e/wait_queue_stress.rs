@@ -15,11 +15,11 @@ use tokio::time::Instant;
 use crate::baton;
 use crate::support::http::metrics;
 use crate::support::{
-    Call, PATIENCE, Site, campaign, grant, line, lock, standing, unlock, until, until_line_has,
-    until_line_is,
+    Call, Fixture, TIMEOUT, campaign, grant, lock, queued_lease_set, queued_leases, unlock, until,
+    until_queue_is, until_queue_len,
 };
 
-/// Connections the calls share.
+/// Number of connections that the calls share.
 const CONNECTIONS: usize = 4;
 
 pub fn calls(default: usize) -> usize {
@@ -32,25 +32,25 @@ async fn grants(client: &Client, count: usize) -> Vec<i64> {
     grants.buffer_unordered(256).collect().await
 }
 
-/// After a hundred of them etcd grants no lock any more until it is restarted.
+/// After a hundred cancellations, etcd grants no more locks until it is restarted.
 #[tokio::test]
-async fn ten_thousand_waiting_calls_that_end_together_leave_a_lock_that_works() {
+async fn a_lock_works_after_ten_thousand_waiters_are_cancelled_together() {
     let count = calls(10_000);
-    let site = Site::of(1).await;
-    let client = site.client();
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let holder = grant(client, 600).await;
-    let held = lock(client, "job", holder).answer().await.unwrap();
+    let held = lock(client, "job", holder).response().await.unwrap();
     let leases = grants(client, count).await;
     let started = Instant::now();
     let connections: Vec<Client> = (0..CONNECTIONS)
-        .map(|_| site.cluster.members[0].client())
+        .map(|_| fixture.cluster.members[0].client())
         .collect();
     let mut waiting = Vec::new();
     // In batches, so that no enqueue waits for longer than the request timeout.
     for batch in leases.chunks((count / 8).max(1)) {
         let batch = batch.iter().zip(connections.iter().cycle());
         waiting.extend(batch.map(|(lease, client)| lock(client, "job", *lease)));
-        until_line_has(client, "job", waiting.len() + 1).await;
+        until_queue_len(client, "job", waiting.len() + 1).await;
     }
     eprintln!("{count} wait after {:?}", started.elapsed());
     let started = Instant::now();
@@ -58,35 +58,35 @@ async fn ten_thousand_waiting_calls_that_end_together_leave_a_lock_that_works() 
     let next = grant(client, 600).await;
     let waiting = lock(&connections[0], "job", next);
     unlock(client, &held.get_ref().key).await;
-    waiting.answer().await.expect("the lock works");
+    waiting.response().await.expect("the lock works");
     eprintln!("the next has it after {:?}", started.elapsed());
-    until_line_is(client, "job", &[next]).await;
+    until_queue_is(client, "job", &[next]).await;
     eprintln!("all are gone after {:?}", started.elapsed());
 }
 
-/// A call of the storm.
-enum Standing {
+/// A pending call.
+enum PendingCall {
     Lock(Call<LockResponse>),
     Campaign(Call<CampaignResponse>),
 }
 
-/// What a call of the storm holds.
+/// What a call has acquired.
 enum Hold {
     Lock(Bytes),
     Leadership(LeaderKey),
 }
 
-impl Standing {
-    /// What it holds, if it is answered within `patience`; else its client goes away.
-    async fn within(self, patience: Duration) -> Option<Hold> {
+impl PendingCall {
+    /// Waits up to `timeout` for the grant, and cancels the call otherwise.
+    async fn within(self, timeout: Duration) -> Option<Hold> {
         match self {
             Self::Lock(call) => {
-                let answer = tokio::time::timeout(patience, call.answer()).await.ok()?;
-                Some(Hold::Lock(answer.expect("granted").into_inner().key))
+                let response = tokio::time::timeout(timeout, call.response()).await.ok()?;
+                Some(Hold::Lock(response.expect("granted").into_inner().key))
             }
             Self::Campaign(call) => {
-                let answer = tokio::time::timeout(patience, call.answer()).await.ok()?;
-                let leader = answer.expect("elected").into_inner().leader;
+                let response = tokio::time::timeout(timeout, call.response()).await.ok()?;
+                let leader = response.expect("elected").into_inner().leader;
                 Some(Hold::Leadership(leader.expect("a key")))
             }
         }
@@ -108,7 +108,7 @@ impl Hold {
     }
 }
 
-/// How many grants were handed to a connection, of locks and of leaderships.
+/// Returns the number of lock and leadership grants that the member has sent.
 async fn delivered(member: &Member) -> usize {
     sum(
         member,
@@ -117,12 +117,12 @@ async fn delivered(member: &Member) -> usize {
     .await
 }
 
-/// How many proposals were applied.
+/// Returns the number of applied proposals.
 async fn proposals(member: &Member) -> usize {
     sum(member, &["etcd_server_proposals_applied_total "]).await
 }
 
-/// Of metrics of whole numbers.
+/// Returns the sum of integer metrics.
 async fn sum(member: &Member, names: &[&str]) -> usize {
     let page = metrics(member).await;
     let counts = page
@@ -133,36 +133,36 @@ async fn sum(member: &Member, names: &[&str]) -> usize {
         .sum()
 }
 
-/// A grant that was on its way when its client went away is as good as taken: who gives up a call without an
-/// answer has to release what it may hold. Of all others no key is left.
+/// A grant in flight when the client cancels counts as delivered: a client that abandons a call must release what it may hold.
+/// No other cancelled call leaves a key.
 #[tokio::test]
-async fn calls_dropped_at_any_moment_leave_keys_only_where_a_grant_was_sent() {
+async fn cancelled_calls_leave_keys_only_where_a_grant_was_sent() {
     let count = calls(1_000);
     let keepers = 5;
-    let site = Site::of(1).await;
-    let client = site.client();
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let leases = grants(client, count).await;
     let mut rng = StdRng::seed_from_u64(25);
     let storm = leases.into_iter().enumerate().map(|(number, lease)| {
-        // The keepers hold names of their own, so that the others are not in vain behind them.
+        // Keepers use separate names, so that they do not block the other calls.
         let keeps = number < keepers;
         let name = match keeps {
             true => format!("storm/kept-{number}"),
             false => format!("storm/{}", rng.random_range(0..8)),
         };
         let is_lock = rng.random_bool(0.5);
-        let patience = match keeps {
-            true => PATIENCE,
+        let timeout = match keeps {
+            true => TIMEOUT,
             false => {
                 Duration::from_micros(10_u64.pow(rng.random_range(0..6)) * rng.random_range(1..10))
             }
         };
         async move {
             let standing = match is_lock {
-                true => Standing::Lock(lock(client, &name, lease)),
-                false => Standing::Campaign(campaign(client, &name, lease, "me")),
+                true => PendingCall::Lock(lock(client, &name, lease)),
+                false => PendingCall::Campaign(campaign(client, &name, lease, "me")),
             };
-            let hold = standing.within(patience).await?;
+            let hold = standing.within(timeout).await?;
             if !keeps {
                 hold.release(client).await;
             }
@@ -170,47 +170,47 @@ async fn calls_dropped_at_any_moment_leave_keys_only_where_a_grant_was_sent() {
         }
     });
     let storm = futures_util::stream::iter(storm).buffer_unordered(64);
-    let answered: Vec<Option<i64>> = storm.filter_map(std::future::ready).collect().await;
-    let holders: Vec<i64> = answered.iter().copied().flatten().collect();
+    let completed: Vec<Option<i64>> = storm.filter_map(std::future::ready).collect().await;
+    let holders: Vec<i64> = completed.iter().copied().flatten().collect();
     assert_eq!(holders.len(), keepers);
     until("one key per holder and per undelivered grant", async || {
-        let granted = delivered(&site.cluster.members[0]).await;
-        line(client, "storm").await.len() + answered.len() == holders.len() + granted
+        let granted = delivered(&fixture.cluster.members[0]).await;
+        queued_leases(client, "storm").await.len() + completed.len() == holders.len() + granted
     })
     .await;
-    let standing = standing(client, "storm").await;
+    let standing = queued_lease_set(client, "storm").await;
     assert!(holders.iter().all(|holder| standing.contains(holder)));
 }
 
 #[tokio::test]
-async fn keys_of_many_that_went_away_are_removed_however_small_a_request_has_to_be() {
+async fn cleanup_of_many_cancelled_waiters_works_with_a_small_request_limit() {
     let count = 200;
     let program = baton().flag("--max-request-bytes=2048");
-    let site = Site::with(&program, 1).await;
-    let client = site.client();
+    let fixture = Fixture::with(&program, 1).await;
+    let client = fixture.client();
     let holder = grant(client, 600).await;
-    lock(client, "job", holder).answer().await.unwrap();
+    lock(client, "job", holder).response().await.unwrap();
     let leases = grants(client, count).await;
     let waiting: Vec<_> = leases.iter().map(|l| lock(client, "job", *l)).collect();
-    until_line_has(client, "job", count + 1).await;
+    until_queue_len(client, "job", count + 1).await;
     drop(waiting);
-    until_line_has(client, "job", 1).await;
+    until_queue_len(client, "job", 1).await;
 }
 
-/// A client whose tasks share a session, as many do.
+/// Many clients share one session between tasks.
 #[tokio::test]
 async fn calls_that_share_a_lease_cost_a_few_proposals_each() {
     let count = 300;
-    let site = Site::of(1).await;
-    let client = site.client();
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let lease = grant(client, 600).await;
-    let before = proposals(&site.cluster.members[0]).await;
+    let before = proposals(&fixture.cluster.members[0]).await;
     let started = Instant::now();
     let calls: Vec<_> = (0..count).map(|_| lock(client, "job", lease)).collect();
     for call in calls {
-        call.answer().await.expect("granted");
+        call.response().await.expect("granted");
     }
-    let cost = proposals(&site.cluster.members[0]).await - before;
+    let cost = proposals(&fixture.cluster.members[0]).await - before;
     eprintln!(
         "{count} calls took {cost} proposals and {:?}",
         started.elapsed()

@@ -58,7 +58,7 @@ async fn a_delete_at_the_compacted_revision_is_still_delivered() {
 }
 
 #[tokio::test]
-async fn a_progress_response_comes_after_the_events_it_stands_for() {
+async fn a_progress_response_follows_the_events_that_it_covers() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
     let mut last = 0;
@@ -73,7 +73,7 @@ async fn a_progress_response_comes_after_the_events_it_stands_for() {
         )),
     };
     loop {
-        // Asked again and again, as it is not answered while the watcher is behind.
+        // Keep requesting progress, because the server ignores the request while the watcher is behind.
         stream
             .requests
             .try_send(ask.clone())

@@ -8,7 +8,7 @@ use baton_test_cluster::client::Client;
 use tonic::{Code, Request};
 
 use crate::support::http::post;
-use crate::support::{Site, grant, lock, refusal, revoke, token};
+use crate::support::{Fixture, code_and_message, grant, lock, revoke, token};
 
 async fn put(client: &Client, token: Option<i64>) -> (Code, String) {
     let mut put = Request::new(PutRequest {
@@ -19,13 +19,13 @@ async fn put(client: &Client, token: Option<i64>) -> (Code, String) {
         put.metadata_mut()
             .insert("baton-fencing-token", token.into());
     }
-    refusal(client.kv().put(put).await)
+    code_and_message(client.kv().put(put).await)
 }
 
 #[tokio::test]
-async fn a_holder_that_lost_its_lock_is_told_who_has_it_and_writes_nothing() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn a_write_with_a_stale_token_is_rejected_and_names_the_holder() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let guard = AddGuardRequest {
         prefix: "job/state/".to_owned(),
         lock: "locks/job".to_owned(),
@@ -37,19 +37,19 @@ async fn a_holder_that_lost_its_lock_is_told_who_has_it_and_writes_nothing() {
     assert!(text.contains("nobody holds it"), "{text}");
 
     let first = grant(client, 600).await;
-    let held = lock(client, "locks/job", first).answer().await;
+    let held = lock(client, "locks/job", first).response().await;
     let stale = token(&held.expect("the lock"));
     assert_eq!(put(client, Some(stale)).await.0, Code::Ok);
     revoke(client, first).await;
     let second = grant(client, 600).await;
-    let held = lock(client, "locks/job", second).answer().await;
+    let held = lock(client, "locks/job", second).response().await;
     let now = token(&held.expect("the lock"));
     let (code, text) = put(client, Some(stale)).await;
     assert_eq!(code, Code::FailedPrecondition);
     let holder = format!("\"locks/job/{second:x}\" holds it, with the token {now}.");
     assert!(text.contains(&holder), "{text}");
 
-    let member = &site.cluster.members[0];
+    let member = &fixture.cluster.members[0];
     let body = r#"{"key": "am9iL3N0YXRlL2E="}"#;
     for (token, status) in [(stale, 400), (now, 200)] {
         let header = format!("Grpc-Metadata-Baton-Fencing-Token: {token}\r\n");
@@ -59,8 +59,8 @@ async fn a_holder_that_lost_its_lock_is_told_who_has_it_and_writes_nothing() {
 }
 
 #[tokio::test]
-async fn a_write_that_is_sent_again_to_another_member_takes_effect_once() {
-    let site = Site::of(3).await;
+async fn a_write_retried_at_another_member_takes_effect_once() {
+    let fixture = Fixture::of(3).await;
     let append = |value: &'static str| {
         let mut put = Request::new(PutRequest {
             key: "k".into(),
@@ -72,31 +72,31 @@ async fn a_write_that_is_sent_again_to_another_member_takes_effect_once() {
         put.metadata_mut().insert("baton-request-id", id);
         put
     };
-    let mut answers = Vec::new();
-    for client in &site.clients {
+    let mut responses = Vec::new();
+    for client in &fixture.clients {
         for value in ["a", "b"] {
-            let answer = client.kv().put(append(value)).await.expect("a put");
-            let answer = answer.into_inner();
-            let revision = answer.header.expect("a header").revision;
-            answers.push((revision, answer.prev_kv.map(|before| before.value)));
+            let response = client.kv().put(append(value)).await.expect("a put");
+            let response = response.into_inner();
+            let revision = response.header.expect("a header").revision;
+            responses.push((revision, response.prev_kv.map(|before| before.value)));
         }
     }
-    assert_eq!(answers[..2], [(2, None), (3, Some("a".into()))]);
-    assert!(answers.chunks(2).all(|again| again == &answers[..2]));
-    assert_eq!(site.client().revision().await.expect("a revision"), 3);
+    assert_eq!(responses[..2], [(2, None), (3, Some("a".into()))]);
+    assert!(responses.chunks(2).all(|again| again == &responses[..2]));
+    assert_eq!(fixture.client().revision().await.expect("a revision"), 3);
 }
 
 #[tokio::test]
-async fn who_held_a_lock_is_known_after_a_compaction() {
-    let site = Site::of(1).await;
-    let client = site.client();
+async fn lock_history_survives_a_compaction() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
     let mut baton = BatonClient::new(client.channel());
     let keep = KeepHistoryRequest { count: 10 };
-    baton.keep_history(keep).await.expect("it is recorded");
+    baton.keep_history(keep).await.expect("enable the history");
     let mut tokens = Vec::new();
     for _ in 0..2 {
         let session = grant(client, 600).await;
-        let held = lock(client, "job", session).answer().await;
+        let held = lock(client, "job", session).response().await;
         tokens.push((session, token(&held.expect("the lock"))));
         revoke(client, session).await;
     }

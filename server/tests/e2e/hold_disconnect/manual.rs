@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use crate::hold::{Call, lock};
-use crate::support::{PATIENCE, Site, line};
+use crate::support::{Fixture, TIMEOUT, queued_leases};
 
 struct Language {
     /// The tag of its code blocks.
@@ -94,12 +94,12 @@ async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, 
     };
     assert!(calls_hold.contains("keep_on_disconnect"));
 
-    let site = Site::of(1).await;
-    let (client, directory) = (site.client(), site.cluster.directory());
-    let address = site.cluster.members[0].address();
+    let fixture = Fixture::of(1).await;
+    let (client, directory) = (fixture.client(), fixture.cluster.directory());
+    let address = fixture.cluster.members[0].address();
     for (stem, text) in [("hold", calls_hold), ("example", example)] {
         let file = directory.join(stem).with_extension(language.extension);
-        fs::write(file, text.replace("127.0.0.1:2379", &address)).expect("it is written");
+        fs::write(file, text.replace("127.0.0.1:2379", &address)).expect("write");
     }
     let mut program = command_for(language, directory)
         .await
@@ -111,7 +111,7 @@ async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, 
         .spawn()
         .expect("the interpreter starts");
     let mut output = BufReader::new(program.stdout.take().expect("a pipe")).lines();
-    let first = timeout(PATIENCE, output.next_line()).await;
+    let first = timeout(TIMEOUT, output.next_line()).await;
     let first = first.expect("output in time").expect("text");
     assert_eq!(first.as_deref(), Some("inside"));
 
@@ -120,19 +120,19 @@ async fn excludes_a_competitor(page: &str, language: &Language, critical: &str, 
         ..lock(name)
     };
     let mut competitor = Call::of(client, competing).await;
-    let refusal = loop {
+    let error = loop {
         match competitor.next().await {
             Ok(Some(response)) => assert!(!matches!(response.event, Some(Event::Held(_)))),
             ended => break ended.expect_err("the wait times out"),
         }
     };
-    assert_eq!(refusal.code(), Code::Aborted);
+    assert_eq!(error.code(), Code::Aborted);
 
-    let holder = line(client, name).await[0];
+    let holder = queued_leases(client, name).await[0];
     drop(program.stdin.take());
-    let status = timeout(PATIENCE, program.wait()).await;
+    let status = timeout(TIMEOUT, program.wait()).await;
     assert!(status.expect("an end in time").expect("a status").success());
-    assert!(!line(client, name).await.contains(&holder));
+    assert!(!queued_leases(client, name).await.contains(&holder));
 }
 
 #[tokio::test]

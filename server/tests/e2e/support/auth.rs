@@ -14,7 +14,7 @@ use tonic_prost::ProstCodec;
 
 use super::http::post;
 
-/// Users by what they may do with the keys in `k/`.
+/// Users and their permission on the keys under `k/`.
 pub const USERS: [(&str, Option<Type>); 4] = [
     ("none", None),
     ("reader", Some(Type::Read)),
@@ -22,17 +22,17 @@ pub const USERS: [(&str, Option<Type>); 4] = [
     ("both", Some(Type::Readwrite)),
 ];
 
-/// Who calls.
+/// The identity behind a call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Caller {
-    /// Without a token.
-    Nobody,
-    /// With a token of no user: made up, or of another cluster.
-    Impostor,
-    /// With the token of a user that was deleted.
-    Former,
-    /// With a token of root whose time is over.
-    Late,
+    /// Has no token.
+    Anonymous,
+    /// Has a token that is made up or from another cluster.
+    InvalidToken,
+    /// Has the token of a deleted user.
+    DeletedUser,
+    /// Has an expired token of root.
+    ExpiredToken,
     User(&'static str),
     Root,
 }
@@ -45,8 +45,8 @@ pub fn with_token<T>(token: &str, message: T) -> Request<T> {
     request
 }
 
-/// Sends one message, and waits for the first answer: the same on the wire for calls of any kind.
-pub async fn ask<Q, A>(
+/// Sends one message and returns the first response. This works for unary and streaming RPCs alike.
+pub async fn call_rpc<Q, A>(
     channel: Channel,
     path: &'static str,
     token: Option<String>,
@@ -65,19 +65,19 @@ where
     grpc.ready().await.expect("the server runs");
     let path = PathAndQuery::from_static(path);
     let codec = ProstCodec::<Q, A>::default();
-    let answers = grpc.streaming(request, path, codec).await?;
-    let first = answers.into_inner().message().await?;
+    let responses = grpc.streaming(request, path, codec).await?;
+    let first = responses.into_inner().message().await?;
     Ok(first.unwrap_or_default())
 }
 
-pub async fn log_in(channel: &Channel, name: &str) -> String {
+pub async fn authenticate(channel: &Channel, name: &str) -> String {
     let request = pb::AuthenticateRequest {
         name: name.into(),
         password: name.into(),
     };
     let mut auth = AuthClient::new(channel.clone());
-    let answer = auth.authenticate(request);
-    answer
+    let response = auth.authenticate(request);
+    response
         .await
         .expect("the password is right")
         .into_inner()
@@ -100,15 +100,15 @@ pub async fn add_user(auth: &mut AuthClient<Channel>, name: &str, role: Option<&
     }
 }
 
-/// Adds the users, and has everyone say who they are from then on. Gives the token of each caller.
-pub async fn guard(channel: &Channel) -> Vec<(Caller, Option<String>)> {
+/// Adds the users and enables authentication. Returns each caller's token.
+pub async fn enable_auth(channel: &Channel) -> Vec<(Caller, Option<String>)> {
     let mut auth = AuthClient::new(channel.clone());
-    for (name, rights) in USERS {
-        if let Some(rights) = rights {
+    for (name, permission_type) in USERS {
+        if let Some(permission_type) = permission_type {
             let role = pb::AuthRoleAddRequest { name: name.into() };
             auth.role_add(role).await.expect("a role");
             let permission = Permission {
-                perm_type: rights.into(),
+                perm_type: permission_type.into(),
                 key: "k/".into(),
                 range_end: "k0".into(),
             };
@@ -120,29 +120,29 @@ pub async fn guard(channel: &Channel) -> Vec<(Caller, Option<String>)> {
                 .await
                 .expect("a permission");
         }
-        add_user(&mut auth, name, rights.map(|_| name)).await;
+        add_user(&mut auth, name, permission_type.map(|_| name)).await;
     }
     add_user(&mut auth, "former", None).await;
     add_user(&mut auth, "root", Some("root")).await;
     auth.auth_enable(pb::AuthEnableRequest {})
         .await
-        .expect("root is there");
-    let former = log_in(channel, "former").await;
-    let root = log_in(channel, "root").await;
+        .expect("enable authentication");
+    let former = authenticate(channel, "former").await;
+    let root = authenticate(channel, "root").await;
     let mut callers = vec![
-        (Caller::Nobody, None),
-        (Caller::Impostor, Some("aBcDeFgHiJkLmNoP.1".to_owned())),
-        (Caller::Impostor, Some("no token at all".to_owned())),
-        (Caller::Former, Some(former)),
+        (Caller::Anonymous, None),
+        (Caller::InvalidToken, Some("aBcDeFgHiJkLmNoP.1".to_owned())),
+        (Caller::InvalidToken, Some("no token at all".to_owned())),
+        (Caller::DeletedUser, Some(former)),
     ];
     let delete = pb::AuthUserDeleteRequest {
         name: "former".into(),
     };
     let path = "/etcdserverpb.Auth/UserDelete";
-    let deleted = ask::<_, ()>(channel.clone(), path, Some(root.clone()), delete);
-    deleted.await.expect("the user is there");
+    let deleted = call_rpc::<_, ()>(channel.clone(), path, Some(root.clone()), delete);
+    deleted.await.expect("delete the user");
     for (name, _) in USERS {
-        callers.push((Caller::User(name), Some(log_in(channel, name).await)));
+        callers.push((Caller::User(name), Some(authenticate(channel, name).await)));
     }
     callers.push((Caller::Root, Some(root)));
     callers

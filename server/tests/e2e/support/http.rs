@@ -5,9 +5,9 @@ use baton_test_cluster::process::Member;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use super::{PATIENCE, until};
+use super::{TIMEOUT, until};
 
-/// A response as text.
+/// An HTTP response.
 #[derive(Debug)]
 pub struct Page {
     pub status: u16,
@@ -26,7 +26,7 @@ pub async fn post(member: &Member, path: &str, headers: &str, body: &str) -> Pag
     send(member, "POST", path, &headers, body).await
 }
 
-/// Makes one HTTP/1.1 request, with further `headers` in lines, and reads until the server closes.
+/// Makes one HTTP/1.1 request and reads until the server closes the connection. Each line of `headers` ends with CRLF.
 pub async fn send(member: &Member, method: &str, path: &str, headers: &str, body: &str) -> Page {
     let mut stream = TcpStream::connect(member.address())
         .await
@@ -41,7 +41,7 @@ pub async fn send(member: &Member, method: &str, path: &str, headers: &str, body
         .expect("the request goes out");
     let mut text = String::new();
     let reading = stream.read_to_string(&mut text);
-    tokio::time::timeout(PATIENCE, reading)
+    tokio::time::timeout(TIMEOUT, reading)
         .await
         .expect("an end")
         .expect("a response");
@@ -79,7 +79,7 @@ fn unchunked(mut rest: &str) -> String {
     whole
 }
 
-/// The metrics page of a member.
+/// Returns a member's metrics page.
 pub async fn metrics(member: &Member) -> String {
     http1(member, "GET", "/metrics").await.body
 }
@@ -90,7 +90,7 @@ pub async fn until_metric(member: &Member, series: &str, condition: impl Fn(f64)
     until(series, is_reached).await;
 }
 
-/// What a series without labels, or with these, stands at.
+/// Returns the value of `series`, which includes its labels.
 pub fn value(page: &str, series: &str) -> f64 {
     find_value(page, series).unwrap_or_else(|| panic!("no series {series} in\n{page}"))
 }
