@@ -338,9 +338,9 @@ mod tests {
     fn the_deadline_counts_from_when_the_renewal_was_sent() {
         let ttl = Duration::from_secs(100);
         let margin = margin_of(ttl, None).unwrap();
-        let now = BootInstant::now();
-        let sent = now.minus(ttl * 9 / 10);
-        assert_eq!(deadline(Renewal { sent, ttl }, margin), now);
+        let sent = BootInstant::now();
+        let expected = sent.plus(ttl * 9 / 10);
+        assert_eq!(deadline(Renewal { sent, ttl }, margin), expected);
     }
 
     #[test]
