@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes};
 
 use crate::Archive;
 use crate::changes::{Change, Changes, Encoded, NUMBERS, number};
-use crate::planted::{Mutant, planted};
+use crate::mutants::{Mutant, planted};
 use crate::sorted::Item;
 
 /// A key, its newest change and its cached value (if any), in one allocation:

@@ -17,7 +17,7 @@ use baton_proto::etcdserverpb::{Compare, TxnRequest};
 use baton_proto::log::{AddGuard, Caller};
 use bytes::Bytes;
 
-use crate::planted::{Mutant, planted};
+use crate::mutants::{Mutant, planted};
 use crate::revision::Changes;
 use crate::txn::{Branches, taken};
 use crate::{Access, ApplyError, Holder, KeyRange, Response, RowChange, State, rows};

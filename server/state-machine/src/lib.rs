@@ -30,7 +30,7 @@ mod key_range;
 mod lease;
 mod load;
 mod members;
-pub mod planted;
+pub mod mutants;
 mod range_scan;
 mod revision;
 mod rows;

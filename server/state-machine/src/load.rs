@@ -8,7 +8,7 @@ use prost::Message;
 
 use crate::changes::Change;
 use crate::index_builder::IndexBuilder;
-use crate::planted::{Mutant, planted};
+use crate::mutants::{Mutant, planted};
 use crate::rows::name_of;
 use crate::{Rev, RowChange, State, Table, ValueCacheLimits, rows, v2};
 

@@ -24,7 +24,7 @@ use crate::holds::Holds;
 use crate::index::{Index, Size};
 use crate::lease::LeaseTable;
 use crate::members::Members;
-use crate::planted::{Mutant, planted, revoke_unordered};
+use crate::mutants::{Mutant, planted, revoke_unordered};
 use crate::revision::{Changes, NextRevision};
 use crate::txn::{self, Branches};
 use crate::v2;

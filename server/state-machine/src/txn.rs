@@ -11,7 +11,7 @@ use baton_proto::etcdserverpb::{
 use crate::archive::{NoArchive, ResponseContext};
 use crate::entry::{Visible, with_value};
 use crate::key_range::KeyRange;
-use crate::planted::{Mutant, planted};
+use crate::mutants::{Mutant, planted};
 use crate::range_scan::RangeScan;
 use crate::revision::NextRevision;
 use crate::{ApplyError, Archive, State};

@@ -22,7 +22,7 @@
 //!
 //! In simulation all members share one thread and the process must survive, so [`simulate`] replaces all actions with a callback.
 
-pub use baton_state_machine::planted::{Mutant, planted, planted_once};
+pub use baton_state_machine::mutants::{Mutant, planted, planted_once};
 
 macro_rules! points {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
@@ -129,7 +129,7 @@ points! {
 mod failpoints;
 mod mutations;
 #[cfg(feature = "chaos")]
-pub use baton_state_machine::planted::plant;
+pub use baton_state_machine::mutants::plant;
 #[cfg(feature = "chaos")]
 pub use failpoints::{arm, by_wall_clock, mutants, point, points, reach, simulate, start};
 pub use mutations::{

@@ -13,7 +13,7 @@ use baton_proto::log::{AssignToken, Caller, StoredAuth};
 pub use grants::{Access, Rights};
 pub(crate) use grants::{Role, is_range};
 
-use crate::planted::{Mutant, planted};
+use crate::mutants::{Mutant, planted};
 use crate::revision::Changes;
 use crate::{ApplyError, Effect, Response, rows};
 

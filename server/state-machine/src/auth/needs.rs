@@ -12,7 +12,7 @@ use super::grants::{Access, Rights};
 use super::{Auth, session_keys};
 use crate::index::Index;
 use crate::lease::LeaseTable;
-use crate::planted::{Mutant, planted};
+use crate::mutants::{Mutant, planted};
 use crate::{ApplyError, KeyRange, State};
 
 /// Checks that the caller may renew, revoke and attach keys to a lease.
