@@ -10,16 +10,16 @@ use baton_client::simulation;
     reason = "a simulation has a time of its own"
 )]
 pub(crate) fn now() -> Duration {
-    simulation::time().unwrap_or_else(|| since_1970(SystemTime::now()))
+    simulation::time().unwrap_or_else(|| unix_time(SystemTime::now()))
 }
 
-pub(crate) fn since_1970(time: SystemTime) -> Duration {
+pub(crate) fn unix_time(time: SystemTime) -> Duration {
     time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// The inverse of [`since_1970`].
-pub(crate) fn system_time(since_1970: Duration) -> SystemTime {
-    UNIX_EPOCH.checked_add(since_1970).unwrap_or(UNIX_EPOCH)
+/// The inverse of [`unix_time`].
+pub(crate) fn system_time(unix_time: Duration) -> SystemTime {
+    UNIX_EPOCH.checked_add(unix_time).unwrap_or(UNIX_EPOCH)
 }
 
 /// Converts to whole milliseconds, saturating.

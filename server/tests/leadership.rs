@@ -174,7 +174,7 @@ fn renewals_reach_a_leader_that_accepts_no_connections() {
                 let renew = call::Question::LeaseRenew(LeaseRenewRequest { id: 7, term });
                 let renewals = followers.map(|(_, core)| {
                     let renew = renew.clone();
-                    async move { core.ask_leader(renew).await }
+                    async move { core.forward_to_leader(renew).await }
                 });
                 tokio::time::timeout(ELECTION, join_all(renewals))
             };

@@ -180,7 +180,7 @@ impl Machine {
         self.id = added.member.as_ref().map_or(0, |member| member.id);
         let members = added.members.iter().map(|m| (m.id, m.peer_ur_ls.clone()));
         self.joined = Some(members.collect());
-        world.net.house(self.id, self.member);
+        world.net.assign_machine(self.id, self.member);
     }
 
     /// Reaps a process that has stopped or crashed.
@@ -202,7 +202,7 @@ impl Machine {
         }
         match power_fails {
             Some(kept) => {
-                world.net.vanish(self.member);
+                world.net.power_off(self.member);
                 world.wire.close(self.member, false);
                 self.disks.lose_power(kept);
             }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use batond::node::sim::{Counts, Disks, Mishaps, SimNet};
+use batond::node::sim::{Counts, Disks, FrameFaults, SimNet};
 use batond::storage::SimDisk;
 use chaos_tests::client::{Client, Dial};
 use chaos_tests::history::{FaultStep, Member, Outcome, Phase, Record, Recorder};
@@ -52,7 +52,7 @@ struct Active {
     cut: BTreeMap<usize, BTreeSet<(Member, Member)>>,
     clients: BTreeMap<usize, BTreeSet<Member>>,
     delay: BTreeMap<usize, (u64, u64)>,
-    mishaps: BTreeMap<usize, Mishaps>,
+    mishaps: BTreeMap<usize, FrameFaults>,
 }
 
 impl fmt::Debug for Nemesis {
@@ -141,7 +141,7 @@ impl Nemesis {
             return;
         };
         if let Some(kept) = power_fails {
-            self.net.vanish(member);
+            self.net.power_off(member);
             disks.lose_power(|batches| {
                 let kept = kept % (batches as u64 + 1);
                 usize::try_from(kept).unwrap_or_default()
@@ -172,7 +172,7 @@ impl Nemesis {
             longest += Duration::from_millis(ms + jitter);
         }
         self.net.set_delay((shortest, longest));
-        let mut all = Mishaps::default();
+        let mut all = FrameFaults::default();
         for one in active.mishaps.values() {
             let add = |to: &mut f64, more: f64| *to = (*to + more).min(0.9);
             add(&mut all.lost, one.lost);
@@ -181,7 +181,7 @@ impl Nemesis {
             add(&mut all.twice, one.twice);
             add(&mut all.replayed, one.replayed);
         }
-        self.net.set_mishaps(all);
+        self.net.set_frame_faults(all);
     }
 
     fn everyone(&self) -> impl Iterator<Item = Member> + use<> {
@@ -287,9 +287,9 @@ impl Injection {
     }
 
     /// Counts the targets' delayed fsyncs.
-    fn held_up(&self) -> impl Fn() -> u64 + use<> {
+    fn delayed_syncs(&self) -> impl Fn() -> u64 + use<> {
         let disks: Vec<Disks> = self.disks().cloned().collect();
-        move || disks.iter().map(Disks::held_up).sum()
+        move || disks.iter().map(Disks::delayed_syncs).sum()
     }
 
     fn stalls(&self) -> impl Fn() -> u64 + use<> {
@@ -333,7 +333,7 @@ impl Injection {
         self.heal_links();
     }
 
-    async fn hold_mishaps(&self, mishaps: Mishaps, what: &str, of: fn(Counts) -> u64) {
+    async fn hold_mishaps(&self, mishaps: FrameFaults, what: &str, of: fn(Counts) -> u64) {
         let count = self.net(of);
         self.nemesis.change(|active| {
             active.mishaps.insert(self.number, mishaps);
@@ -433,9 +433,9 @@ impl Injection {
             Fault::Loss { percent } => {
                 self.tell(Phase::Installing);
                 let lost = f64::from(percent) / 100.0;
-                let mishaps = Mishaps {
+                let mishaps = FrameFaults {
                     lost,
-                    ..Mishaps::default()
+                    ..FrameFaults::default()
                 };
                 self.hold_mishaps(mishaps, "messages sent again", |c| c.lost)
                     .await;
@@ -448,7 +448,7 @@ impl Injection {
             } => {
                 self.tell(Phase::Installing);
                 let probability = |of_thousand: u32| f64::from(of_thousand) / 1000.0;
-                let mishaps = Mishaps {
+                let mishaps = FrameFaults {
                     lost: 0.0,
                     broken: probability(broken),
                     late: probability(late),
@@ -542,8 +542,11 @@ impl Injection {
                 if self.aim(target) {
                     let slow_down = |by| self.disks().for_each(|disks| disks.slow_down(by));
                     slow_down(Duration::from_millis(ms));
-                    self.hold_and_prove(&format!("syncs that took {ms} ms longer"), self.held_up())
-                        .await;
+                    self.hold_and_prove(
+                        &format!("syncs that took {ms} ms longer"),
+                        self.delayed_syncs(),
+                    )
+                    .await;
                     self.tell(Phase::Healing);
                     slow_down(Duration::ZERO);
                     self.tell(Phase::Healed("syncs are fast again".into()));
@@ -552,7 +555,7 @@ impl Injection {
             Fault::DiskHang { target } => {
                 if self.aim(target) {
                     self.disks().for_each(|disks| disks.hang(true));
-                    self.hold_and_prove("syncs that waited", self.held_up())
+                    self.hold_and_prove("syncs that waited", self.delayed_syncs())
                         .await;
                     self.tell(Phase::Healing);
                     self.disks().for_each(|disks| disks.hang(false));

@@ -14,7 +14,7 @@ use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::name::check_segment;
 use crate::task::run_detached;
-use crate::wall_clock::{millis, since_1970};
+use crate::wall_clock::{millis, unix_time};
 
 /// Maximum total payload size of a request with more than one job.
 pub(super) const BYTES_MAX: usize = 1 << 20;
@@ -51,7 +51,7 @@ impl NewJob {
 
     /// Delays the job until this time.
     pub fn at(mut self, time: SystemTime) -> Self {
-        self.0.due = Some(millis(since_1970(time)));
+        self.0.due = Some(millis(unix_time(time)));
         self
     }
 

@@ -744,7 +744,7 @@ mod tests {
     async fn a_large_batch_is_applied_on_the_apply_thread() {
         let (apply_loop, _work) = apply_loop_over(State::new());
         let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
-        apply_loop.thread = Some(ApplyThread::beside(4).unwrap());
+        apply_loop.thread = Some(ApplyThread::spawn(4).unwrap());
         let apply_loop = Arc::new(apply_loop);
         let entries = (0..LARGE_BATCH_ENTRIES).map(|key| Entry {
             id: log::LogId {

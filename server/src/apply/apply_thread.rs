@@ -24,7 +24,7 @@ impl ApplyThread {
     /// # Errors
     /// The OS cannot spawn a thread.
     #[allow(clippy::disallowed_methods)] // Not used in simulation.
-    pub fn beside(client_threads: usize) -> io::Result<Self> {
+    pub fn spawn(client_threads: usize) -> io::Result<Self> {
         let (work, queue) = mpsc::channel::<Box<dyn FnOnce() + Send>>();
         std::thread::Builder::new()
             .name("apply".to_owned())

@@ -19,7 +19,7 @@ pub use jwt::fuzz;
 pub use jwt::{Jwt, JwtOptions};
 pub use passwords::{PasswordError, Passwords};
 pub use rpc_permissions::{Requirement, requirement_of};
-pub use simple_tokens::{Draft, SimpleTokens, UnknownToken};
+pub use simple_tokens::{SimpleTokens, UnindexedToken, UnknownToken};
 
 use crate::base::chaos::{Mutant, planted};
 
@@ -95,7 +95,7 @@ impl Auth {
     }
 
     /// Whether the caller's credentials are still valid. Its password may have changed since it authenticated.
-    pub fn is_still(&self, caller: &Caller) -> bool {
+    pub fn has_valid_credentials(&self, caller: &Caller) -> bool {
         let found_at = caller.auth_revision;
         if found_at == 0 || found_at == *self.revision.borrow() {
             return true;

@@ -37,9 +37,9 @@ struct Token {
 }
 
 /// A new token without its log index, which tells other members how recent the token is.
-pub struct Draft(String);
+pub struct UnindexedToken(String);
 
-impl Draft {
+impl UnindexedToken {
     /// Generates an unguessable token.
     #[allow(clippy::disallowed_methods)] // Must be unpredictable even if the seed is known.
     pub fn draw() -> Self {
@@ -148,7 +148,7 @@ mod tests {
     async fn a_token_expires_when_unused_for_its_ttl() {
         let ttl = Duration::from_secs(300);
         let tokens = SimpleTokens::new(ttl);
-        let draft = Draft::draw();
+        let draft = UnindexedToken::draw();
         tokens.assign("alice", &draft.hash());
         let token = draft.assigned_by(7);
         for _ in 0..2 {

@@ -11,7 +11,7 @@ thread_local! {
     static SIMULATED: RefCell<Option<Arc<AtomicU64>>> = const { RefCell::new(None) };
 }
 
-/// Makes [`uptime`] and [`since_1970`] return `millis` on this thread.
+/// Makes [`uptime`] and [`unix_time`] return `millis` on this thread.
 pub fn simulate(millis: Arc<AtomicU64>) {
     SIMULATED.replace(Some(millis));
 }
@@ -47,7 +47,7 @@ pub fn uptime() -> Duration {
     clippy::disallowed_methods,
     reason = "a simulation has a time of its own"
 )]
-pub fn since_1970() -> Duration {
+pub fn unix_time() -> Duration {
     let machine = || SystemTime::now().duration_since(UNIX_EPOCH);
     simulated().unwrap_or_else(|| machine().unwrap_or_default())
 }

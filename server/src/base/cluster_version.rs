@@ -30,7 +30,7 @@ impl ClusterVersion {
     }
 
     /// Formats the version as etcd's storage version, such as `3.7.0`.
-    pub fn of_storage(self) -> String {
+    pub fn to_storage_version(self) -> String {
         format!("{self}.0")
     }
 

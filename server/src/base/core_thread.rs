@@ -79,7 +79,7 @@ pub async fn offload() {
 }
 
 /// Calls [`leave`] or [`offload`] if `answer` is large, because encoding it will take long.
-pub async fn leave_if_long(answer: &impl Message) {
+pub async fn leave_if_large(answer: &impl Message) {
     match answer.encoded_len() {
         bytes if bytes > OFFLOAD_BYTES => offload().await,
         bytes if bytes as u64 > BRIEF_BYTES => leave().await,

@@ -25,7 +25,7 @@ impl Coordinator {
         session: i64,
     ) -> Result<(), RpcError> {
         match self.wait_queues.cycle(waiter, session).await? {
-            Some(cycle) => Err(RpcError::Circle(
+            Some(cycle) => Err(RpcError::Deadlock(
                 describe(self, caller, &cycle).await.into(),
             )),
             None => Ok(()),

@@ -70,7 +70,7 @@ pub(crate) fn leaders(
         };
         match next {
             Ok(response) => Some((Ok(response), Some((observer, end)))),
-            Err(error) => Some((Err(error.beneath()), None)),
+            Err(error) => Some((Err(error.into_wrapped_status()), None)),
         }
     }))
 }

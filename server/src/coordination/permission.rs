@@ -18,7 +18,7 @@ impl Coordinator {
     ///
     /// Call this after a read barrier or a committed write, so that a lagging member does not accept a revoked token.
     pub(crate) fn established(&self, caller: &Caller) -> Result<Caller, RpcError> {
-        self.core().is_still(caller)?;
+        self.core().recheck_credentials(caller)?;
         Ok(Caller {
             auth_revision: 0,
             ..caller.clone()

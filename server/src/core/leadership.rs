@@ -131,7 +131,7 @@ impl Core {
     ///
     /// # Errors
     /// There is no leader, this member is the leader, the request fails or times out, or leadership changes first.
-    pub async fn ask_leader(
+    pub async fn forward_to_leader(
         &self,
         question: call::Question,
     ) -> Result<reply::Answer, ForwardError> {
@@ -260,7 +260,7 @@ impl Core {
         let term = announcements.term;
         let command = Command {
             origin: self.member_id(),
-            request_id: self.unique_number(),
+            request_id: self.unique_id(),
             op: Some(Op::Expire(announcements)),
             ..Command::default()
         };
@@ -291,7 +291,7 @@ impl Core {
     ///    before it sets deadlines.
     /// 4. Leadership is confirmed last. The next leader is therefore elected after the client sent the renewal, and gives the
     ///    lease its full TTL from then on.
-    pub async fn renew_here(
+    pub async fn renew_local(
         &self,
         lessor: &Lessor,
         id: i64,
@@ -315,7 +315,7 @@ impl Core {
 
     /// Returns a lease's remaining TTL by this member's clock, or `Some(None)` if the lease does not exist. Returns `None` if
     /// this member is not the leader.
-    pub async fn remaining_here(&self, lessor: &Lessor, id: i64) -> Option<Option<Duration>> {
+    pub async fn remaining_local(&self, lessor: &Lessor, id: i64) -> Option<Option<Duration>> {
         self.read_barrier().await.ok()?;
         lessor.remaining(id).ok()
     }

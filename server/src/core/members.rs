@@ -14,7 +14,7 @@ use super::{Core, Leadership, ProposeError};
 use crate::base::feature_level;
 use crate::config::MemberRules;
 use crate::peer::CallError;
-use crate::raft::NotChanged;
+use crate::raft::ChangeMembersError;
 
 /// Minimum time that a member must have been connected to count as healthy.
 const HEALTHY_AFTER: Duration = Duration::from_secs(5);
@@ -114,10 +114,12 @@ impl Core {
     async fn request_change(&self, asked: Leadership, change: &Kind) -> ChangeOutcome {
         let Leadership { term, leader, .. } = asked;
         if leader == self.member_id() {
-            return match self.change_members_here(term, change).await {
+            return match self.change_members_local(term, change).await {
                 Ok(answer) => ChangeOutcome::Response(answer),
-                Err(NotChanged::Unknown) => ChangeOutcome::Unknown,
-                Err(NotChanged::NotLeader | NotChanged::Overtaken) => ChangeOutcome::NotApplied,
+                Err(ChangeMembersError::Unknown) => ChangeOutcome::Unknown,
+                Err(ChangeMembersError::NotLeader | ChangeMembersError::Overtaken) => {
+                    ChangeOutcome::NotApplied
+                }
             };
         }
         let question = call::Question::ChangeMembers(ChangeMembersRequest {
@@ -147,7 +149,7 @@ impl Core {
     }
 
     /// Waits until this member is promoted, if it is joining as a voter. Otherwise returns at once.
-    pub async fn has_vote(&self) {
+    pub async fn wait_until_voter(&self) {
         let mut applied = self.shared.applied.clone();
         let voted = applied.wait_for(|_| {
             let joining = joining(&self.shared.membership.lock());
@@ -188,14 +190,16 @@ impl Core {
     /// Validates and commits a membership change on this member, as the leader of `term`.
     ///
     /// # Errors
-    /// See [`NotChanged`]. `Overtaken` is retried and never returned.
-    pub async fn change_members_here(
+    /// See [`ChangeMembersError`]. `Overtaken` is retried and never returned.
+    pub async fn change_members_local(
         &self,
         term: u64,
         change: &Kind,
-    ) -> Result<ChangeMembersResponse, NotChanged> {
+    ) -> Result<ChangeMembersResponse, ChangeMembersError> {
         loop {
-            self.caught_up().await.ok_or(NotChanged::NotLeader)?;
+            self.caught_up()
+                .await
+                .ok_or(ChangeMembersError::NotLeader)?;
             let base = {
                 let state = self.state().read();
                 let view = LeaderView {
@@ -222,7 +226,7 @@ impl Core {
                 && self.transfer_leader(to).await.is_ok()
             {
                 // The new leader removes this member, which avoids waiting for an election timeout.
-                return Err(NotChanged::NotLeader);
+                return Err(ChangeMembersError::NotLeader);
             }
             match self.shared.raft.change_members(term, base, change).await {
                 Ok(index) => {
@@ -231,10 +235,10 @@ impl Core {
                         index,
                     });
                 }
-                Err(NotChanged::Overtaken) if self.is_leader() => {
+                Err(ChangeMembersError::Overtaken) if self.is_leader() => {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
-                Err(NotChanged::Overtaken) => return Err(NotChanged::NotLeader),
+                Err(ChangeMembersError::Overtaken) => return Err(ChangeMembersError::NotLeader),
                 Err(error) => return Err(error),
             }
         }

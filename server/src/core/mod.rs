@@ -123,7 +123,7 @@ impl Core {
     }
 
     /// Returns a number that is unique on this member, and across the cluster with high probability.
-    pub fn unique_number(&self) -> u64 {
+    pub fn unique_id(&self) -> u64 {
         self.shared.waiters.next_id()
     }
 
@@ -142,8 +142,8 @@ impl Core {
     ///
     /// # Errors
     /// The caller's password may have changed.
-    pub fn is_still(&self, caller: &Caller) -> Result<(), ApplyError> {
-        match self.shared.auth.is_still(caller) {
+    pub fn recheck_credentials(&self, caller: &Caller) -> Result<(), ApplyError> {
+        match self.shared.auth.has_valid_credentials(caller) {
             true => Ok(()),
             false => Err(ApplyError::AuthRevisionOld),
         }
@@ -170,7 +170,7 @@ impl Core {
     }
 
     /// Returns the notifier that wakes waiters when a key is deleted.
-    pub fn wakes(&self) -> &Arc<DeleteNotifier> {
+    pub fn delete_notifier(&self) -> &Arc<DeleteNotifier> {
         &self.shared.wakes
     }
 
@@ -195,7 +195,7 @@ impl Core {
     }
 
     /// Becomes true once this member is found to have diverged from a majority of the members.
-    pub fn differs(&self) -> watch::Receiver<bool> {
+    pub fn divergence(&self) -> watch::Receiver<bool> {
         self.shared.differs.clone()
     }
 
@@ -246,7 +246,7 @@ impl Core {
     }
 
     /// Waits while the flusher's backlog is large enough to stall the apply loop.
-    pub async fn room_to_apply(&self) {
+    pub async fn apply_backpressure(&self) {
         self.shared.flusher.room(BACKLOG_BYTES_MAX).await;
     }
 
@@ -255,7 +255,7 @@ impl Core {
     ///
     /// # Errors
     /// The rewrite failed. The store then keeps all its rows.
-    pub async fn keep_rows(&self, needed: LiveRows, generation: u64) -> std::io::Result<()> {
+    pub async fn retain_rows(&self, needed: LiveRows, generation: u64) -> std::io::Result<()> {
         let flusher = &self.shared.flusher;
         let Some(view) = flusher.begin_copy(generation).await? else {
             return Ok(());

@@ -169,7 +169,7 @@ impl Core {
             let proposer = shared.waiters.enter();
             let id = proposer.id();
             let mut command = self.encode(id, caller, op)?;
-            self.room_to_propose().await;
+            self.propose_backpressure().await;
             let mut superseded = pin!(superseded);
             let mut pause = Backoff::default();
             loop {
@@ -299,7 +299,7 @@ impl Core {
         let caller = command.caller.as_mut()?;
         // Read the revision before revalidating the caller, so that any later change rejects the command again.
         let auth_revision = *auth.revision().borrow();
-        if caller.auth_revision == 0 || !auth.is_still(caller) {
+        if caller.auth_revision == 0 || !auth.has_valid_credentials(caller) {
             return None;
         }
         caller.auth_revision = auth_revision;
@@ -427,7 +427,7 @@ impl Core {
         if leadership.leader != 0 && started > lost_before && started < leadership.since {
             return ProposeError::TimeoutLeaderFailed;
         }
-        let silence = self.shared.raft.view().quorum_silence;
+        let silence = self.shared.raft.view().since_quorum_ack;
         if silence.is_some_and(|silence| silence > started.elapsed()) {
             return ProposeError::TimeoutConnectionLost;
         }
@@ -440,7 +440,7 @@ impl Core {
     }
 
     /// Applies backpressure: waits while the flusher's queue exceeds the limit for new proposals.
-    pub async fn room_to_propose(&self) {
+    pub async fn propose_backpressure(&self) {
         self.shared.flusher.room(QUEUE_BYTES_MAX).await;
     }
 }

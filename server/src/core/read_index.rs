@@ -72,7 +72,7 @@ pub struct Rounds {
     /// The last applied entry.
     pub applied: watch::Receiver<Option<log::LogId>>,
     /// Timeout after which a request to a remote leader is retried. It includes the leader's own round trip to a quorum.
-    pub answer_time: Duration,
+    pub response_timeout: Duration,
 }
 
 impl ReadRounds {
@@ -194,7 +194,7 @@ impl Rounds {
                 let call = self.peers.call(leader, Purpose::Calls, question);
                 let answer = tokio::select! {
                     biased;
-                    answer = tokio::time::timeout(self.answer_time, call) => answer.ok(),
+                    answer = tokio::time::timeout(self.response_timeout, call) => answer.ok(),
                     // A leader that lost power never responds.
                     _ = leadership.changed() => None,
                 };

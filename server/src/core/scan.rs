@@ -105,7 +105,7 @@ pub async fn range(
     scan!(
         core,
         |state: &State, _: &HistoryView<'_>| {
-            core.is_still(caller)?;
+            core.recheck_credentials(caller)?;
             state.may_read(Some(caller), request)?;
             state.begin_range(request)
         },
@@ -140,7 +140,7 @@ pub async fn txn(
     scan!(
         core,
         |state: &State, view: &HistoryView<'_>| {
-            core.is_still(caller)?;
+            core.recheck_credentials(caller)?;
             state.may_read_txn(Some(caller), request)?;
             state.begin_txn(request, view)
         },

@@ -51,7 +51,7 @@ pub(super) async fn watch(
         });
         // Report no leader if this member leads without reaching quorum, or if the leader has gone silent.
         let silence = match elected {
-            Some((_, at)) => view.quorum_silence.unwrap_or_else(|| at.elapsed()),
+            Some((_, at)) => view.since_quorum_ack.unwrap_or_else(|| at.elapsed()),
             None => raft.silence(),
         };
         let leader = if silence > silence_max {
@@ -103,7 +103,7 @@ async fn lead(core: &Core, lessor: &Lessor, term: u64) {
     let mut next = Some(i64::MIN);
     while let Some(from) = next {
         let view = core.lease_view();
-        let last = view.read_ttls(from, LEASE_BATCH, |leases| lessor.take_in(leases));
+        let last = view.read_ttls(from, LEASE_BATCH, |leases| lessor.load_leases(leases));
         next = last.and_then(|last| last.checked_add(1));
         tokio::task::yield_now().await;
     }

@@ -231,7 +231,7 @@ impl Node {
                 tokio::spawn(watch_leadership),
                 tokio::spawn(leadership::run_lessor(core.clone(), Arc::clone(&lessor))),
                 tokio::spawn(core.clone().promote_new_members()),
-                tokio::spawn(peers.be_reached(acceptor.clone().into_accept())),
+                tokio::spawn(peers.maintain_offers(acceptor.clone().into_accept())),
             ],
             core,
             lessor,
@@ -277,7 +277,7 @@ impl Node {
     pub async fn serve_ready(&self, options: &NodeOptions) {
         let core = &self.core;
         core.shared.raft.recovered().await;
-        core.has_vote().await;
+        core.wait_until_voter().await;
         loop {
             let published = {
                 let state = core.state().read();
@@ -312,7 +312,7 @@ impl Node {
             member_id,
             alarm: AlarmType::Corrupt.into(),
         };
-        while core.state().read().differs(member_id) && !*core.differs().borrow() {
+        while core.state().read().has_diverged(member_id) && !*core.divergence().borrow() {
             match core.propose(INTERNAL_CALLER, cleared).await {
                 Ok(_) => tracing::info!("this member is consistent with the majority again"),
                 Err(error) => tracing::warn!(%error, "cannot clear the CORRUPT alarm; retrying"),
@@ -474,7 +474,7 @@ fn core(
         peers: peers.clone(),
         leadership: leadership.clone(),
         applied: applied.clone(),
-        answer_time: 2 * identity.election_timeout,
+        response_timeout: 2 * identity.election_timeout,
     });
     let shared = Shared {
         identity,

@@ -23,7 +23,7 @@ use crate::base::log_throttle::LogThrottle;
 use crate::core::{Core, Shared};
 use crate::maintenance::corruption_check::{kv_hash, monitor};
 use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
-use crate::raft::{self, NotChanged, Proposed, ReadRequester};
+use crate::raft::{self, ChangeMembersError, Proposed, ReadRequester};
 use crate::storage::LOST_MEMBER_HELP;
 
 /// How long a membership query waits for quorum. The caller's own timeout is not much longer.
@@ -142,7 +142,7 @@ impl Acceptor {
         }
         let peers = &self.core.shared.peers;
         if is_passed_on {
-            self.runtime.spawn(peers.clone().pass_on(hello, stream));
+            self.runtime.spawn(peers.clone().relay(hello, stream));
             return Ok(());
         }
         if hello.passed_on {
@@ -368,7 +368,7 @@ impl Acceptor {
         reach(Point::ForwardReceive).await;
         // The proposer only waited for its own store's backpressure. Wait for this member's too, or forwarded proposals
         // would starve the leader's own, including lease expiries.
-        self.core.room_to_propose().await;
+        self.core.propose_backpressure().await;
         let raft = &self.core.shared.raft;
         let settled = member.settled.read().await;
         if serial < *settled {
@@ -399,10 +399,12 @@ impl Acceptor {
             let unknown = "this release does not know the change";
             return Some(refuse(refused::Reason::Invalid, unknown));
         };
-        match self.core.change_members_here(request.term, change).await {
+        match self.core.change_members_local(request.term, change).await {
             Ok(answer) => Some(reply::Answer::ChangeMembers(answer)),
-            Err(NotChanged::Unknown) => None,
-            Err(NotChanged::NotLeader | NotChanged::Overtaken) => Some(not_leader()),
+            Err(ChangeMembersError::Unknown) => None,
+            Err(ChangeMembersError::NotLeader | ChangeMembersError::Overtaken) => {
+                Some(not_leader())
+            }
         }
     }
 
@@ -436,14 +438,14 @@ impl Acceptor {
     }
 
     async fn renew(&self, id: i64, asker: ReadRequester) -> reply::Answer {
-        match self.core.renew_here(&self.lessor, id, Some(asker)).await {
+        match self.core.renew_local(&self.lessor, id, Some(asker)).await {
             Some(ttl) => reply::Answer::LeaseRenew(LeaseRenewResponse { ttl }),
             None => not_leader(),
         }
     }
 
     async fn remaining(&self, id: i64) -> reply::Answer {
-        match self.core.remaining_here(&self.lessor, id).await {
+        match self.core.remaining_local(&self.lessor, id).await {
             Some(remaining) => reply::Answer::LeaseRemaining(LeaseRemainingResponse {
                 found: remaining.is_some(),
                 remaining: remaining.map_or(0, |left| left.as_secs().cast_signed()),

@@ -237,7 +237,7 @@ async fn run(config: &Config, logging: &Logging) -> Result<Exit, Box<dyn Error>>
     };
     let core = member.node.core().clone();
     let mut removed = core.removed();
-    let mut differs = core.differs();
+    let mut differs = core.divergence();
     let calls = Calls::new(config.extensive_metrics);
     let node = &member.node;
     let (lessor, auth) = (Arc::clone(node.lessor()), Arc::clone(node.auth()));

@@ -49,7 +49,7 @@ pub(super) async fn recover(
             }
             open(options, peers, log, store, None).await
         }
-        Ok(recovered) if recovered.state.differs(me) && options.members.len() > 1 => {
+        Ok(recovered) if recovered.state.has_diverged(me) && options.members.len() > 1 => {
             resynchronize(options, peers, log, store, recovered).await?;
             open(options, peers, log, store, None).await
         }

@@ -142,7 +142,7 @@ impl Peers {
 
     /// Keeps an offer open to every peer, so that a peer can reach this member even if it cannot dial it. Streams opened
     /// over an offer go to `accept`. Never returns.
-    pub async fn be_reached(self, accept: Accept) {
+    pub async fn maintain_offers(self, accept: Accept) {
         self.shared.router.offer_to_all(&accept).await;
     }
 
@@ -163,7 +163,7 @@ impl Peers {
     }
 
     /// Relays a stream to its destination until either end closes.
-    pub(crate) async fn pass_on(self, hello: Hello, near: PeerStream) {
+    pub(crate) async fn relay(self, hello: Hello, near: PeerStream) {
         // Dropping the stream is enough to signal the failure to the caller.
         let Ok(far) = self.shared.router.open_relay_leg(hello).await else {
             return;

@@ -11,7 +11,7 @@ mod traffic;
 
 pub use calls::{CallError, Peers};
 pub use grpc::{Accept, GrpcNet, NOT_FOR_CLIENTS, serve};
-pub use routes::called_within;
+pub use routes::dialed_within;
 pub use traffic::{Direction, HeartbeatStats, Transfer};
 
 use std::io;

@@ -25,7 +25,7 @@ use crate::config::Url;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Retry interval for a peer on this machine, where a refused connection is cheap. A member that starts there without data
-/// [waits to be dialed](called_within), so this bounds its startup time.
+/// [waits to be dialed](dialed_within), so this bounds its startup time.
 const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Minimum interval between successful connections. Short, because a refused reconnect reveals that the peer's process has
@@ -45,7 +45,7 @@ const RELAY_TIME_MIN: Duration = Duration::from_secs(2);
 const EXITS_BUFFERED: usize = 64;
 
 /// Returns the time within which every peer in a running cluster dials a member that starts at `urls`.
-pub fn called_within(urls: &[String], election_timeout: Duration) -> Duration {
+pub fn dialed_within(urls: &[String], election_timeout: Duration) -> Duration {
     match are_local(urls) {
         true => 3 * LOCAL_RETRY_INTERVAL,
         false => RETRY_INTERVAL + 2 * round_trip_max(election_timeout),

@@ -18,7 +18,7 @@ use crate::base::chaos::{Mutant, delay_membership_change, planted};
 
 /// Why a membership change did not complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NotChanged {
+pub enum ChangeMembersError {
     /// This member is not the leader of the term.
     NotLeader,
     /// A concurrent change came first.
@@ -31,21 +31,21 @@ impl Raft {
     /// Applies `change` to the membership of the entry `base`. Returns the index of the new entry once it is applied.
     ///
     /// # Errors
-    /// See [`NotChanged`].
+    /// See [`ChangeMembersError`].
     pub async fn change_members(
         &self,
         term: u64,
         base: Option<log::LogId>,
         change: &Kind,
-    ) -> Result<u64, NotChanged> {
+    ) -> Result<u64, ChangeMembersError> {
         let base = base.map(log_id);
         let current = self.membership();
         if *current.log_id() != base {
-            return Err(NotChanged::Overtaken);
+            return Err(ChangeMembersError::Overtaken);
         }
         if current.membership().get_node(&self.member_id).is_none() {
             // This member has been removed and is about to step down.
-            return Err(NotChanged::NotLeader);
+            return Err(ChangeMembersError::NotLeader);
         }
         delay_membership_change().await;
         let preconditions = [
@@ -77,19 +77,19 @@ impl Raft {
         match written {
             Ok(response) => Ok(response.log_id.index),
             Err(RaftError::APIError(error)) => Err(match error {
-                ClientWriteError::ForwardToLeader(_) => NotChanged::NotLeader,
-                ClientWriteError::LogEntryDiscarded(_) => NotChanged::Unknown,
+                ClientWriteError::ForwardToLeader(_) => ChangeMembersError::NotLeader,
+                ClientWriteError::LogEntryDiscarded(_) => ChangeMembersError::Unknown,
                 ClientWriteError::PreconditionFailed(_)
                 | ClientWriteError::ChangeMembershipError(
                     ChangeMembershipError::InProgress(_)
                     | ChangeMembershipError::UncommittedLeaderLog(_),
-                ) => NotChanged::Overtaken,
+                ) => ChangeMembersError::Overtaken,
                 ClientWriteError::ChangeMembershipError(error) => {
                     tracing::error!(%error, "consensus refused a membership change");
-                    NotChanged::NotLeader
+                    ChangeMembersError::NotLeader
                 }
             }),
-            Err(RaftError::Fatal(_)) => Err(NotChanged::Unknown),
+            Err(RaftError::Fatal(_)) => Err(ChangeMembersError::Unknown),
         }
     }
 

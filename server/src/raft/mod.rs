@@ -16,7 +16,7 @@ mod state_machine;
 mod timers;
 mod types;
 
-pub use membership::NotChanged;
+pub use membership::ChangeMembersError;
 pub use reads::ReadRequester;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -86,7 +86,7 @@ pub struct View {
     /// The commit index known to this member.
     pub committed: u64,
     /// Time since a quorum last acknowledged this leader, or `None` on a non-leader.
-    pub quorum_silence: Option<Duration>,
+    pub since_quorum_ack: Option<Duration>,
     /// Whether Raft has stopped on a fatal error.
     pub failed: bool,
 }
@@ -406,7 +406,7 @@ impl Raft {
                 .cluster_committed
                 .or(m.local_committed)
                 .map_or(0, |id| id.index),
-            quorum_silence: match &m.last_quorum_acked {
+            since_quorum_ack: match &m.last_quorum_acked {
                 _ if alone => Some(Duration::ZERO),
                 Some(at) if leads => Some(at.elapsed()),
                 _ => None,

@@ -178,7 +178,7 @@ impl Timers {
     pub fn has_leader(&self, view: &View) -> bool {
         let mut inner = self.inner.lock();
         let silence = match view.leads {
-            true => inner.quorum_silence(view),
+            true => inner.since_quorum_ack(view),
             false if inner.leader_contact.0 < view.term => return false,
             false
                 if inner.leader_has_exited(view)
@@ -243,7 +243,7 @@ impl Timers {
         if inner.elected.0 != view.term {
             inner.elected = (view.term, Instant::now());
         }
-        let silence = inner.quorum_silence(view);
+        let silence = inner.since_quorum_ack(view);
         inner.has_lost_quorum = silence > self.election_timeout;
         let silence = silence.min(inner.probe_acked.elapsed());
         let lost = silence.checked_sub(self.election_timeout);
@@ -287,8 +287,8 @@ impl Inner {
 
     /// Returns the time since a quorum last acknowledged this leader. Counts from the arrival of the acknowledgement, because a
     /// distant quorum acknowledges heartbeats that were sent long before.
-    fn quorum_silence(&mut self, view: &View) -> Duration {
-        match view.quorum_silence {
+    fn since_quorum_ack(&mut self, view: &View) -> Duration {
+        match view.since_quorum_ack {
             Some(silence) => {
                 let now = Instant::now();
                 let sent = now.checked_sub(silence).unwrap_or(now);

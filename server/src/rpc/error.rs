@@ -31,7 +31,7 @@ pub enum RpcError {
     MalformedRequestId,
     RetryReadsHistory,
     TtlTooShort,
-    TimeLimitTooShort,
+    VisibilityTimeoutTooShort,
     HistoryTooLong,
     MissingHoldTarget,
     NoElection,
@@ -73,7 +73,7 @@ pub enum RpcError {
     GuardLocksOut,
     GuardNotFound,
     AlreadyInWaitQueue,
-    Circle(Arc<str>),
+    Deadlock(Arc<str>),
     NotAnInteger,
     CounterOverflow,
     LatchCountMismatch,
@@ -189,7 +189,7 @@ impl RpcError {
                 "baton: this ttl_ms is shorter than three heartbeats of the leader (--heartbeat-interval): one late renewal would \
                  end the hold",
             ),
-            Self::TimeLimitTooShort => (
+            Self::VisibilityTimeoutTooShort => (
                 InvalidArgument,
                 "baton: this time_limit_ms is shorter than three heartbeats of the leader (--heartbeat-interval): the jobs could be \
                  free again before anybody can extend it",
@@ -328,7 +328,7 @@ impl RpcError {
                 FailedPrecondition,
                 "baton: this session already holds one of these locks, or waits for it",
             ),
-            Self::Circle(_) => (Aborted, "baton: this session would wait for itself"),
+            Self::Deadlock(_) => (Aborted, "baton: this session would wait for itself"),
             Self::NotAnInteger => (
                 FailedPrecondition,
                 "baton: somebody else wrote this key, and no number",
@@ -486,7 +486,7 @@ impl RpcError {
 
     /// Converts the error for the lock and election services. In etcd, errors of their underlying operations lose their gRPC
     /// code. Retryable errors keep it.
-    pub fn beneath(self) -> Status {
+    pub fn into_wrapped_status(self) -> Status {
         let status = Status::from(self);
         match status.code() {
             Code::Unavailable => status,
@@ -500,7 +500,7 @@ impl From<RpcError> for Status {
         let (code, text) = error.wire();
         match error {
             RpcError::NotHeld(why) => Self::new(code, write_guard_message(&why)),
-            RpcError::Circle(circle) => Self::new(code, format!("{text}: {circle}")),
+            RpcError::Deadlock(cycle) => Self::new(code, format!("{text}: {cycle}")),
             RpcError::ReservedName(name) => {
                 Self::new(code, format!("{text}: choose another name than {name:?}"))
             }

@@ -99,7 +99,7 @@ impl Context {
         let attempts = async {
             loop {
                 if self.core.is_leader() {
-                    if let Some(ttl) = self.core.renew_here(&self.lessor, id, None).await {
+                    if let Some(ttl) = self.core.renew_local(&self.lessor, id, None).await {
                         return ttl;
                     }
                 } else if let Some(ttl) = Box::pin(self.renew_at_leader(id)).await {
@@ -114,7 +114,7 @@ impl Context {
     async fn renew_at_leader(&self, id: i64) -> Option<i64> {
         let term = self.core.term().await;
         let question = call::Question::LeaseRenew(LeaseRenewRequest { id, term });
-        match self.core.ask_leader(question).await {
+        match self.core.forward_to_leader(question).await {
             Ok(reply::Answer::LeaseRenew(answer)) => Some(answer.ttl),
             _ => None,
         }
@@ -125,14 +125,14 @@ impl Context {
         let attempts = async {
             loop {
                 if self.core.is_leader() {
-                    let remaining = self.core.remaining_here(&self.lessor, id).await;
+                    let remaining = self.core.remaining_local(&self.lessor, id).await;
                     if let Some(remaining) = remaining {
                         return remaining.map(|left| left.as_secs().cast_signed());
                     }
                 } else {
                     let question = call::Question::LeaseRemaining(LeaseRemainingRequest { id });
                     if let Ok(reply::Answer::LeaseRemaining(answer)) =
-                        self.core.ask_leader(question).await
+                        self.core.forward_to_leader(question).await
                     {
                         return answer.found.then_some(answer.remaining);
                     }

@@ -45,7 +45,7 @@ impl Context {
             let committed = self.core.propose(caller, request).await?;
             let mut response = committed.response;
             *W::header(&mut response) = Some(header::at(&self.core, committed.revision));
-            core_thread::leave_if_long(&response).await;
+            core_thread::leave_if_large(&response).await;
             Ok(response)
         }
     }

@@ -148,7 +148,7 @@ impl Compactor {
 
     /// Best-effort version of [`removed`](Self::removed): gives up after a few seconds, and does not wait at all if a read pins
     /// an older revision.
-    pub async fn mostly_removed(&self, revision: i64) {
+    pub async fn try_wait_removed(&self, revision: i64) {
         if self.pins.floor() < revision {
             return;
         }

@@ -224,7 +224,7 @@ impl DataDir {
         self.meta.is_some_and(|meta| meta.has_joined)
     }
 
-    /// Returns the members' peer URLs, as last [saved](Self::remember_members).
+    /// Returns the members' peer URLs, as last [saved](Self::save_members).
     ///
     /// # Errors
     /// If the file cannot be read.
@@ -245,7 +245,7 @@ impl DataDir {
     ///
     /// # Errors
     /// The file cannot be written.
-    pub fn remember_members(&self, members: &BTreeMap<u64, Vec<String>>) -> io::Result<()> {
+    pub fn save_members(&self, members: &BTreeMap<u64, Vec<String>>) -> io::Result<()> {
         let members: BTreeMap<String, &Vec<String>> = members
             .iter()
             .map(|(id, urls)| (format!("{id:x}"), urls))
@@ -273,13 +273,13 @@ impl DataDir {
     }
 
     /// Durably records a forced start.
-    pub(crate) fn remember_forced_start(&self, safeguards: Safeguards) -> io::Result<()> {
+    pub(crate) fn save_forced_start(&self, safeguards: Safeguards) -> io::Result<()> {
         let json = serde_json::to_vec_pretty(&safeguards)?;
         write_durably(&self.path.join("member"), FORCED, &json)
     }
 
     /// Durably removes the record of a forced start, if there is one.
-    pub(crate) fn forget_forced_start(&self) -> io::Result<()> {
+    pub(crate) fn clear_forced_start(&self) -> io::Result<()> {
         match fs::remove_file(self.forced_start_file()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed.and_then(|()| sync_dir(&self.path.join("member"))),
@@ -357,15 +357,15 @@ impl DataDir {
     ///
     /// # Errors
     /// The WAL is already in another directory, or `dir` contains other files.
-    pub fn keep_log_in(&self, dir: &Path) -> Result<(), DataDirError> {
+    pub fn set_log_dir(&self, dir: &Path) -> Result<(), DataDirError> {
         self.link_log_dir(dir, false)
     }
 
-    /// Like [`keep_log_in`](Self::keep_log_in), but adopts an existing WAL in `dir`, for a member that lost its data directory.
+    /// Like [`set_log_dir`](Self::set_log_dir), but adopts an existing WAL in `dir`, for a member that lost its data directory.
     ///
     /// # Errors
     /// The WAL is already in another directory, or another process has locked it.
-    pub fn take_over_log(&self, dir: &Path) -> Result<(), DataDirError> {
+    pub fn adopt_log_dir(&self, dir: &Path) -> Result<(), DataDirError> {
         self.link_log_dir(dir, true)
     }
 
@@ -429,7 +429,7 @@ impl DataDir {
     /// # Errors
     /// A file system operation failed.
     pub fn remove_quarantined_state(&self) -> io::Result<()> {
-        FjallStore::forget_set_aside(&self.path.join("member"))
+        FjallStore::remove_quarantined(&self.path.join("member"))
     }
 }
 

@@ -396,7 +396,7 @@ impl FjallStore {
     ///
     /// # Errors
     /// A file system operation failed.
-    pub fn forget_set_aside(dir: &Path) -> io::Result<()> {
+    pub fn remove_quarantined(dir: &Path) -> io::Result<()> {
         match fs::remove_dir_all(dir.join(DAMAGED)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => Ok(()),

@@ -60,7 +60,7 @@ pub enum RestoreError {
 ///
 /// # Errors
 /// See [`RestoreError`].
-pub async fn take_in(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreError> {
+pub async fn import(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreError> {
     let Some((restored, safeguards)) = Restored::find_with_safeguards(path)? else {
         return Ok(Restored::forget(path)?);
     };
@@ -70,7 +70,7 @@ pub async fn take_in(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreE
         return Ok(());
     }
     if let Some(wal_dir) = wal_dir {
-        data_dir.keep_log_in(wal_dir)?;
+        data_dir.set_log_dir(wal_dir)?;
     }
     tracing::info!(name = restored.name, "importing a restored snapshot");
     for warning in safeguards.restore_warnings() {

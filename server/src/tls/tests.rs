@@ -12,7 +12,7 @@ use tokio_rustls::rustls::{ClientConfig, HandshakeKind, SupportedProtocolVersion
 
 use super::*;
 use crate::config::{Action, Config};
-use crate::telemetry::metrics::{Facts, Metrics};
+use crate::telemetry::metrics::{Metrics, ScrapeValues};
 
 /// Loads a configuration from flags.
 pub(super) fn configured(flags: &[String]) -> Config {
@@ -385,7 +385,7 @@ fn metrics_report_certificate_expiry_and_unusable_files() {
     let (recorder, metrics) = Metrics::local();
     let check_files = || {
         ::metrics::with_local_recorder(&recorder, || server.check_files());
-        metrics.render(&Facts::default())
+        metrics.render(&ScrapeValues::default())
     };
     let days = "baton_certificate_days_left{file=";
     let of_server = format!("{days}{:?}}} -", identity.certificate);

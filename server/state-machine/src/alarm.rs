@@ -28,7 +28,7 @@ impl Alarms {
     }
 
     /// Whether the member is known to have diverged.
-    pub fn differs(&self, member: u64) -> bool {
+    pub fn has_diverged(&self, member: u64) -> bool {
         self.differing.contains(&member)
     }
 
@@ -61,7 +61,7 @@ impl Alarms {
     }
 
     pub fn is_member_local(&self, member: u64, alarm: AlarmType) -> bool {
-        alarm == AlarmType::Corrupt && self.differs(member)
+        alarm == AlarmType::Corrupt && self.has_diverged(member)
     }
 
     /// Fails while a cluster-wide CORRUPT alarm blocks reads and writes.

@@ -584,8 +584,8 @@ impl State {
     }
 
     /// Whether the member is known to have diverged.
-    pub fn differs(&self, member: u64) -> bool {
-        self.alarms.differs(member)
+    pub fn has_diverged(&self, member: u64) -> bool {
+        self.alarms.has_diverged(member)
     }
 
     /// Returns the alarms that restrict a member: all except the divergence alarms of other members.

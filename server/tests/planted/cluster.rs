@@ -14,7 +14,7 @@ use batond::coordination::wait_queue::{Position, WaitError, WaitQueues, Waiter};
 use batond::core::Core;
 use batond::core::proposal::INTERNAL_CALLER;
 use batond::node::NodeOptions;
-use batond::node::sim::{CLUSTER_ID, Disks, Mishaps, options, start};
+use batond::node::sim::{CLUSTER_ID, Disks, FrameFaults, options, start};
 use batond::peer::{PROTOCOL_VERSIONS, PeerStream};
 use batond::storage::compactor::ReadPins;
 use batond::storage::wal::{Driver, Log, LogOptions};
@@ -196,9 +196,9 @@ fn a_follower_read_sees_all_acknowledged_writes() {
                 .core(follower(&cluster))
                 .expect("the member is running");
             // A retransmission delays only its own stream, so a read index can overtake the entries that it refers to.
-            cluster.net.set_mishaps(Mishaps {
+            cluster.net.set_frame_faults(FrameFaults {
                 lost: 0.05,
-                ..Mishaps::default()
+                ..FrameFaults::default()
             });
             for number in 0..300 {
                 let revision = put(&core, &format!("{number}")).await;
@@ -328,7 +328,7 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
             let renew = async {
                 for _ in 0..4 {
                     tokio::time::sleep(ELECTION).await;
-                    core.renew_here(&lessor, 7, None).await;
+                    core.renew_local(&lessor, 7, None).await;
                 }
                 cluster.disks(id).hang_flusher(false);
             };
@@ -546,7 +546,7 @@ fn is_detected(mutant: Mutant, on_leader: bool) {
         let core = leader(&cluster);
         let evicted = || -> Vec<u64> {
             let cores = cluster.cores().into_iter();
-            let evicted = cores.filter(|(_, core)| *core.differs().borrow());
+            let evicted = cores.filter(|(_, core)| *core.divergence().borrow());
             evicted.map(|(id, _)| id).collect()
         };
         assert!(evicted().is_empty(), "a false alarm");

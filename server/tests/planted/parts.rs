@@ -14,7 +14,7 @@ use baton_state_machine::{
     Applied, CompactCursor, Effect, KeyRange, Response, RowChange, State, Table,
 };
 use batond::apply::lessor::Lessor;
-use batond::auth::{Auth, AuthOptions, Draft, Tokens};
+use batond::auth::{Auth, AuthOptions, Tokens, UnindexedToken};
 use batond::base::chaos::Mutant;
 use batond::storage::SimDisk;
 use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
@@ -166,7 +166,7 @@ fn new_leader(leases: impl IntoIterator<Item = (i64, u64)>) -> Lessor {
     let lessor = Lessor::new(ELECTION);
     lessor.prepare(2);
     let leases = leases.into_iter();
-    lessor.take_in(leases.map(|(id, ttl)| (id, Duration::from_secs(ttl))));
+    lessor.load_leases(leases.map(|(id, ttl)| (id, Duration::from_secs(ttl))));
     lessor.lead();
     lessor
 }
@@ -368,7 +368,7 @@ fn a_password_change_invalidates_tokens() {
         };
         let state = RwLock::new(with_auth_enabled());
         let auth = Auth::new(&options, &state.read());
-        let token = Draft::draw();
+        let token = UnindexedToken::draw();
         let user = "ada".to_owned();
         let assigned = Effect::TokenAssigned {
             user: user.clone(),

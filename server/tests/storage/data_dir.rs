@@ -53,7 +53,7 @@ fn an_external_wal_is_tracked_and_never_abandoned() {
     let [data, wal, other] = ["data", "wal", "other"].map(|name| dir.path().join(name));
     let open = |wal: &Path| {
         let data_dir = DataDir::open(&data).expect("open");
-        data_dir.keep_log_in(wal).map(|()| data_dir)
+        data_dir.set_log_dir(wal).map(|()| data_dir)
     };
     fs::create_dir(&other).expect("create_dir");
     fs::write(other.join("log"), "of another").expect("write");
@@ -88,15 +88,15 @@ fn a_wal_can_be_taken_over_only_when_unlocked() {
     let dir = tempfile::tempdir().expect("tempdir");
     let [lost, new, wal] = ["lost", "new", "wal"].map(|name| dir.path().join(name));
     let owner = DataDir::open(&lost).expect("open");
-    owner.keep_log_in(&wal).expect("the WAL directory is new");
+    owner.set_log_dir(&wal).expect("the WAL directory is new");
     drop(Log::open(owner.log_disk(), LogOptions::default(), Driver::Thread).expect("open"));
     fs::remove_dir_all(&lost).expect("remove_dir_all");
 
     let successor = DataDir::open(&new).expect("open");
-    let error = successor.take_over_log(&wal).expect_err("the lock is held");
+    let error = successor.adopt_log_dir(&wal).expect_err("the lock is held");
     assert!(error.to_string().contains("another process"), "{error}");
     drop(owner);
-    successor.take_over_log(&wal).expect("the lock is released");
+    successor.adopt_log_dir(&wal).expect("the lock is released");
 }
 
 #[test]

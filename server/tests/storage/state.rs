@@ -213,7 +213,7 @@ fn a_corrupt_store_is_reported_and_kept_until_it_is_replaced() {
         assert!(keys(&store, Table::Rev).is_empty());
         assert!(fs::read(&kept).expect("read") == journal);
     }
-    FjallStore::forget_set_aside(dir.path()).expect("forget");
+    FjallStore::remove_quarantined(dir.path()).expect("forget");
     assert!(!kept.exists());
-    FjallStore::forget_set_aside(dir.path()).expect("there is nothing to forget");
+    FjallStore::remove_quarantined(dir.path()).expect("there is nothing to forget");
 }

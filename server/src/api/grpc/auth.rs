@@ -5,7 +5,7 @@ use baton_proto::log::AssignToken;
 use baton_state_machine::has_no_password;
 use tonic::{Request, Response, Status};
 
-use crate::auth::{Draft, Passwords, Tokens};
+use crate::auth::{Passwords, Tokens, UnindexedToken};
 use crate::core::ProposeError;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::Context;
@@ -89,7 +89,7 @@ impl Auth {
                 let token = jwt.sign(&name, auth_revision, since_epoch());
                 return token.ok_or(RpcError::VerifyOnly);
             }
-            let token = Draft::draw();
+            let token = UnindexedToken::draw();
             let assign = AssignToken {
                 user: name.clone(),
                 token_hash: token.hash().into(),

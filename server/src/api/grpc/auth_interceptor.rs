@@ -61,7 +61,7 @@ impl Authenticator {
     pub async fn recheck_root(&self, caller: &Caller) -> Result<(), RpcError> {
         if self.auth.is_enabled() {
             self.core.read_barrier().await?;
-            self.core.is_still(caller)?;
+            self.core.recheck_credentials(caller)?;
             self.check(caller, Requirement::Root)?;
         }
         Ok(())

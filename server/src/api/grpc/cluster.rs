@@ -62,7 +62,7 @@ impl pb::cluster_server::Cluster for Cluster {
         let request = request.into_inner();
         let peer_ur_ls = peer_urls(&request.peer_ur_ls)?;
         // The ID is chosen once here, so that the leader and all retries refer to the same member.
-        let unique = self.rpc.core.unique_number();
+        let unique = self.rpc.core.unique_id();
         let member = pb::Member {
             id: member_id(&peer_ur_ls, "", Some(unique)),
             peer_ur_ls,

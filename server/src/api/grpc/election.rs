@@ -108,7 +108,7 @@ impl pb::election_server::Election for Election {
                 value,
             )
             .await
-            .map_err(RpcError::beneath)?;
+            .map_err(RpcError::into_wrapped_status)?;
         let response = pb::CampaignResponse {
             // As in etcd, the revision at which the key was created, however long the candidate waited.
             header: Some(header::at(core, held.waiter.entered_at)),
@@ -129,7 +129,7 @@ impl pb::election_server::Election for Election {
         let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let put = self.put(&caller, request.into_inner()).await;
-        let revision = put.map_err(RpcError::beneath)?;
+        let revision = put.map_err(RpcError::into_wrapped_status)?;
         Ok(Response::new(pb::ProclaimResponse {
             header: Some(header::at(core, revision)),
         }))
@@ -143,7 +143,7 @@ impl pb::election_server::Election for Election {
         let name = &request.get_ref().name;
         check_unreserved(name)?;
         let first = self.first(&caller, name).await;
-        Ok(Response::new(first.map_err(RpcError::beneath)?))
+        Ok(Response::new(first.map_err(RpcError::into_wrapped_status)?))
     }
 
     type ObserveStream = Leaders;
@@ -172,7 +172,7 @@ impl pb::election_server::Election for Election {
         let core = self.coordinator.core();
         let caller = self.coordinator.rpc.admit(&request)?;
         let delete = self.delete(&caller, request.into_inner().leader).await;
-        let revision = delete.map_err(RpcError::beneath)?;
+        let revision = delete.map_err(RpcError::into_wrapped_status)?;
         Ok(Response::new(pb::ResignResponse {
             header: Some(header::at(core, revision)),
         }))

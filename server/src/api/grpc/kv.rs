@@ -94,7 +94,7 @@ impl Kv {
         }
         let (mut response, revision) = scan::txn(core, caller, request).await?;
         response.header = Some(header::at(core, revision));
-        core_thread::leave_if_long(&response).await;
+        core_thread::leave_if_large(&response).await;
         Ok(response)
     }
 }
@@ -132,7 +132,7 @@ impl pb::kv_server::Kv for Kv {
         core.request_times()
             .record("Range", result.is_ok(), started);
         let response = result?;
-        core_thread::leave_if_long(&response).await;
+        core_thread::leave_if_large(&response).await;
         Ok(Response::new(response))
     }
 

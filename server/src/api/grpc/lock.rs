@@ -126,7 +126,7 @@ impl pb::lock_server::Lock for Lock {
             .coordinator
             .hold(&caller, Kind::Lock, request.metadata(), name, *lease, None)
             .await
-            .map_err(RpcError::beneath)?;
+            .map_err(RpcError::into_wrapped_status)?;
         let response = pb::LockResponse {
             header: Some(header::at(core, held.since)),
             key: held.waiter.key().clone(),
@@ -145,7 +145,7 @@ impl pb::lock_server::Lock for Lock {
         let revision = self
             .unlock(&caller, &key, token)
             .await
-            .map_err(RpcError::beneath)?;
+            .map_err(RpcError::into_wrapped_status)?;
         Ok(Response::new(pb::UnlockResponse {
             header: Some(header::at(core, revision)),
         }))

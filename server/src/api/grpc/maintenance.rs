@@ -88,7 +88,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
             errors,
             db_size_in_use: bytes(in_use),
             is_learner: raft.is_learner,
-            storage_version: version.map_or_else(String::new, ClusterVersion::of_storage),
+            storage_version: version.map_or_else(String::new, ClusterVersion::to_storage_version),
             db_size_quota: bytes(admission.quota_bytes()),
             downgrade_info: Some(pb::DowngradeInfo::default()),
             level,
@@ -138,7 +138,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         let core = self.rpc.core.clone();
         self.rpc.admit(&request)?;
         let compacted = core.state().read().compact_revision();
-        self.rpc.compactor.mostly_removed(compacted).await;
+        self.rpc.compactor.try_wait_removed(compacted).await;
         match core.reclaim().await {
             Ok(()) => Ok(Response::new(pb::DefragmentResponse { header: None })),
             Err(error) => {
@@ -212,7 +212,7 @@ impl pb::maintenance_server::Maintenance for Maintenance {
         metadata::admit(core, &request, metadata::Call::StreamOnLearner)?;
         // Otherwise the snapshot would include space for rows that compaction is about to remove.
         let compacted = core.state().read().compact_revision();
-        self.rpc.compactor.mostly_removed(compacted).await;
+        self.rpc.compactor.try_wait_removed(compacted).await;
         Ok(Response::new(snapshot::send(core).await?))
     }
 

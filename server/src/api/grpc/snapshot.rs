@@ -47,7 +47,7 @@ pub(super) async fn send(core: &Core) -> Result<Responses, Status> {
         rest: sleep_ratio(),
     };
     let version = ClusterVersion::of(&core.state().read());
-    let version = version.map_or_else(String::new, ClusterVersion::of_storage);
+    let version = version.map_or_else(String::new, ClusterVersion::to_storage_version);
     let work = move || {
         let started = Instant::now();
         let rest = || {

@@ -43,7 +43,7 @@ pub type MountedHandler =
 /// Callbacks through which the endpoints query the member.
 pub struct Probe {
     /// Returns the member's current status.
-    pub facts: Box<dyn Fn() -> metrics::Facts + Send + Sync>,
+    pub facts: Box<dyn Fn() -> metrics::ScrapeValues + Send + Sync>,
     /// Performs a serializable read of the local state.
     pub local_read: Box<dyn Fn() -> Result<(), String> + Send + Sync>,
     /// Waits until all entries committed so far are applied locally.

@@ -9,7 +9,7 @@ use crate::base::cluster_version::ClusterVersion;
 use crate::base::feature_level;
 use crate::core::Core;
 use crate::rpc::error::RpcError;
-use crate::telemetry::metrics::Facts;
+use crate::telemetry::metrics::ScrapeValues;
 
 impl Probe {
     /// Creates a probe for the member behind `core`. `quota_bytes` is its configured storage quota.
@@ -49,14 +49,14 @@ impl Probe {
     }
 }
 
-fn facts(core: &Core, quota_bytes: Option<u64>) -> Facts {
+fn facts(core: &Core, quota_bytes: Option<u64>) -> ScrapeValues {
     let status = core.raft_status();
     let disk_bytes = core.disk_bytes();
     let state = core.state().read();
     let used_bytes = state.size_bytes();
     let alarms = state.alarms().iter();
     let refusing = state.alarms_of(core.member_id());
-    Facts {
+    ScrapeValues {
         member_id: core.member_id(),
         leader: status.leader,
         members: state.members().keys().copied().collect(),

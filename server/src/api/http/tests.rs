@@ -4,11 +4,11 @@ use baton_proto::log::LogId;
 
 use super::*;
 use crate::base::cluster_version::ClusterVersion;
-use crate::telemetry::metrics::Facts;
+use crate::telemetry::metrics::ScrapeValues;
 
 /// A fake member. Tests start from a healthy one and inject faults.
 struct FakeMember {
-    facts: Facts,
+    facts: ScrapeValues,
     local_read: Result<(), String>,
     linearizable_read: Result<(), String>,
     cors: Vec<String>,
@@ -18,12 +18,12 @@ struct FakeMember {
 impl FakeMember {
     fn healthy() -> Self {
         Self {
-            facts: Facts {
+            facts: ScrapeValues {
                 member_id: 1,
                 leader: 1,
                 cluster_version: ClusterVersion::parse("3.7"),
                 level: 2,
-                ..Facts::default()
+                ..ScrapeValues::default()
             },
             local_read: Ok(()),
             linearizable_read: Ok(()),

@@ -103,7 +103,7 @@ impl V2 {
         body: Result<Bytes, BodyError>,
     ) -> Result<Answer, HttpError> {
         let peer_ur_ls = parse_peer_urls(request, body)?;
-        let unique = self.core.unique_number();
+        let unique = self.core.unique_id();
         let member = Member {
             id: member_id(&peer_ur_ls, "", Some(unique)),
             peer_ur_ls,

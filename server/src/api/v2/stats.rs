@@ -181,8 +181,8 @@ impl V2 {
     }
 }
 
-fn time_text(since_1970: Duration) -> String {
-    json::time_text(nanos(since_1970))
+fn time_text(unix_time: Duration) -> String {
+    json::time_text(nanos(unix_time))
 }
 
 fn stats_response(stats: &impl Serialize) -> Answer {

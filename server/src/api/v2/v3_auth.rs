@@ -35,7 +35,7 @@ impl V2 {
             ..Caller::default()
         };
         let state = self.core.state().read();
-        self.core.is_still(&caller).ok()?;
+        self.core.recheck_credentials(&caller).ok()?;
         let rights = state.auth().rights(Some(&caller)).ok()?;
         rights.everything().is_ok().then_some(caller)
     }

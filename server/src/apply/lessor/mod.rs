@@ -11,7 +11,7 @@
 //! abandoned one ends on time, or an election timeout after a failover. Announcements are not replicated state: a member that
 //! missed one gives the full TTL.
 //!
-//! Renewals do not wait for the apply loop; `Core::renew_here` explains why that is safe.
+//! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
 
 mod unapplied;
 mod view;
@@ -270,7 +270,7 @@ impl Lessor {
 
     /// Loads existing leases, given as ID and TTL. Each gets its full TTL plus an election timeout, or its announced remaining
     /// time. Call it under the lock that the leases were read under, so that none is revoked in between. Returns the last ID.
-    pub fn take_in(&self, leases: impl IntoIterator<Item = (i64, Duration)>) -> Option<i64> {
+    pub fn load_leases(&self, leases: impl IntoIterator<Item = (i64, Duration)>) -> Option<i64> {
         let mut primary = self.primary.lock();
         let primary = primary.as_mut()?;
         let announced = self.announced.lock();
@@ -640,7 +640,7 @@ mod tests {
     /// Makes the lessor the leader of `term`, with `leases` already in the state.
     fn lead(lessor: &Lessor, term: u64, leases: impl IntoIterator<Item = (i64, i64)>) {
         lessor.prepare(term);
-        lessor.take_in(leases.into_iter().map(|(id, ttl)| (id, seconds(ttl))));
+        lessor.load_leases(leases.into_iter().map(|(id, ttl)| (id, seconds(ttl))));
         lessor.lead();
     }
 
@@ -911,10 +911,10 @@ mod tests {
     async fn a_lease_revoked_during_loading_stays_revoked() {
         let lessor = Lessor::new(ELECTION);
         lessor.prepare(1);
-        lessor.take_in([(7, seconds(5))]);
+        lessor.load_leases([(7, seconds(5))]);
         assert_eq!(lessor.renew(7).await, Err(NotPrimary));
         lessor.effects(&[Effect::LeaseRevoked { id: 7 }]);
-        lessor.take_in([(8, seconds(5))]);
+        lessor.load_leases([(8, seconds(5))]);
         lessor.lead();
         assert_eq!(lessor.renew(7).await, Ok(0));
         assert_eq!(lessor.renew(8).await, Ok(5));

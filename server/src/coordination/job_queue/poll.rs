@@ -213,7 +213,7 @@ async fn open(
         opened => opened,
     };
     opened.map_err(|error| match error {
-        RpcError::TtlTooShort => RpcError::TimeLimitTooShort,
+        RpcError::TtlTooShort => RpcError::VisibilityTimeoutTooShort,
         error => error,
     })
 }

@@ -7,7 +7,7 @@ use baton_recipes_core::job_queue::{Candidate, Dir, Keys};
 use baton_state_machine::{ApplyError, KeyRange, State};
 use bytes::Bytes;
 
-use crate::base::clock::since_1970;
+use crate::base::clock::unix_time;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 
@@ -68,7 +68,7 @@ impl Queue {
 
 /// Unix time in milliseconds.
 pub(super) fn now() -> u64 {
-    millis(since_1970())
+    millis(unix_time())
 }
 
 pub(super) fn millis(time: Duration) -> u64 {

@@ -59,7 +59,8 @@ impl WaitQueues {
                     let blocker = better(&state, candidate).0.or_else(last);
                     blocker.map(|key| {
                         let key = Bytes::copy_from_slice(key);
-                        core.wakes().register([candidate.key.clone(), key])
+                        core.delete_notifier()
+                            .register([candidate.key.clone(), key])
                     })
                 }
             };

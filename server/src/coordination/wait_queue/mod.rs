@@ -339,7 +339,7 @@ impl WaitQueues {
                 if !keys.iter().all(|key| exists(key)) {
                     return;
                 }
-                self.core.wakes().register(keys)
+                self.core.delete_notifier().register(keys)
             };
             wake.woken().await;
         }
@@ -380,7 +380,10 @@ impl WaitQueues {
                     .keys()
                     .cloned()
                     .chain([Bytes::copy_from_slice(blocker)]);
-                let wake = self.core.wakes().register(keys.collect::<Vec<_>>());
+                let wake = self
+                    .core
+                    .delete_notifier()
+                    .register(keys.collect::<Vec<_>>());
                 (wake, directory, behind_holder)
             };
             waiter.blocked.notify_one();

@@ -30,7 +30,7 @@ pub(super) async fn run(
         compactor.run(
             core.state(),
             core.compacted(),
-            || core.room_to_apply(),
+            || core.apply_backpressure(),
             |rows, rewritten| rewrite::remove(core, rows, rewritten),
             |revision| rewrite::rewrite_store(core, compactor, admission, revision),
         ),

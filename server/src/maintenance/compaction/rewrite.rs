@@ -52,7 +52,7 @@ pub async fn rewrite_store(
         }
     }
     let needed = find_live_rows(core, revision).await?;
-    match core.keep_rows(needed, generation).await {
+    match core.retain_rows(needed, generation).await {
         Ok(()) => {
             tracing::info!(before, after = core.disk_bytes(), "gave disk space back");
             Some(generation)

@@ -144,7 +144,7 @@ async fn evict_all(core: &Core, members: &BTreeMap<u64, u64>) {
 
 /// Takes a member out of service, and moves the revision past the tokens that it issued while `lead` revisions ahead.
 pub(super) async fn evict(core: &Core, member_id: u64, lead: u64) {
-    if core.state().read().differs(member_id) {
+    if core.state().read().has_diverged(member_id) {
         return;
     }
     let member = format!("{member_id:x}");
@@ -164,7 +164,7 @@ pub(super) async fn evict(core: &Core, member_id: u64, lead: u64) {
         raised = propose(0).await;
     }
     match raised {
-        Err(error) if !*core.differs().borrow() => {
+        Err(error) if !*core.divergence().borrow() => {
             tracing::warn!(member, %error, "cannot raise the CORRUPT alarm");
         }
         _ => {}

@@ -8,7 +8,7 @@ use baton_proto::log::{BumpRevision, Membership, Node, membership::Voters};
 use baton_snapshot::Safeguards;
 use prost::Message;
 
-use crate::base::clock::since_1970;
+use crate::base::clock::unix_time;
 use crate::config::Config;
 use crate::storage::DataDir;
 use crate::storage::restore::{append, command};
@@ -43,7 +43,7 @@ pub(super) async fn apply_once(
         if has_safeguards {
             tracing::warn!("ignoring the --force-new-cluster-* flags without --force-new-cluster");
         }
-        data_dir.forget_forced_start()?;
+        data_dir.clear_forced_start()?;
         return Ok(false);
     }
     // A member that lost `meta.json` may have a new ID, and has to be forced again.
@@ -67,7 +67,7 @@ pub(super) async fn apply_once(
         append(log, entries(member.id, peer_urls, safeguards)).await?;
         report(safeguards);
     }
-    data_dir.remember_forced_start(safeguards)?;
+    data_dir.save_forced_start(safeguards)?;
     Ok(is_forced)
 }
 
@@ -84,7 +84,7 @@ fn entries(member: u64, peer_urls: Vec<String>, safeguards: Safeguards) -> Vec<P
     };
     let bump = (bump.by > 0).then_some(Op::BumpRevision(bump));
     let invalidate = safeguards.invalidation().map(Op::Invalidate);
-    let now = u64::try_from(since_1970().as_millis()).unwrap_or(u64::MAX);
+    let now = u64::try_from(unix_time().as_millis()).unwrap_or(u64::MAX);
     let mut entries = vec![Payload::Membership(alone.encode_to_vec().into())];
     entries.extend(
         bump.into_iter()

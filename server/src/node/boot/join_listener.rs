@@ -59,7 +59,7 @@ impl JoinListener {
         Ok(Self {
             calls,
             server: server.map_err(BootError::Listen)?,
-            wait_time: peer::called_within(&config.advertised_peer_urls(), config.election_timeout),
+            wait_time: peer::dialed_within(&config.advertised_peer_urls(), config.election_timeout),
             is_known_to_peers: false,
         })
     }

@@ -171,7 +171,7 @@ pub async fn start(
     let peer_tls = peer_tls.map_err(BootError::Tls)?;
     let net = GrpcNet::new(config.election_timeout, peer_tls.clone());
     let wal_dir = config.wal_dir.as_deref();
-    restore::take_in(&config.data_dir, wal_dir).await?;
+    restore::import(&config.data_dir, wal_dir).await?;
     // Resolve before writing anything, so that a rejected start leaves no files behind.
     let first = match storage::read_identity(&config.data_dir)? {
         None => Some(first_start::resolve(config, &net, peer_tls.as_ref()).await?),
@@ -181,9 +181,9 @@ pub async fn start(
     let found = data_dir.identity();
     match wal_dir {
         Some(wal_dir) if found.is_none() && config.force_new_cluster => {
-            data_dir.take_over_log(wal_dir)?;
+            data_dir.adopt_log_dir(wal_dir)?;
         }
-        Some(wal_dir) => data_dir.keep_log_in(wal_dir)?,
+        Some(wal_dir) => data_dir.set_log_dir(wal_dir)?,
         None => {}
     }
     let Membership {
@@ -280,7 +280,7 @@ pub async fn start(
             Box::new(move |work| drive_flusher(work, &*fatal))
         },
         background: background.clone(),
-        apply_thread: Some(ApplyThread::beside(config.rpc_threads).map_err(BootError::Start)?),
+        apply_thread: Some(ApplyThread::spawn(config.rpc_threads).map_err(BootError::Start)?),
         fatal,
     };
     let node = Node::start(options.clone(), parts)
@@ -291,7 +291,7 @@ pub async fn start(
         tracing::warn!(%error, "cannot remove the damaged state");
     }
     let data_dir = Arc::new(data_dir);
-    tokio::spawn(remember_members(Arc::clone(&data_dir), node.core().clone()));
+    tokio::spawn(save_members(Arc::clone(&data_dir), node.core().clone()));
     Ok(Member {
         node,
         options,
@@ -377,12 +377,12 @@ fn known_members(
 
 /// Saves the member list whenever it changes.
 #[allow(clippy::disallowed_methods, reason = "the disk may take its time")]
-async fn remember_members(data_dir: Arc<DataDir>, core: Core) {
+async fn save_members(data_dir: Arc<DataDir>, core: Core) {
     let mut members = core.peer_urls();
     loop {
         let now = members.borrow_and_update().clone();
         let data_dir = Arc::clone(&data_dir);
-        let written = tokio::task::spawn_blocking(move || data_dir.remember_members(&now)).await;
+        let written = tokio::task::spawn_blocking(move || data_dir.save_members(&now)).await;
         if let Ok(Err(error)) = written {
             tracing::warn!(%error, "cannot save the list of members");
         }

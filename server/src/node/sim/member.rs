@@ -50,7 +50,7 @@ pub struct Disks {
     /// The applied state.
     pub state: MemStore,
     faults: watch::Sender<DiskFaults>,
-    held_up: Arc<AtomicU64>,
+    delayed_syncs: Arc<AtomicU64>,
     syncs: Arc<AtomicU64>,
 }
 
@@ -68,7 +68,7 @@ impl Disks {
             log: SimDisk::new(seed),
             state: MemStore::new(),
             faults: watch::Sender::default(),
-            held_up: Arc::default(),
+            delayed_syncs: Arc::default(),
             syncs: Arc::default(),
         }
     }
@@ -89,8 +89,8 @@ impl Disks {
     }
 
     /// Returns the number of WAL syncs that a slowdown or hang delayed.
-    pub fn held_up(&self) -> u64 {
-        self.held_up.load(Ordering::Relaxed)
+    pub fn delayed_syncs(&self) -> u64 {
+        self.delayed_syncs.load(Ordering::Relaxed)
     }
 
     /// Returns the number of WAL syncs.
@@ -126,7 +126,7 @@ impl Disks {
         let slower_by = self.faults.borrow().slower_by;
         tokio::time::sleep(takes + slower_by).await;
         if !slower_by.is_zero() || self.faults.borrow().hangs {
-            self.held_up.fetch_add(1, Ordering::Relaxed);
+            self.delayed_syncs.fetch_add(1, Ordering::Relaxed);
         }
         self.drive(std::future::ready(()), |t| t.hangs).await;
     }

@@ -2,7 +2,7 @@
 //! it.
 //!
 //! Each frame gets a seeded delay; frames of one stream stay in order, as on TCP. A partitioned link stalls its streams and
-//! eventually breaks them. [`Mishaps`] inject per-frame faults, including some that TCP rules out but the protocol must still
+//! eventually breaks them. [`FrameFaults`] inject per-frame faults, including some that TCP rules out but the protocol must still
 //! tolerate. All deliveries feed a [trace](SimNet::trace), which is identical for two runs of one seed.
 //!
 //! The network runs on the runtime that created it. Members may run on others.
@@ -55,7 +55,7 @@ pub struct SimNet {
 
 /// Per-frame fault probabilities, each between 0 and 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Mishaps {
+pub struct FrameFaults {
     /// A frame is lost and retransmitted, which stalls its stream.
     pub lost: f64,
     /// The stream breaks before the frame arrives.
@@ -79,15 +79,15 @@ pub struct Counts {
     pub stalled: u64,
     /// Connections refused or timed out because of a cut.
     pub refused: u64,
-    /// Retransmitted frames; see [`Mishaps::lost`].
+    /// Retransmitted frames; see [`FrameFaults::lost`].
     pub lost: u64,
-    /// See [`Mishaps::broken`].
+    /// See [`FrameFaults::broken`].
     pub broken: u64,
-    /// See [`Mishaps::late`].
+    /// See [`FrameFaults::late`].
     pub late: u64,
-    /// See [`Mishaps::twice`].
+    /// See [`FrameFaults::twice`].
     pub twice: u64,
-    /// See [`Mishaps::replayed`].
+    /// See [`FrameFaults::replayed`].
     pub replayed: u64,
     /// Replayed snapshots; see [`SimNet::replay_snapshot`].
     pub stale_snapshots: u64,
@@ -105,7 +105,7 @@ struct Inner {
     rates: BTreeMap<u64, u64>,
     /// Number of changes to `rates`.
     rates_set: u64,
-    mishaps: Mishaps,
+    mishaps: FrameFaults,
     members: BTreeMap<u64, Endpoint>,
     /// Machine IDs of the members whose own ID differs from their machine's.
     machines: BTreeMap<u64, u64>,
@@ -153,7 +153,7 @@ impl SimNet {
                 delay,
                 rates: BTreeMap::new(),
                 rates_set: 0,
-                mishaps: Mishaps::default(),
+                mishaps: FrameFaults::default(),
                 members: BTreeMap::new(),
                 machines: BTreeMap::new(),
                 cut: BTreeSet::new(),
@@ -172,7 +172,7 @@ impl SimNet {
     }
 
     /// Places a member on a machine. Fault injection addresses machines, and a machine has the ID of its first member.
-    pub fn house(&self, member_id: u64, machine: u64) {
+    pub fn assign_machine(&self, member_id: u64, machine: u64) {
         self.inner.lock().machines.insert(member_id, machine);
     }
 
@@ -208,7 +208,7 @@ impl SimNet {
     }
 
     /// Simulates a power failure: like [`leave`](Self::leave), but peers are not notified and time out as in a partition.
-    pub fn vanish(&self, member_id: u64) {
+    pub fn power_off(&self, member_id: u64) {
         {
             let mut inner = self.inner.lock();
             if let Some(endpoint) = inner.members.remove(&member_id) {
@@ -269,7 +269,7 @@ impl SimNet {
     }
 
     /// Sets the per-frame fault probabilities.
-    pub fn set_mishaps(&self, mishaps: Mishaps) {
+    pub fn set_frame_faults(&self, mishaps: FrameFaults) {
         self.inner.lock().mishaps = mishaps;
     }
 
@@ -366,7 +366,7 @@ impl SimNet {
     fn delivery(&self, from: u64, to: u64, frame: &Frame) -> Delivery {
         let mut inner = self.inner.lock();
         let mishaps = inner.mishaps;
-        if mishaps == Mishaps::default() {
+        if mishaps == FrameFaults::default() {
             return Delivery::Arrives;
         }
         let paired = matches!(

@@ -42,7 +42,7 @@ pub struct Metrics {
 
 /// Values that are read at scrape time instead of being recorded as they change.
 #[derive(Clone, Debug, Default)]
-pub struct Facts {
+pub struct ScrapeValues {
     /// This member's id.
     pub member_id: u64,
     /// The leader's id, 0 if there is none.
@@ -116,7 +116,7 @@ impl Metrics {
     }
 
     /// Renders all metrics in the Prometheus text format, updated with `facts`.
-    pub fn render(&self, facts: &Facts) -> String {
+    pub fn render(&self, facts: &ScrapeValues) -> String {
         write_facts(facts);
         self.write_cluster_version(facts.cluster_version);
         self.write_alarms(facts);
@@ -125,7 +125,7 @@ impl Metrics {
     }
 
     /// Reports every alarm in the cluster. `server_id` is the member that the alarm names, or 0 for the whole cluster.
-    fn write_alarms(&self, facts: &Facts) {
+    fn write_alarms(&self, facts: &ScrapeValues) {
         let mut members = self.alarm_members.lock();
         members.insert(facts.member_id);
         members.extend(facts.alarms.iter().map(|(member, _)| member));
@@ -538,7 +538,7 @@ fn start_series() {
     metrics::gauge!("baton_version", "version" => BATON_VERSION).set(1.0);
 }
 
-fn write_facts(facts: &Facts) {
+fn write_facts(facts: &ScrapeValues) {
     let set = |name: &'static str, value: f64| metrics::gauge!(name).set(value);
     let flag = |is: bool| f64::from(u8::from(is));
     set("etcd_server_has_leader", flag(facts.leader != 0));
@@ -630,7 +630,7 @@ fn float(number: u64) -> f64 {
 mod tests {
     use super::*;
 
-    fn render(facts: &Facts) -> String {
+    fn render(facts: &ScrapeValues) -> String {
         let (recorder, metrics) = Metrics::local();
         metrics::with_local_recorder(&recorder, || {
             start_series();
@@ -647,11 +647,11 @@ mod tests {
 
     #[test]
     fn every_series_has_its_labels_in_alphabetical_order() {
-        let text = render(&Facts {
+        let text = render(&ScrapeValues {
             member_id: 1,
             cluster_version: ClusterVersion::parse("3.7"),
             level: 1,
-            ..Facts::default()
+            ..ScrapeValues::default()
         });
         for line in lines(&text) {
             let Some((_, labels)) = line.split_once('{') else {
@@ -669,14 +669,14 @@ mod tests {
 
     #[test]
     fn facts_render_as_etcd_series() {
-        let text = render(&Facts {
+        let text = render(&ScrapeValues {
             member_id: 0x1f,
             leader: 0x1f,
             members: vec![0x1f],
             cluster_version: ClusterVersion::parse("3.7"),
             level: 1,
             keys: 1,
-            ..Facts::default()
+            ..ScrapeValues::default()
         });
         for expected in [
             "etcd_server_has_leader 1",
@@ -699,9 +699,9 @@ mod tests {
     fn a_previous_cluster_version_is_reported_as_0() {
         let (recorder, metrics) = Metrics::local();
         let text = metrics::with_local_recorder(&recorder, || {
-            let facts = |version| Facts {
+            let facts = |version| ScrapeValues {
                 cluster_version: ClusterVersion::parse(version),
-                ..Facts::default()
+                ..ScrapeValues::default()
             };
             metrics.render(&facts("3.6"));
             metrics.render(&facts("3.7"))
@@ -719,10 +719,10 @@ mod tests {
         let (recorder, metrics) = Metrics::local();
         for member in [0, 2] {
             for (alarms, value) in [(vec![(member, "CORRUPT")], 1), (Vec::new(), 0)] {
-                let facts = Facts {
+                let facts = ScrapeValues {
                     member_id: 1,
                     alarms,
-                    ..Facts::default()
+                    ..ScrapeValues::default()
                 };
                 let text = metrics::with_local_recorder(&recorder, || metrics.render(&facts));
                 let labels = format!("alarm_type=\"CORRUPT\",server_id=\"{member}\"");
@@ -734,7 +734,7 @@ mod tests {
 
     #[test]
     fn every_method_has_a_series_for_every_code_from_the_start() {
-        let text = render(&Facts::default());
+        let text = render(&ScrapeValues::default());
         let of_watch = lines(&text)
             .into_iter()
             .filter(|line| line.starts_with("grpc_server_handled_total{"))
@@ -751,7 +751,7 @@ mod tests {
 
     #[test]
     fn calls_are_counted_by_client_version() {
-        let text = render(&Facts::default());
+        let text = render(&ScrapeValues::default());
         let line = "etcd_server_client_requests_total{client_api_version=\"3.5\",type=\"unary\"} 1";
         assert!(lines(&text).contains(&line));
     }
@@ -766,7 +766,7 @@ mod tests {
                 let _ = calls.start("/etcdserverpb.KV/Put", Some(&number.to_string()));
             }
         });
-        let text = metrics.render(&Facts::default());
+        let text = metrics.render(&ScrapeValues::default());
         let series = text.matches("etcd_server_client_requests_total{").count();
         assert!(series < 300, "{series}");
     }
@@ -778,7 +778,7 @@ mod tests {
             let version = "3".repeat(1000);
             let _ = Calls::new(false).start("/etcdserverpb.KV/Put", Some(&version));
         });
-        let text = metrics.render(&Facts::default());
+        let text = metrics.render(&ScrapeValues::default());
         let line =
             "etcd_server_client_requests_total{client_api_version=\"unknown\",type=\"unary\"} 1";
         assert!(lines(&text).contains(&line));
@@ -786,7 +786,7 @@ mod tests {
 
     #[test]
     fn process_metrics_are_reported() {
-        let text = render(&Facts::default());
+        let text = render(&ScrapeValues::default());
         let memory = lines(&text)
             .into_iter()
             .find_map(|line| line.strip_prefix("process_resident_memory_bytes "))

@@ -19,7 +19,7 @@ use crate::api::grpc::Routes;
 use crate::api::http::{Http, Probe};
 use crate::base::ack_timeout::ConnectionAckTimeout;
 use crate::config::Url;
-use crate::telemetry::metrics::{Facts, Metrics};
+use crate::telemetry::metrics::{Metrics, ScrapeValues};
 
 /// A server of one listener, with the health service for gRPC.
 struct Running {
@@ -32,9 +32,9 @@ struct Running {
 fn probe() -> Probe {
     Probe {
         refusal: Box::new(|_| Box::pin(async { None })),
-        facts: Box::new(|| Facts {
+        facts: Box::new(|| ScrapeValues {
             leader: 1,
-            ..Facts::default()
+            ..ScrapeValues::default()
         }),
         local_read: Box::new(|| Ok(())),
         linearizable_read: Box::new(|| Box::pin(async { Ok(()) })),
@@ -139,7 +139,7 @@ impl Running {
     /// Waits for every connection to end, then returns the line of a metric.
     async fn stop_and_read(mut self, metric: &str) -> String {
         self.drain().await;
-        let text = self.metrics.render(&Facts::default());
+        let text = self.metrics.render(&ScrapeValues::default());
         let line = text.lines().find(|line| line.starts_with(metric));
         line.unwrap_or_else(|| panic!("no {metric} in {text}"))
             .to_owned()
@@ -239,7 +239,7 @@ async fn calls_are_counted_by_their_outcome() {
     let metrics = running.metrics.clone();
     let line = running.stop_and_read(&handled("OK")).await;
     assert!(line.ends_with(" 1"), "{line}");
-    let text = metrics.render(&Facts::default());
+    let text = metrics.render(&ScrapeValues::default());
     assert!(text.contains(&format!("{}1\n", handled("NotFound"))));
 }
 
