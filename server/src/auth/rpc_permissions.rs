@@ -115,15 +115,15 @@ const REQUIREMENTS: &[(&str, Requirement)] = &[
 const _: () = {
     assert!(
         REQUIREMENTS.len() == RPCS.len(),
-        "an RPC has no row, or a row no RPC"
+        "REQUIREMENTS must have exactly one row per RPC"
     );
     let mut at = 0;
     while at < RPCS.len() {
         let (row, rpc) = (REQUIREMENTS[at].0.as_bytes(), RPCS[at].as_bytes());
-        assert!(row.len() == rpc.len(), "a row is not that of the RPC");
+        assert!(row.len() == rpc.len(), "REQUIREMENTS must match the order of RPCS");
         let mut byte = 0;
         while byte < rpc.len() {
-            assert!(row[byte] == rpc[byte], "a row is not that of the RPC");
+            assert!(row[byte] == rpc[byte], "REQUIREMENTS must match the order of RPCS");
             byte += 1;
         }
         at += 1;

@@ -243,8 +243,8 @@ impl Coordinator {
             name = %String::from_utf8_lossy(name),
             lease = format!("{:x}", granted.id),
             ttl_seconds = granted.ttl,
-            "a Lock or Campaign call came without a lease. It got one that nobody renews, and loses the lock when \
-             that expires. Have the client grant a lease, pass it with the call, and keep it alive"
+            "Lock or Campaign called without a lease: the server granted one that is never renewed, so the lock is lost when \
+             the lease expires. The client should grant a lease, pass it with the call, and keep it alive"
         );
         Ok(granted.id)
     }

@@ -56,7 +56,7 @@ async fn describe(coordinator: &Coordinator, caller: &Caller, cycle: &[Wait]) ->
         } = wait;
         let _ = write!(
             text,
-            "{separator}session {session}{who} waits for {what}, and session {behind} is before it"
+            "{separator}session {session}{who} waits for {what} behind session {behind}"
         );
     }
     if cycle.len() > DESCRIBED_MAX {

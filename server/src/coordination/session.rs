@@ -88,16 +88,16 @@ impl Session {
                 }
                 Ok(Ok(_)) => return ENDED,
                 Ok(Err(error)) => {
-                    tracing::debug!(lease = self.lease, ?error, "cannot renew a lease yet");
+                    tracing::debug!(lease = self.lease, ?error, "cannot renew a lease; retrying");
                 }
-                Err(_) => return "its lease could not be renewed in time",
+                Err(_) => return "the lease could not be renewed in time",
             }
         }
     }
 }
 
 /// The reason reported for a hold whose lease no longer exists.
-pub(crate) const ENDED: &str = "its lease has expired, or somebody revoked it";
+pub(crate) const ENDED: &str = "the lease expired or was revoked";
 
 fn deadline(sent_at: Duration, ttl: Duration) -> Duration {
     sent_at + ttl.saturating_sub(margin(ttl))

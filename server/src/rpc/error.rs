@@ -502,7 +502,7 @@ impl From<RpcError> for Status {
             RpcError::NotHeld(why) => Self::new(code, write_guard_message(&why)),
             RpcError::Deadlock(cycle) => Self::new(code, format!("{text}: {cycle}")),
             RpcError::ReservedName(name) => {
-                Self::new(code, format!("{text}: choose another name than {name:?}"))
+                Self::new(code, format!("{text}: choose a name other than {name:?}"))
             }
             _ => Self::new(code, text),
         }
@@ -513,22 +513,22 @@ impl From<RpcError> for Status {
 fn write_guard_message(why: &NotHeld) -> String {
     let text = |bytes: &[u8]| format!("{:?}", String::from_utf8_lossy(bytes));
     let given = match &why.given[..] {
-        [] => "This request shows no hold of it".to_owned(),
-        [token] => format!("The fencing token {token} is not that of its holder"),
-        tokens => format!("None of the fencing tokens {tokens:?} is that of its holder"),
+        [] => "The request carries no fencing token for the lock".to_owned(),
+        [token] => format!("Fencing token {token} does not belong to the current holder"),
+        tokens => format!("None of the fencing tokens {tokens:?} belongs to the current holder"),
     };
     let holder = match &why.holder {
         Some(holder) => format!(
-            "; {} holds it, with the token {}",
+            "; the lock is held by {} with token {}",
             text(&holder.key),
             holder.fencing_token
         ),
-        None if why.is_free => "; nobody holds it".to_owned(),
+        None if why.is_free => "; the lock is not held".to_owned(),
         None => String::new(),
     };
     format!(
-        "baton: to write under {}, hold the lock {}. {given}{holder}. Obtain the lock, then send its token as metadata \
-         baton-fencing-token, or compare the create revision of its key in the transaction that writes",
+        "baton: to write under {}, hold the lock {}. {given}{holder}. Acquire the lock, then send its token as \
+         baton-fencing-token metadata, or compare the create revision of its key in the writing transaction",
         text(&why.prefix),
         text(&why.lock)
     )

@@ -116,8 +116,8 @@ pub fn or_get(mut txn: TxnRequest, key: &Bytes) -> TxnRequest {
 /// If `prefix` is empty or ends with the byte 0xff. UTF-8 never contains that byte.
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
-    let last = end.last_mut().expect("a prefix is not empty");
-    *last = last.checked_add(1).expect("a prefix is text");
+    let last = end.last_mut().expect("the prefix must not be empty");
+    *last = last.checked_add(1).expect("the prefix must not end with 0xff");
     end.into()
 }
 

@@ -27,7 +27,7 @@ pub(super) fn parse(text: &[u8], kind: MessageDescriptor) -> Result<DynamicMessa
         let is_in_field = path.iter().any(|part| !matches!(part, Segment::Unknown));
         Status::invalid_argument(match is_in_field {
             true => format!("{path}: {error}"),
-            false => format!("not a request in JSON: {error}"),
+            false => format!("invalid JSON request: {error}"),
         })
     })
 }

@@ -54,7 +54,7 @@ impl<C: Stream<Item = Result<Bytes, Status>>> Reader<C> {
             }
             if self.text.len() > self.bytes_max {
                 return Some(Err(Status::resource_exhausted(format!(
-                    "a message of the request is longer than the limit of {} bytes",
+                    "request message exceeds the limit of {} bytes",
                     self.bytes_max
                 ))));
             }

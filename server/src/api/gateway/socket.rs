@@ -55,7 +55,7 @@ pub(super) fn open(
     };
     let key = key.ok_or_else(|| {
         Status::invalid_argument(
-            "a WebSocket takes Sec-WebSocket-Version: 13 and a Sec-WebSocket-Key",
+            "a WebSocket handshake requires Sec-WebSocket-Version: 13 and a Sec-WebSocket-Key header",
         )
     })?;
     let mut metadata = super::metadata(headers)?;

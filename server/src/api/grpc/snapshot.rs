@@ -77,7 +77,7 @@ pub(super) async fn send(core: &Core) -> Result<Responses, Status> {
     };
     #[allow(
         clippy::disallowed_methods,
-        reason = "it takes as long as the state is large, and the client slow"
+        reason = "a backup's duration depends on the state size and the client's speed"
     )]
     let thread = std::thread::Builder::new()
         .name("backup".into())
@@ -91,7 +91,7 @@ fn record(took: Duration) {
 }
 
 fn failed(error: &io::Error) -> Status {
-    tracing::error!(%error, "cannot make a backup");
+    tracing::error!(%error, "cannot create a backup");
     RpcError::BackupFailed.into()
 }
 

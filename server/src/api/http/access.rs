@@ -53,9 +53,8 @@ impl Access {
         Some(error(
             StatusCode::MISDIRECTED_REQUEST,
             format_args!(
-                "The host {host:?} is not one this server goes by, which protects it from DNS \
-                 rebinding (CVE-2018-5702).\nTo use that name, start the server with it in \
-                 --host-whitelist."
+                "The host {host:?} is not allowed. The server rejects unknown hosts to prevent DNS rebinding \
+                 (CVE-2018-5702).\nTo allow this host, add it to --host-whitelist."
             ),
         ))
     }

@@ -58,7 +58,7 @@ impl RequestBody {
             let seconds = READ_TIMEOUT.as_secs();
             return Err(BodyError {
                 status: StatusCode::REQUEST_TIMEOUT,
-                reason: format!("the request's body did not arrive within {seconds} seconds"),
+                reason: format!("the request body did not arrive within {seconds} seconds"),
             });
         };
         let body = body?;
@@ -94,7 +94,7 @@ async fn next(incoming: &mut Incoming) -> Option<Result<Bytes, BodyError>> {
     loop {
         let frame = incoming.frame().await?.map_err(|error| BodyError {
             status: StatusCode::BAD_REQUEST,
-            reason: format!("cannot read the request's body: {error}"),
+            reason: format!("cannot read the request body: {error}"),
         });
         // Frames other than data are trailers, which are ignored.
         if let Some(chunk) = frame.map(|frame| frame.into_data().ok()).transpose() {
@@ -117,6 +117,6 @@ async fn read(incoming: &mut Incoming, bytes_max: usize) -> Result<Bytes, BodyEr
 fn too_long(bytes_max: usize) -> BodyError {
     BodyError {
         status: StatusCode::PAYLOAD_TOO_LARGE,
-        reason: format!("the request's body is longer than the limit of {bytes_max} bytes"),
+        reason: format!("request body exceeds the limit of {bytes_max} bytes"),
     }
 }

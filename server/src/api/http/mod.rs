@@ -138,7 +138,7 @@ impl Http {
         // Browsers do not apply CORS to WebSockets, so the server must check the origin.
         if request.headers.contains_key(UPGRADE) && origin.is_none() && !access::is_own(&request) {
             let refusal =
-                "pages of this origin may not connect: start the server with it in --cors";
+                "WebSocket connections from this origin are not allowed: add the origin to --cors";
             return error(StatusCode::FORBIDDEN, refusal);
         }
         let path = request.uri.path();
@@ -230,7 +230,7 @@ impl Http {
         let from = match query(request, "from").next().map(str::parse) {
             None => 0,
             Some(Ok(from)) => from,
-            Some(Err(_)) => return error(StatusCode::BAD_REQUEST, "from is not an index"),
+            Some(Err(_)) => return error(StatusCode::BAD_REQUEST, "invalid `from` parameter: must be a Raft log index"),
         };
         let probe = &self.probe;
         let hashes: Vec<_> = (probe.state_hashes)(from)

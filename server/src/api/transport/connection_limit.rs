@@ -38,8 +38,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The open file limit is too low to serve clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this process may open {limit} files, but needs at least {needed}: raise the limit with `ulimit -n {needed}` in the \
-     shell, LimitNOFILE={needed} in the systemd unit, or --ulimit nofile={needed} for the container"
+    "the open file limit is {limit}, but must be at least {needed}: raise the limit with `ulimit -n {needed}` in the shell, \
+     LimitNOFILE={needed} in the systemd unit, or --ulimit nofile={needed} for the container"
 )]
 pub struct TooFewFiles {
     limit: u64,
@@ -107,7 +107,7 @@ impl ConnectionLimiter {
         let limit = match setrlimit(Resource::Nofile, raised) {
             Ok(()) => maximum,
             Err(error) => {
-                tracing::warn!(%error, "cannot raise the soft limit of open files to the hard limit");
+                tracing::warn!(%error, "cannot raise the soft open file limit to the hard limit");
                 current
             }
         };
@@ -196,7 +196,7 @@ impl ConnectionLimiter {
     /// Logs that a connection could not be accepted.
     pub(super) fn accept_failed(&self, error: &io::Error) {
         if self.shared.table.lock().may_warn() {
-            tracing::warn!(%error, "cannot accept connections; trying again");
+            tracing::warn!(%error, "cannot accept connections; retrying");
         }
     }
 
@@ -205,9 +205,9 @@ impl ConnectionLimiter {
             tracing::warn!(
                 limit = self.shared.limit,
                 connections = table.connections.len(),
-                "file descriptors are running out: idle connections are closed, and new clients refused if none is idle; \
-                 raise the limit of open files (`ulimit -n` in the shell, LimitNOFILE= in the systemd unit, \
-                 --ulimit nofile= for the container), or find the clients that open so many connections"
+                "file descriptors are running out: closing idle connections, and rejecting new clients if none is idle; raise \
+                 the open file limit (`ulimit -n` in the shell, LimitNOFILE= in the systemd unit, --ulimit nofile= for the \
+                 container), or find the clients that open too many connections"
             );
         }
     }

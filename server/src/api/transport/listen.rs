@@ -82,7 +82,7 @@ fn bind_one(url: &Url, is_port_shared: bool) -> io::Result<Bound> {
 fn explain(error: &io::Error, network: &str, address: &str) -> io::Error {
     let text = match error.kind() {
         io::ErrorKind::AddrInUse => "address already in use. Stop the process that listens there, or choose another port in \
-             --listen-client-urls, --listen-peer-urls and the addresses that others are given"
+         --listen-client-urls, --listen-peer-urls and the advertised URLs"
             .to_owned(),
         io::ErrorKind::AddrNotAvailable => "cannot assign requested address".to_owned(),
         io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
@@ -102,7 +102,7 @@ fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
         .find(|address| address.is_ipv4())
         .or_else(|| addresses.first())
         .copied()
-        .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{host} has no address")))
+        .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{host} does not resolve to any address")))
 }
 
 fn bind_tcp(address: SocketAddr, is_port_shared: bool) -> io::Result<TcpListener> {

@@ -398,7 +398,7 @@ where
 /// Returns the response for a client that is rejected for lack of file descriptors.
 fn refuse(is_grpc: bool) -> Response<Content> {
     const REASON: &str =
-        "this member has no file descriptors left for more clients; its log says what to do";
+        "this member has no file descriptors left for more clients; see the server log";
     connection_limit::count_refusal();
     if is_grpc {
         return Status::unavailable(REASON).into_http().map(Content::Http);

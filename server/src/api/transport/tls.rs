@@ -41,7 +41,7 @@ pub(super) async fn open(
         handshake(socket, address, shared, placement),
     )
     .await;
-    let timeout = || io::Error::new(io::ErrorKind::TimedOut, "no handshake in time");
+    let timeout = || io::Error::new(io::ErrorKind::TimedOut, "TLS handshake timed out");
     match opened.unwrap_or_else(|_| Err(timeout())) {
         Ok(opened) => Some(opened),
         Err(error) => {
@@ -77,10 +77,10 @@ async fn handshake(
         if shared.is_plain {
             return Ok(Opened::plain(stream));
         }
-        return Err(io::Error::other("it does not begin with a TLS handshake"));
+        return Err(io::Error::other("the connection does not begin with a TLS handshake"));
     }
     let tls = shared.handlers.tls.as_ref();
-    let tls = tls.ok_or_else(|| io::Error::other("there are no certificates"))?;
+    let tls = tls.ok_or_else(|| io::Error::other("no TLS certificate is configured"))?;
     let address = address.map(|address| address.ip());
     let ack_timeout = stream.ack_timeout.clone();
     let (stream, name) = Box::pin(tls.accept(stream, address)).await?;

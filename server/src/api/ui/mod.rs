@@ -74,7 +74,7 @@ fn compress(text: &str) -> Bytes {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     let written = encoder.write_all(text.as_bytes());
     let compressed = written.and_then(|()| encoder.finish());
-    compressed.expect("memory can be written to").into()
+    compressed.expect("writing to a Vec cannot fail").into()
 }
 
 /// Returns the UI's handler, to be mounted on the HTTP router.

@@ -553,7 +553,7 @@ impl V2 {
         hashed.map_err(|error| match error {
             PasswordError::TooLong => refuse(
                 StatusCode::BAD_REQUEST,
-                "auth: The password is too long: 72 bytes count",
+                "auth: The password is too long: the limit is 72 bytes",
             ),
             PasswordError::Busy => refuse(StatusCode::SERVICE_UNAVAILABLE, "auth: Too many logins"),
         })
@@ -589,7 +589,7 @@ fn root_role() -> HttpError {
 fn write_error(refusal: error::Refusal) -> HttpError {
     let why = match refusal.code {
         error::RAFT_INTERNAL => String::from_utf8_lossy(&refusal.cause).into_owned(),
-        _ => "auth: It was changed by somebody else at the same time: try again".to_owned(),
+        _ => "auth: Conflict with a concurrent update: retry the request".to_owned(),
     };
     refuse(error::status(refusal.code), why)
 }

@@ -149,7 +149,7 @@ impl V2 {
                 refuse(StatusCode::CONFLICT, "membership: ID exists")
             }
             MembersError::Refused(_) | MembersError::Failed(_) => {
-                tracing::warn!(%why, "members were not changed over the v2 API");
+                tracing::warn!(%why, "membership change through the v2 API failed");
                 refuse(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error")
             }
         })

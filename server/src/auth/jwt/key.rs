@@ -104,20 +104,20 @@ impl Key {
         let name = options.sign_method;
         if let Some(algorithm) = secret_method(name) {
             let path = options.private_key.ok_or_else(|| {
-                format!("sign-method={name} needs priv-key=FILE, a file that holds the secret")
+                format!("sign-method={name} needs priv-key=FILE, a file that contains the secret")
             })?;
             let secret = key_file::read(path)?;
             if secret.is_empty() {
-                return Err(format!("{path} is empty: it has to hold the secret"));
+                return Err(format!("{path} is empty: the file must contain the secret"));
             }
             return Ok(Self::Secret(hmac::Key::new(algorithm, &secret)));
         }
         let method = method(name).ok_or_else(|| {
-            format!("sign-method={name} is not supported: it has to be {METHODS}")
+            format!("sign-method={name} is not supported: use {METHODS}")
         })?;
         let not_taken = |path: &str, why: &str| {
             let takes = describe(method.key_type);
-            format!("{path} is not what sign-method={name} takes, {takes}: {why}")
+            format!("invalid key in {path}: sign-method={name} requires {takes}: {why}")
         };
         let private = options.private_key.map(|path| {
             let read = method.private_key(&KeyFile::private(path)?);
@@ -131,7 +131,7 @@ impl Key {
         let public = match (&private, public.transpose()?) {
             (None, None) => {
                 return Err(format!(
-                    "sign-method={name} needs priv-key=FILE, or pub-key=FILE if this member is only to verify tokens"
+                    "sign-method={name} needs priv-key=FILE, or pub-key=FILE if this member only verifies tokens"
                 ));
             }
             (None, Some(public)) => public,
@@ -140,7 +140,7 @@ impl Key {
             (Some(_), Some(_)) => {
                 let [public, private] = [options.public_key, options.private_key];
                 return Err(format!(
-                    "{} is not the public key of {}: give both of one pair, or leave out pub-key",
+                    "{} is not the public key of {}: use a matching key pair, or omit pub-key",
                     public.unwrap_or_default(),
                     private.unwrap_or_default()
                 ));
@@ -222,9 +222,9 @@ impl Method {
     /// Returns the public key in ring's encoding. Validates it here, because ring would just reject every signature without
     /// a reason.
     fn public_key(&self, file: &KeyFile) -> Result<Vec<u8>, &'static str> {
-        let (key_type, key) = file.public_key().ok_or("it cannot be read")?;
+        let (key_type, key) = file.public_key().ok_or("cannot parse the key")?;
         if key_type != Some(self.key_type) {
-            return Err("it is of another kind");
+            return Err("wrong key type");
         }
         let is_usable = match self.signing {
             Signing::Rsa(_) => {
@@ -236,7 +236,7 @@ impl Method {
         if is_usable {
             Ok(key)
         } else {
-            Err("its size or its form is another")
+            Err("unsupported key size or encoding")
         }
     }
 }

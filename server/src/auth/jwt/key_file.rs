@@ -48,11 +48,11 @@ impl KeyFile {
     pub fn private(path: &str) -> Result<Self, String> {
         let found = Self::find(path, |tag| tag.ends_with("PRIVATE KEY"))?;
         let found = found.ok_or_else(|| {
-            format!("{path} has no private key in PEM form, such as 'openssl genpkey' writes")
+            format!("{path} has no private key in PEM format: generate one with 'openssl genpkey'")
         })?;
         if found.0.tag() == "ENCRYPTED PRIVATE KEY" || found.0.headers().get("DEK-Info").is_some() {
             return Err(format!(
-                "{path} is encrypted: decrypt it with 'openssl pkey', and keep others from reading it"
+                "{path} is encrypted: decrypt it with 'openssl pkey' and restrict read access to the file"
             ));
         }
         Ok(found)
@@ -64,13 +64,13 @@ impl KeyFile {
             tag.ends_with("PUBLIC KEY") || tag == "CERTIFICATE"
         })?;
         found.ok_or_else(|| {
-            format!("{path} has no public key in PEM form, such as 'openssl pkey -pubout' writes")
+            format!("{path} has no public key in PEM format: export one with 'openssl pkey -pubout'")
         })
     }
 
     fn find(path: &str, is_wanted: impl Fn(&str) -> bool) -> Result<Option<Self>, String> {
         let parts = pem::parse_many(read(path)?);
-        let parts = parts.map_err(|error| format!("{path} is no valid PEM: {error}"))?;
+        let parts = parts.map_err(|error| format!("{path} is not valid PEM: {error}"))?;
         Ok(parts
             .into_iter()
             .find(|part| is_wanted(part.tag()))

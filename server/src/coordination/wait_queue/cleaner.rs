@@ -50,7 +50,7 @@ pub async fn run(core: Core, mut removals: mpsc::UnboundedReceiver<Removal>) {
                 tracing::warn!(
                     %error,
                     keys = batch.len(),
-                    "cannot remove the keys of waiters that went away; trying again"
+                    "cannot remove the keys of canceled waiters; retrying"
                 );
                 pending.extend(batch);
                 tokio::time::sleep(pause).await;

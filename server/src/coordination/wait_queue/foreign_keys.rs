@@ -35,8 +35,8 @@ impl ForeignKeys {
                 tracing::warn!(
                     name = %String::from_utf8_lossy(name),
                     key = %String::from_utf8_lossy(&key),
-                    "nobody can get this lock until this key is deleted. Every key under a lock's name waits in line: \
-                     keep data, and locks with longer names, elsewhere"
+                    "this lock cannot be acquired until this key is deleted. Every key under a lock's name counts as a \
+                     waiter: keep data and nested lock names under a different prefix"
                 );
             }
         }

@@ -46,7 +46,7 @@ pub async fn run(core: Core, mut finished: mpsc::UnboundedReceiver<i64>) {
             Err(ProposeError::Stopped) => return,
             // Leave the leases to expire.
             Err(ProposeError::MembersTooOld) => leases.clear(),
-            Err(error) => tracing::debug!(%error, "cannot end the leases of calls yet"),
+            Err(error) => tracing::debug!(%error, "cannot revoke the leases of finished calls; retrying"),
         }
     }
 }

@@ -209,7 +209,7 @@ impl WaitQueues {
             let put = put_again(&position.key, waiter.create_revision);
             tokio::spawn(pausable(async move {
                 if let Err(error) = core.propose(INTERNAL_CALLER, put).await {
-                    tracing::debug!(%error, "the next in line for permits is not told to look");
+                    tracing::debug!(%error, "cannot wake the next semaphore waiter");
                 }
             }));
         }

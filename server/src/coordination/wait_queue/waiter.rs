@@ -76,19 +76,19 @@ pub enum WaitError {
     #[error(transparent)]
     Failed(#[from] ProposeError),
     /// Some keys of a multi-lock already exist.
-    #[error("it is in one of these lines already")]
+    #[error("the session is already in one of these wait queues")]
     AlreadyQueued,
     /// The conditions for joining do not hold.
-    #[error("its conditions do not hold")]
+    #[error("the conditions for joining the wait queue are not met")]
     NotFree,
     /// The key is gone: its lease ended, or a client deleted it.
     #[error("session is expired")]
     Expired,
     /// The request exceeds the semaphore's limit.
-    #[error("there are fewer permits than that")]
+    #[error("the requested permits exceed the semaphore's limit")]
     TooManyPermits,
     /// The semaphore's stored limit is not a number.
-    #[error("the limit of the semaphore is no number")]
+    #[error("the semaphore's stored limit is not a number")]
     InvalidLimit,
     /// A read failed.
     #[error(transparent)]

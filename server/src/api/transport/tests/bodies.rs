@@ -108,7 +108,7 @@ async fn a_body_over_the_limit_is_refused() {
             assert_eq!(text(answer).await.len(), LIMIT);
             let refusal = client.post(body(LIMIT + 1)).await;
             assert_eq!(refusal.status(), 413);
-            let reason = "the request's body is longer than the limit of 1000 bytes";
+            let reason = "request body exceeds the limit of 1000 bytes";
             assert_eq!(text(refusal).await, reason);
         }
     }
@@ -133,7 +133,7 @@ async fn a_stalled_body_times_out() {
         let stuck = StreamBody::new(begun.chain(stream::pending()));
         let refusal = client.post(stuck.boxed_unsync()).await;
         assert_eq!(refusal.status(), 408);
-        let reason = "the request's body did not arrive within 30 seconds";
+        let reason = "the request body did not arrive within 30 seconds";
         assert_eq!(text(refusal).await, reason);
     }
 }
