@@ -46,7 +46,7 @@ impl Change {
         let damaged = |what| rows.damaged(&row, what);
         let is_deletion = row.len() == REVISION + 1 && row[REVISION] == b't';
         if !(is_deletion || row.len() == REVISION) || row[8] != b'_' {
-            return Err(damaged("is no revision"));
+            return Err(damaged("is not a valid revision"));
         }
         let number = |from: usize| {
             let bytes = row[from..from + 8].iter();
@@ -54,12 +54,12 @@ impl Change {
         };
         let revision = i64::try_from(number(0)).ok().filter(|main| *main > 0);
         let (Some(revision), Ok(place)) = (revision, u32::try_from(number(9))) else {
-            return Err(damaged("is no revision"));
+            return Err(damaged("is not a valid revision"));
         };
-        let pair = KeyValue::decode(value.clone()).map_err(|_| damaged("has no pair"))?;
+        let pair = KeyValue::decode(value.clone()).map_err(|_| damaged("does not hold a valid key-value pair"))?;
         let is_of_revision = pair.mod_revision == revision && pair.version > 0;
         if !is_deletion && !pair.key.is_empty() && !is_of_revision {
-            return Err(damaged("has the pair of another revision"));
+            return Err(damaged("holds the key-value pair of another revision"));
         }
         Ok(Self {
             revision,
@@ -109,7 +109,7 @@ impl Contents {
             let lease = StoredLease::decode(value).ok();
             match lease.filter(|lease| lease.id.to_be_bytes() == key[..] && lease.id != 0) {
                 Some(lease) => contents.leases.insert(lease.id, lease.ttl),
-                None => return Err(leases.damaged(&key, "is no lease")),
+                None => return Err(leases.damaged(&key, "is not a valid lease")),
             };
         }
         let mut users = database.rows(bucket::USERS)?;
@@ -117,7 +117,7 @@ impl Contents {
             let (key, value) = row?;
             match User::decode(value) {
                 Ok(user) if user.name == key => contents.users.push(user),
-                _ => return Err(users.damaged(&key, "is no user")),
+                _ => return Err(users.damaged(&key, "is not a valid user")),
             }
         }
         let mut roles = database.rows(bucket::ROLES)?;
@@ -125,7 +125,7 @@ impl Contents {
             let (key, value) = row?;
             match Role::decode(value) {
                 Ok(role) if role.name == key => contents.roles.push(role),
-                _ => return Err(roles.damaged(&key, "is no role")),
+                _ => return Err(roles.damaged(&key, "is not a valid role")),
             }
         }
         let guards = database.rows(bucket::GUARDS)?;
@@ -140,7 +140,7 @@ impl Contents {
                 b"scheduledCompactRev" | b"finishedCompactRev" => {
                     let revision = value.first_chunk().map(|main| i64::from_be_bytes(*main));
                     let Some(revision) = revision.filter(|revision| *revision >= 0) else {
-                        return Err(rows.damaged(&key, "is no revision"));
+                        return Err(rows.damaged(&key, "is not a valid revision"));
                     };
                     self.compact_revision = self.compact_revision.max(revision);
                 }
@@ -160,7 +160,7 @@ impl Contents {
                 b"authEnabled" => self.is_auth_enabled = value[..] == [1],
                 b"authRevision" => match value[..].try_into() {
                     Ok(revision) => self.auth_revision = u64::from_be_bytes(revision),
-                    Err(_) => return Err(rows.damaged(&key, "is no number")),
+                    Err(_) => return Err(rows.damaged(&key, "is not a 64-bit number")),
                 },
                 _ => {}
             }
@@ -184,7 +184,7 @@ impl Contents {
             let change = Change::read(&rows, row.0, row.1)?;
             let place = (change.revision, change.place);
             if place <= last {
-                return Err(rows.damaged(&change.row, "is there twice"));
+                return Err(rows.damaged(&change.row, "is a duplicate"));
             }
             last = place;
             Ok(Some(change))

@@ -103,6 +103,6 @@ mod tests {
         pages(&input, &path);
         let database = Database::open(&path).expect("it opens");
         let error = database.buckets().expect_err("it is refused").to_string();
-        assert!(error.contains("belongs to several others"), "{error}");
+        assert!(error.contains("referenced by more than one page"), "{error}");
     }
 }

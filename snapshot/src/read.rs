@@ -224,7 +224,7 @@ impl Database {
         let mut top = Rows::new(self, String::new(), pages.read(self.meta.root)?);
         while let Some((name, value, flags)) = top.next_element()? {
             if flags & IS_BUCKET == 0 {
-                return Err(top.damaged(&name, "is no bucket"));
+                return Err(top.damaged(&name, "is not a bucket"));
             }
             let Some(root) = value.get(..16).map(|bucket| u64_at(bucket, 0)) else {
                 return Err(top.damaged(&name, "is too short for a bucket"));
@@ -274,7 +274,7 @@ impl<'a> Pages<'a> {
         let damaged = |what| Error::Page { page: id, what };
         let Meta { end, page_size, .. } = self.database.meta;
         if !(2..end).contains(&id) {
-            return Err(damaged("does not exist, but another page names it"));
+            return Err(damaged("does not exist, but another page refers to it"));
         }
         let follows = id == self.next;
         if !follows {
@@ -288,12 +288,12 @@ impl<'a> Pages<'a> {
         }
         let size = page_size as usize;
         if u64_at(&self.ahead, 0) != id {
-            return Err(damaged("has the number of another page"));
+            return Err(damaged("has the wrong page ID in its header"));
         }
         let overflow = u64::from(u32_at(&self.ahead, 12));
         let pages = overflow + 1;
         if overflow >= end - id || pages * size as u64 > PAGE_BYTES_MAX {
-            return Err(damaged("goes on behind the end"));
+            return Err(damaged("extends past the end of the database or exceeds the maximum page size"));
         }
         if self.ahead.len() < pages as usize * size {
             self.fetch(pages)?;
@@ -363,7 +363,7 @@ impl Page {
         }
         let count = usize::from(u16_at(&bytes, 10));
         if HEADER + count * ELEMENT > bytes.len() {
-            return Err(damaged("has more rows than fit into it"));
+            return Err(damaged("has a row count that exceeds its size"));
         }
         let is_leaf = match u16_at(&bytes, 8) {
             LEAF => true,
@@ -385,7 +385,7 @@ impl Page {
         let spent = left.checked_sub(self.bytes.len() as u64);
         spent.ok_or(Error::Page {
             page: self.id,
-            what: "belongs to several others",
+            what: "is referenced by more than one page",
         })
     }
 
@@ -396,7 +396,7 @@ impl Page {
         if end > self.bytes.len() as u64 {
             return Err(Error::Page {
                 page: self.id,
-                what: "has a row that ends behind it",
+                what: "has a row that extends past the end of the page",
             });
         }
         Ok(self.bytes.slice(start as usize..end as usize))
@@ -478,9 +478,9 @@ impl<'a> Rows<'a> {
                 let row = page.slice(at, position, u64::from(key) + u64::from(value))?;
                 let (key, value) = (row.slice(..key as usize), row.slice(key as usize..));
                 self.rows_left = (self.rows_left.checked_sub(row.len() as u64))
-                    .ok_or_else(|| damaged("has rows within each other"))?;
+                    .ok_or_else(|| damaged("has overlapping rows"))?;
                 if key <= self.last {
-                    return Err(damaged("has a row that is not in order"));
+                    return Err(damaged("has a row that is out of order"));
                 }
                 self.last = key.clone();
                 return Ok(Some((key, value, flags)));
@@ -502,7 +502,7 @@ impl Iterator for Rows<'_> {
     fn next(&mut self) -> Option<Self::Item> {
         let row = match self.next_element() {
             Ok(Some((key, _, flags))) if flags & IS_BUCKET != 0 => {
-                Err(self.damaged(&key, "is a bucket within a bucket"))
+                Err(self.damaged(&key, "is a nested bucket"))
             }
             Ok(row) => Ok(row?),
             Err(error) => Err(error),

@@ -97,7 +97,7 @@ impl Layout {
         let mut writer = Writer::new(Some(&mut out));
         fill(&mut writer)?;
         if writer.finish()? != self {
-            return Err(invalid("the rows are not those that were laid out"));
+            return Err(invalid("the rows do not match the computed layout"));
         }
         out.flush()
     }
@@ -162,7 +162,7 @@ impl<'a> Writer<'a> {
     /// Fails if `name` does not sort after the previous bucket's name, or if writing fails.
     pub fn bucket(&mut self, name: &'static str) -> io::Result<()> {
         if self.name.is_some_and(|last| last >= name) {
-            return Err(invalid("a bucket comes after a higher one"));
+            return Err(invalid("buckets must be written in ascending order"));
         }
         self.complete_bucket()?;
         self.name = Some(name);
@@ -203,7 +203,7 @@ impl<'a> Writer<'a> {
     /// Fails if no bucket is open, if `key` is empty or does not sort after the previous key, or if writing fails.
     pub fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         if key <= &self.last[..] || !self.is_open {
-            return Err(invalid("a row is not in order"));
+            return Err(invalid("rows must be written in ascending key order, into an open bucket"));
         }
         self.last.clear();
         self.last.extend_from_slice(key);

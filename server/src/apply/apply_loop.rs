@@ -245,7 +245,7 @@ impl ApplyLoop {
             let follows = before.is_none_or(|b| id.index == b.index + 1 && id.term >= b.term);
             if !follows {
                 return Err(out_of_order(format!(
-                    "entry {id:?} was given after {before:?}"
+                    "entry {id:?} is out of order: it does not follow {before:?}"
                 )));
             }
             before = Some(*id);
@@ -581,7 +581,7 @@ fn next_revision(revision: i64, id: log::LogId, changes: &RevisionEvents) -> io:
         return Ok(made);
     }
     Err(out_of_order(format!(
-        "{id:?} made revision {made} after {revision}"
+        "entry {id:?} produced revision {made}, which does not follow revision {revision}"
     )))
 }
 
@@ -595,7 +595,7 @@ fn assert_revision(state: &State, recorded: i64) {
     );
     assert!(
         state.compact_revision() <= recorded,
-        "a future revision is compacted"
+        "the compact revision is ahead of the current revision"
     );
 }
 

@@ -51,6 +51,6 @@ impl ApplyThread {
         let (work, result) = with_result(work);
         let _ = self.work.send(work);
         let result = result.await;
-        result.map_err(|_| io::Error::other("the thread that applies entries ended"))
+        result.map_err(|_| io::Error::other("the apply thread exited"))
     }
 }

@@ -115,8 +115,8 @@ pub fn decode(index: u64, command: Bytes) -> io::Result<Command> {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "entry {index} of the log is of a later release: {why}. Start this member with the release that the \
-                 other members run, on the same data directory"
+                "entry {index} of the log was written by a later release: {why}. Restart this member on the same data \
+                 directory with the release that the other members run"
             ),
         )
     };
@@ -124,12 +124,12 @@ pub fn decode(index: u64, command: Bytes) -> io::Result<Command> {
     if command.level > LEVEL {
         let level = command.level;
         return Err(unknown(format!(
-            "it needs level {level}, and this release has level {LEVEL}"
+            "it requires feature level {level}, but this release supports up to level {LEVEL}"
         )));
     }
     if command.op.is_none() {
         return Err(unknown(
-            "it is of a kind that this release does not know".to_owned(),
+            "its command type is unknown to this release".to_owned(),
         ));
     }
     Ok(command)

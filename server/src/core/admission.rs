@@ -85,7 +85,7 @@ impl Admission {
         if !raised {
             tracing::warn!(
                 quota_bytes = quota,
-                "the store has reached its quota; raising an alarm"
+                "the store has reached its quota; raising the NOSPACE alarm"
             );
             let alarm = AlarmRequest {
                 action: AlarmAction::Activate.into(),
@@ -94,7 +94,7 @@ impl Admission {
             };
             // Boxed, so that requests that are admitted don't reserve space for it.
             if let Err(error) = Box::pin(self.core.propose(INTERNAL_CALLER, alarm)).await {
-                tracing::warn!(%error, "the alarm could not be raised");
+                tracing::warn!(%error, "failed to raise the NOSPACE alarm");
             }
         }
         Err(NoSpace)

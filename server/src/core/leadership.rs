@@ -29,7 +29,7 @@ enum Backlog {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     /// The target cannot take over. This member remains the leader.
-    #[error("the member cannot take over")]
+    #[error("the target member cannot take over leadership")]
     Refused,
     /// No new leader emerged in time. The transfer may still complete.
     #[error("request timed out")]
@@ -98,7 +98,7 @@ impl Core {
                 tracing::warn!(
                     to = format!("{to:x}"),
                     %why,
-                    "leadership stays here: the member cannot take over"
+                    "leadership transfer failed: the target member cannot take over"
                 );
                 return Err(match why {
                     TransferFailure::Refused(_) => TransferError::Refused,

@@ -181,7 +181,7 @@ impl Core {
                 // A failed promotion is retried on the next tick.
                 let promoted = self.shared.raft.change_members(term, base, &promote).await;
                 if promoted.is_ok() {
-                    tracing::info!(member = format!("{id:x}"), "a new member can vote now");
+                    tracing::info!(member = format!("{id:x}"), "promoted a new member to voter");
                 }
             }
         }

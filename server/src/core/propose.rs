@@ -52,7 +52,7 @@ pub enum ProposeError {
     TimeoutConnectionLost,
     /// Not proposed: the cluster's feature level is too low for the command.
     #[error(
-        "a member of the cluster has not started yet, or is of a release that does not know this"
+        "the cluster's feature level is too low for this request: a member has not started yet or runs an older release"
     )]
     MembersTooOld,
     /// This member is stopping. The outcome is unknown.

@@ -31,7 +31,7 @@ pub enum ScanError {
     #[error(transparent)]
     Refused(#[from] ApplyError),
     /// The state store lacks values that the index lists.
-    #[error("the state store lacks values that the index lists")]
+    #[error("the state store is missing values that the index refers to")]
     HistoryLost,
 }
 
@@ -85,7 +85,7 @@ macro_rules! scan {
             // The state store is replaced a moment before the state is.
             tokio::time::sleep(INSTALL_RETRY_INTERVAL).await;
             if attempts == ATTEMPTS_MAX {
-                tracing::error!("the state store lacks values that the index lists");
+                tracing::error!("the state store is missing values that the index refers to");
                 break Err(ScanError::HistoryLost);
             }
         }

@@ -20,13 +20,13 @@ use super::{Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The request was never sent and had no effect.
-    #[error("member {0:x} cannot be reached: {1}")]
+    #[error("member {0:x} is unreachable: {1}")]
     Unreachable(u64, String),
     /// The stream broke before the reply, so the outcome is unknown.
     #[error("connection to member {0:x} lost")]
     Lost(u64),
     /// The peer rejected the request, which had no effect.
-    #[error("member refused: {}", .0.detail)]
+    #[error("peer rejected the request: {}", .0.detail)]
     Refused(Refused),
 }
 
@@ -238,7 +238,7 @@ async fn run_calls(
                 }
                 if is_probe && !is_lost {
                     is_lost = true;
-                    tracing::warn!(member = format!("{to:x}"), %error, "a member cannot be reached");
+                    tracing::warn!(member = format!("{to:x}"), %error, "peer is unreachable");
                 }
                 // Also fail the requests that queued up during the attempt, instead of redialing for each.
                 let detail = error.to_string();
@@ -253,7 +253,7 @@ async fn run_calls(
         if is_probe {
             link.connected();
             if std::mem::take(&mut is_lost) {
-                tracing::info!(member = format!("{to:x}"), "a member can be reached again");
+                tracing::info!(member = format!("{to:x}"), "peer is reachable again");
             }
         }
         let mut waiting = BTreeMap::<u64, (ReplySender, Instant)>::new();

@@ -361,7 +361,7 @@ impl Router {
     /// Dials `via`, which is the destination of `hello` or a relay.
     async fn connect(&self, via: u64, hello: Hello) -> io::Result<PeerStream> {
         let urls = self.members.borrow().get(&via).cloned();
-        let urls = urls.ok_or_else(|| io::Error::other("no address known"))?;
+        let urls = urls.ok_or_else(|| io::Error::other("no known address for the peer"))?;
         let opened = tokio::time::timeout(self.open_timeout, self.net.open(urls, hello)).await;
         let opened = opened.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut)));
         if let Err(error) = &opened

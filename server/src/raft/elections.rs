@@ -139,7 +139,7 @@ impl Raft {
         }
         tracing::info!(
             term,
-            "no leader has been heard from, and a majority would vote for this member: starting an election"
+            "no heartbeat from a leader, and a quorum granted the pre-vote: starting an election"
         );
         let started = Instant::now();
         let _ = self.inner.trigger().elect(false).await;

@@ -49,7 +49,7 @@ impl LogStore {
             let _ = tx.send(result);
         }));
         rx.await
-            .unwrap_or_else(|_| Err(io::Error::other("the log was closed")))
+            .unwrap_or_else(|_| Err(io::Error::other("the WAL is closed")))
     }
 }
 
@@ -166,7 +166,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let committed = self.log.state().committed;
         if last < committed {
             let text =
-                format!("committed entries are to be removed: up to {committed:?}, after {last:?}");
+                format!("cannot truncate the Raft log after {last:?}: entries up to {committed:?} are committed");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         Self::durable(|done| self.log.truncate_after(last, done)).await

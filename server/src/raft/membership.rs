@@ -85,7 +85,7 @@ impl Raft {
                     | ChangeMembershipError::UncommittedLeaderLog(_),
                 ) => ChangeMembersError::Overtaken,
                 ClientWriteError::ChangeMembershipError(error) => {
-                    tracing::error!(%error, "consensus refused a membership change");
+                    tracing::error!(%error, "Raft rejected a membership change");
                     ChangeMembersError::NotLeader
                 }
             }),

@@ -344,9 +344,9 @@ impl Raft {
         let refused = |why: &str| TransferFailure::Refused(why.to_owned());
         let timeout = self.timers.election_timeout();
         if !self.voters_matched(timeout).contains_key(&to) {
-            return Err(refused("it does not answer"));
+            return Err(refused("the target is not responding"));
         }
-        let behind = |_| refused("it is behind, and does not catch up");
+        let behind = |_| refused("the target's log is behind and did not catch up in time");
         let term = self.view().term;
         // Keep accepting proposals until the target has nearly caught up.
         let last = self.last_proposed(term).await;
@@ -378,12 +378,12 @@ impl Raft {
             Ok(Ok(reply::Answer::Transfer(answer))) => {
                 Err(TransferFailure::Refused(answer.refused))
             }
-            Ok(Ok(_)) => Err(refused("it answers something else than it was asked")),
+            Ok(Ok(_)) => Err(refused("the target sent an unexpected response type")),
             Ok(Err(lost @ CallError::Lost(_))) => {
                 Err(TransferFailure::NoResponse(lost.to_string()))
             }
             Ok(Err(error)) => Err(refused(&error.to_string())),
-            Err(_) => Err(TransferFailure::NoResponse("it does not answer".to_owned())),
+            Err(_) => Err(TransferFailure::NoResponse("the target is not responding".to_owned())),
         }
     }
 
@@ -548,9 +548,9 @@ impl Raft {
             Some(openraft::raft::AppendEntriesResponse::Conflict) => {
                 let index = prev?.index;
                 (self.fatal)(format!(
-                    "the log has lost entry {index}, which this member had acknowledged: the disk did not keep what it had \
-                     synced, or an older copy of the data directory was put in its place. The member must not go on under \
-                     its id. {LOST_MEMBER_HELP}"
+                    "the Raft log has lost entry {index}, which this member had acknowledged: the disk lost fsynced data, or \
+                     the data directory was replaced with an older copy. This member must not rejoin under its current ID. \
+                     {LOST_MEMBER_HELP}"
                 ));
                 return None;
             }

@@ -140,7 +140,7 @@ fn rpc_error(error: CallError) -> RPCError<TypeConfig> {
 }
 
 fn unexpected() -> RPCError<TypeConfig> {
-    broken("the member answered something else than was asked")
+    broken("the peer sent an unexpected response type")
 }
 
 impl Connection {
@@ -248,7 +248,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                     }
                 }
                 () = overdue, if *self.in_flight > 0 => {
-                    return Some(Err(broken("the member acknowledges nothing")));
+                    return Some(Err(broken("timed out waiting for the peer to acknowledge entries")));
                 }
             };
             self.awaited_since = Instant::now();
@@ -272,7 +272,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                         .initial_lag
                         .map(|initial_lag| initial_lag + self.lag_growth_max)
                 {
-                    return Some(Err(broken("the member does not keep up with the log")));
+                    return Some(Err(broken("the peer is falling behind the Raft log")));
                 }
             }
             // The member closes the stream after any response other than an acknowledgement.
@@ -287,7 +287,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
             if let Some(Err(StreamAppendError::Conflict(at))) = result
                 && Some(at) <= *self.acknowledged
             {
-                return Some(Err(broken("the member has lost what it had acknowledged")));
+                return Some(Err(broken("the peer has lost entries that it had acknowledged")));
             }
             return Some(result.ok_or_else(|| broken("the append stream broke")));
         }
@@ -420,7 +420,7 @@ impl NetTransferLeader<TypeConfig> for Connection {
         _req: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(unreachable("openraft is not to hand leadership over"))
+        Err(unreachable("leadership transfer through openraft is not supported"))
     }
 }
 
@@ -443,7 +443,7 @@ impl NetSnapshot<TypeConfig> for Connection {
             let _sending = self.sending.read().await;
             let purged = self.log.upgrade().and_then(|log| log.state().purged);
             if purged.map(|id| id.index) > snapshot.meta.last_log_id.map(|id| id.index) {
-                let late = "the log was purged of what follows the snapshot while the member was not reached";
+                let late = "the snapshot is stale: the log entries after it were purged while the peer was unreachable";
                 return Err(io::Error::new(io::ErrorKind::NotConnected, late));
             }
             let transfer = Transfer::begin(Direction::Send, self.target);
@@ -461,7 +461,7 @@ impl NetSnapshot<TypeConfig> for Connection {
                     return Err(io::Error::other(result.error));
                 }
             }
-            Err(io::Error::other("the stream broke before the result"))
+            Err(io::Error::other("the snapshot stream closed before the peer sent a result"))
         };
         tokio::select! {
             biased;

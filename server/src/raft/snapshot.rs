@@ -69,7 +69,7 @@ async fn send_frame(tx: &mpsc::Sender<Frame>, kind: frame::Kind) -> io::Result<(
 /// If the stream breaks or the store cannot be read.
 pub async fn send(tx: &mpsc::Sender<Frame>, leader: Vote, snapshot: &Snapshot) -> io::Result<()> {
     let SnapshotData::View(view) = &snapshot.snapshot else {
-        return Err(io::Error::other("a received snapshot is not passed on"));
+        return Err(io::Error::other("a received snapshot cannot be forwarded"));
     };
     let start = SnapshotStart {
         vote: Some(vote_to_proto(&leader)),

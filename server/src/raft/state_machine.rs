@@ -127,7 +127,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     {
         let applied = self.apply_all(entries).await;
         if let Err(error) = &applied {
-            (self.fatal)(format!("an entry cannot be applied: {error}"));
+            (self.fatal)(format!("failed to apply an entry: {error}"));
         }
         applied
     }

@@ -74,12 +74,13 @@ struct Meta {
 pub enum DataDirError {
     /// Another process holds the directory's lock.
     #[error(
-        "data directory {0} is in use by another process: stop that one, or choose another --data-dir"
+        "data directory {0} is in use by another process: stop that process, or choose another --data-dir"
     )]
     Locked(PathBuf),
     /// A newer release wrote the directory.
     #[error(
-        "data directory {path} has format {found}, and this version knows formats up to {known}: start the version that wrote it"
+        "data directory {path} has format {found}, but this version supports only formats up to {known}: run the version \
+         that wrote it"
     )]
     NewerFormat {
         /// The directory.
@@ -104,7 +105,10 @@ pub enum DataDirError {
     },
     /// The identity file, `meta.json`, is corrupt.
     #[error(
-        "{path} cannot be read: {what}. It says which member this is and never changes: restore it from any copy of this data directory. If there is no copy, remove the file: the only member goes on if it is started once with --force-new-cluster and without --initial-cluster; one of several has to be replaced, with `batonctl member replace NAME`, and started with an empty data directory"
+        "{path} cannot be read: {what}. The file holds the member's identity and never changes: restore it from any copy of \
+         this data directory. If there is no copy, remove the file. Then, in a single-member cluster, start the member once \
+         with --force-new-cluster and without --initial-cluster; in a larger cluster, run `batonctl member replace NAME` and \
+         start the member with an empty data directory"
     )]
     Damaged {
         /// The file.
@@ -125,7 +129,8 @@ pub enum DataDirError {
     },
     /// The WAL is not in `--wal-dir`.
     #[error(
-        "the log of this member is in {found}, and not in --wal-dir={wanted}. Start it without --wal-dir, and it goes on there; or move the log first: `mkdir -p {wanted} && cp -a {found}/. {wanted} && sync && rm -r {found} && ln -sfn {wanted} {link}`"
+        "this member's WAL is in {found}, not in --wal-dir={wanted}. Start without --wal-dir to keep the current location, or \
+         move the WAL first: `mkdir -p {wanted} && cp -a {found}/. {wanted} && sync && rm -r {found} && ln -sfn {wanted} {link}`"
     )]
     LogElsewhere {
         /// The WAL's actual directory.
@@ -137,17 +142,20 @@ pub enum DataDirError {
     },
     /// The data directory is new, but `--wal-dir` is not empty.
     #[error(
-        "--wal-dir={0} is not empty, and the data directory is new. If this is the only member, and it lost nothing but its data directory, start it once with --force-new-cluster: it goes on with that log. One of several has to be replaced, with `batonctl member replace NAME`, and started with an empty --wal-dir"
+        "--wal-dir={0} is not empty, but the data directory is new. If this is the only member and it lost only its data \
+         directory, start it once with --force-new-cluster to recover from that WAL. In a larger cluster, run `batonctl \
+         member replace NAME` and start the member with an empty --wal-dir"
     )]
     ForeignLog(PathBuf),
     /// Another process, with a different data directory, holds the WAL's lock.
     #[error(
-        "the log in {0} is in use by another process: stop that one, or choose another --wal-dir"
+        "the WAL in {0} is in use by another process: stop that process, or choose another --wal-dir"
     )]
     LogLocked(PathBuf),
     /// The WAL is linked to an external directory that is missing.
     #[error(
-        "the log of this member is in {0}, which is not there now: mount the disk that has it, and start the member again. If that disk is lost, the member must not go on under its id. {help}",
+        "this member's WAL directory {0} is missing: mount the disk that holds it, and restart the member. If that disk is \
+         lost, this member must not rejoin under its current ID. {help}",
         help = super::LOST_MEMBER_HELP
     )]
     LogDirMissing(PathBuf),
@@ -165,8 +173,8 @@ pub enum DataDirError {
 fn ownership_hint(error: &io::Error) -> &'static str {
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
-            ". The data directory and all in it have to belong to the user that runs batond: see who that is, and run \
-             `chown -R USER` on the directory, or start batond as its owner"
+            ". The data directory and its contents must be owned by the user that runs batond: run `chown -R USER` on the \
+             directory with that user, or start batond as the directory's owner"
         }
         _ => "",
     }
@@ -488,7 +496,7 @@ fn reject_etcd_data(data_dir: &Path) -> Result<(), DataDirError> {
     tracing::warn!(
         path = %path.display(),
         found = found.join(", "),
-        "the data directory also has the data of an etcd member, which is ignored"
+        "the data directory also contains the data of an etcd member, which is ignored"
     );
     Ok(())
 }

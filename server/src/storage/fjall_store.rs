@@ -90,7 +90,7 @@ pub struct FjallStore {
 #[derive(Debug, thiserror::Error)]
 pub enum StateError {
     /// The store is corrupt.
-    #[error("the state in {path} is damaged: {what}")]
+    #[error("the state store in {path} is damaged: {what}")]
     Damaged {
         /// The directory.
         path: PathBuf,
@@ -98,7 +98,7 @@ pub enum StateError {
         what: String,
     },
     /// An I/O operation failed.
-    #[error("cannot use the state in {path}: {source}")]
+    #[error("cannot use the state store in {path}: {source}")]
     Io {
         /// The directory.
         path: PathBuf,
@@ -147,7 +147,7 @@ impl Drop for OpenDatabase {
         let remove = move || {
             drop(database);
             if let Err(error) = fs::remove_dir_all(&path) {
-                tracing::warn!(%error, path = %path.display(), "cannot remove replaced state");
+                tracing::warn!(%error, path = %path.display(), "cannot remove the old state store");
             }
         };
         match self.remove_async.load(Ordering::Relaxed) {
@@ -161,7 +161,7 @@ impl Drop for OpenDatabase {
 fn remove_in_background(remove: impl FnOnce() + Send + 'static) {
     let thread = std::thread::Builder::new().name("old-state".to_owned());
     if let Err(error) = thread.spawn(remove) {
-        tracing::warn!(%error, "replaced state is removed at the next start");
+        tracing::warn!(%error, "cannot start the cleanup thread; the old state store will be removed at the next start");
     }
 }
 
@@ -203,7 +203,7 @@ impl OpenDatabase {
     }
 
     fn database(&self) -> &Database {
-        self.database.as_ref().expect("there until dropped")
+        self.database.as_ref().expect("the database is present until drop")
     }
 
     fn table(&self, table: Table) -> &Keyspace {
@@ -305,7 +305,7 @@ impl FjallStore {
         let opened = match OpenDatabase::at(path.clone()) {
             Err(error @ fjall::Error::JournalRecovery(_)) => open_without_torn_batches(&dir, &path)
                 .map_err(|cause| {
-                    tracing::warn!(%cause, "cannot drop the unreadable end of the state's journal");
+                    tracing::warn!(%cause, "cannot discard the unreadable tail of the state store's journal");
                     error
                 }),
             opened => opened,
@@ -360,13 +360,13 @@ impl FjallStore {
             Err(error) => return Err(error),
         };
         if path.ends_with(&marked) {
-            tracing::warn!(path = %path.display(), "the state could not be synced; rewriting it");
+            tracing::warn!(path = %path.display(), "an earlier fsync of the state store failed; rewriting the store");
             let view = self.snapshot();
             match self.replace(&mut AllRows::of(&*view)) {
                 Err(error) if out_of_space(&error) => {
                     tracing::warn!(
-                        "there is not enough space to rewrite the state, so it is used as it is until the next start. \
-                         A power failure may damage it, and then only another member or a backup has the data"
+                        "not enough disk space to rewrite the state store; using it as is until the next start. A power \
+                         failure may corrupt it, and the data could then be recovered only from another member or a backup"
                     );
                     return Ok(());
                 }
@@ -543,7 +543,7 @@ impl StateStore for FjallStore {
             .iter()
             .any(|t| t.tree.sealed_memtable_count() > 0)
         {
-            return Err(io::Error::other("rows are still being written to tables"));
+            return Err(io::Error::other("memtables are still being flushed"));
         }
         let journal = open.path.join(newest_journal(&open.path)?);
         File::options().write(true).open(journal)?.set_len(0)
@@ -722,7 +722,7 @@ fn live_state(dir: &Path) -> io::Result<Option<String>> {
         return Ok(name);
     }
     let text = format!(
-        "the file {CURRENT} has to say {}, and names no state that is there",
+        "the file {CURRENT} does not name an existing state store: it must contain {}",
         states.join(" or ")
     );
     Err(io::Error::new(io::ErrorKind::InvalidData, text))
@@ -746,7 +746,7 @@ fn mark_sync_failed(state: &Path) {
         return;
     };
     if let Err(error) = fs::write(dir.join(SYNC_FAILED), name.as_encoded_bytes()) {
-        tracing::warn!(%error, "cannot mark the state as one that could not be synced");
+        tracing::warn!(%error, "cannot record that an fsync of the state store failed");
     }
 }
 
@@ -797,7 +797,7 @@ fn set_aside(dir: &Path, state: &Path) -> io::Result<()> {
 /// too.
 fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<OpenDatabase> {
     if dir.join(SYNC_FAILED).try_exists()? {
-        return Err(io::Error::other("it could not be synced"));
+        return Err(io::Error::other("an earlier fsync of the state store failed"));
     }
     let path = next_state(dir)?;
     let journal = newest_journal(damaged)?;
@@ -830,13 +830,13 @@ fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<OpenDatab
     let in_journal = newest(AbstractTree::get_highest_memtable_seqno);
     if in_journal < newest(AbstractTree::get_highest_persisted_seqno) {
         open.replaced.store(true, Ordering::Relaxed);
-        return Err(io::Error::other("tables have later batches"));
+        return Err(io::Error::other("the on-disk tables hold newer batches than the journal"));
     }
     fs_util::sync(&path)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     set_current(dir, &name)?;
     set_aside(dir, damaged)?;
-    tracing::warn!(path = %path.display(), "dropped the incomplete last writes to the state, after a power failure");
+    tracing::warn!(path = %path.display(), "discarded torn writes at the end of the state store after a power failure");
     Ok(open)
 }
 
@@ -868,7 +868,7 @@ fn into_io(error: fjall::Error) -> Result<io::Error, String> {
         {
             Ok(error)
         }
-        fjall::Error::Locked => Ok(io::Error::other("another process uses it")),
+        fjall::Error::Locked => Ok(io::Error::other("it is in use by another process")),
         error => Err(format!("{error:?}")),
     }
 }
@@ -941,7 +941,7 @@ mod tests {
             damaged.push(flipped);
         }
         let refused = || match FjallStore::open(dir.path()).unwrap_err() {
-            StateError::Damaged { what, .. } => assert!(what.contains("has to say state-1")),
+            StateError::Damaged { what, .. } => assert!(what.contains("must contain state-1")),
             error => panic!("{error}"),
         };
         for content in damaged {

@@ -62,7 +62,7 @@ impl MemStore {
             return Err(io::Error::other("injected error of the state store"));
         }
         match self.process {
-            Some(process) if process != state.epoch => Err(io::Error::other("the process is gone")),
+            Some(process) if process != state.epoch => Err(io::Error::other("the simulated process has exited")),
             _ => Ok(state),
         }
     }

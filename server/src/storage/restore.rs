@@ -32,7 +32,8 @@ use crate::storage::{
 const INITIAL_LOG_ID: LogId = LogId { term: 0, index: 0 };
 
 /// Recovery advice for errors that a restart cannot fix.
-const RESTORE_AGAIN_HELP: &str = "This member has not served yet: remove the directory, and run `batonctl snapshot restore FILE --data-dir NEW` again";
+const RESTORE_AGAIN_HELP: &str = "This member has not served any requests yet: remove the directory, and run `batonctl \
+    snapshot restore FILE --data-dir NEW` again";
 
 /// An error from importing a backup. No data from the backup is lost.
 #[derive(Debug, thiserror::Error)]
@@ -45,7 +46,7 @@ pub enum RestoreError {
     #[error("the restored snapshot cannot be used: {0}. {RESTORE_AGAIN_HELP}")]
     Snapshot(#[from] Error),
     #[error(
-        "the cluster that the snapshot was restored for is not valid: {0}. {RESTORE_AGAIN_HELP}"
+        "the cluster configuration of the restored snapshot is invalid: {0}. {RESTORE_AGAIN_HELP}"
     )]
     Cluster(String),
     #[error("the restored snapshot cannot be imported: {0}")]
@@ -152,7 +153,7 @@ async fn wait_durable(start: impl FnOnce(wal::Done)) -> io::Result<()> {
     start(Box::new(move |result| {
         let _ = done.send(result);
     }));
-    let closed = |_| Err(io::Error::other("the log was closed"));
+    let closed = |_| Err(io::Error::other("the WAL is closed"));
     is_done.await.unwrap_or_else(closed)
 }
 

@@ -243,7 +243,7 @@ impl SimDisk {
     pub fn damage(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let mut state = self.state.lock();
         let inode = state.names[name];
-        let file = state.files.get_mut(&inode).expect("a name has a file");
+        let file = state.files.get_mut(&inode).expect("a directory entry refers to an existing file");
         change(&mut file.durable);
         file.now.clone_from(&file.durable);
     }
@@ -513,7 +513,7 @@ fn put(content: &mut Vec<u8>, offset: u64, bytes: &[u8]) {
 }
 
 fn gone() -> io::Error {
-    io::Error::other("the process is gone, or its machine has crashed")
+    io::Error::other("the simulated process has exited, or its machine has crashed")
 }
 
 fn not_found() -> io::Error {

@@ -144,7 +144,7 @@ impl LiveRows {
         self.keys.sort_unstable();
         let some = self.keys.iter().map(|key| {
             let value = view.get(Table::Rev, key)?;
-            let value = value.ok_or_else(|| io::Error::other(format!("no row {key:?}")))?;
+            let value = value.ok_or_else(|| io::Error::other(format!("row {key:?} is missing")))?;
             Ok((Table::Rev, key.clone(), value))
         });
         some.chain(AllRows {

@@ -267,7 +267,7 @@ impl WatchHub {
             }
             assert!(
                 revision.follows(inner.published),
-                "revisions are published one after the other"
+                "revisions must be published consecutively"
             );
             if !inner.watchers.is_empty() {
                 inner.announce(revision);

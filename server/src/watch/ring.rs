@@ -204,7 +204,7 @@ impl Ring {
         let mut inner = self.inner.write();
         assert!(
             recorded.events.follows(inner.last()),
-            "revisions are recorded one after the other"
+            "revisions must be recorded consecutively"
         );
         inner.bytes += recorded.bytes;
         inner.revisions.push_back(recorded);
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "one after the other")]
+    #[should_panic(expected = "consecutively")]
     fn a_revision_gap_panics() {
         small().push(put(3, "k", "v"));
     }

@@ -114,15 +114,15 @@ pub enum ApplyError {
     AuthNotEnabled,
     #[error("revision of auth store is old")]
     AuthRevisionOld,
-    #[error("a guard asks for a lock that the request does not hold")]
+    #[error("a write guard requires a lock that the request does not hold")]
     NotHeld(Arc<NotHeld>),
-    #[error("nobody could obtain the lock of this guard")]
+    #[error("the write guard would prevent any client from acquiring its lock")]
     GuardLocksOut,
     #[error("guard not found")]
     GuardNotFound,
-    #[error("another request had the same name")]
+    #[error("the request ID was already used for a different request")]
     RetryDiffers,
-    #[error("the request took effect before, and its answer was too long to be remembered")]
+    #[error("the request was already applied, but its response was too large to keep for deduplication")]
     AnswerTooLong,
 }
 

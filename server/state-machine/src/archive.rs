@@ -29,7 +29,7 @@ pub(crate) struct NoArchive;
 
 impl Archive for NoArchive {
     fn read(&self, rev: Rev) -> KeyValue {
-        panic!("what stands at {rev:?} is to be read, and there is no archive")
+        panic!("cannot read the value at {rev:?}: no archive is configured")
     }
 }
 

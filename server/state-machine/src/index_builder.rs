@@ -134,7 +134,7 @@ struct IdentityHasher(u64);
 
 impl Hasher for IdentityHasher {
     fn write(&mut self, _: &[u8]) {
-        unreachable!("only numbers are hashed")
+        unreachable!("only integers are hashed")
     }
 
     fn write_u64(&mut self, hash: u64) {

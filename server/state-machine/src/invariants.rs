@@ -30,7 +30,7 @@ impl State {
             for (change, _) in entry.changes() {
                 size.add(&change);
                 if !places.insert(change.rev()) {
-                    return Err(format!("key {key:?}: {:?} is taken", change.rev()));
+                    return Err(format!("key {key:?}: {:?} is used by another change", change.rev()));
                 }
             }
             if let Some((Change { lease, .. }, _)) = entry.live()
@@ -41,18 +41,19 @@ impl State {
         }
         if !self.index.check() {
             return Err(
-                "live keys are not apart, or not listed in the order of their creation".to_owned(),
+                "the index's live and deleted keys are mixed or unsorted, or its directories are not in \
+                 creation order".to_owned(),
             );
         }
         if size != self.index.size() {
             let counted = self.index.size();
-            return Err(format!("rows take {size:?}, counted {counted:?}"));
+            return Err(format!("the rows' size is {size:?}, but the index tracks {counted:?}"));
         }
         for (id, lease) in self.leases.from(i64::MIN) {
             let keys = attached.remove(&id).unwrap_or_default();
             if keys != lease.keys {
                 return Err(format!(
-                    "lease {id} lists {:?}, attached are {keys:?}",
+                    "lease {id} lists keys {:?}, but the attached keys are {keys:?}",
                     lease.keys
                 ));
             }
@@ -81,10 +82,10 @@ fn check_key(entry: &KeyEntry, revision: i64) -> Result<(), String> {
             continue;
         };
         if last.rev() >= rev {
-            return Err(format!("{rev:?} follows {:?}", last.rev()));
+            return Err(format!("{rev:?} is out of order: it follows {:?}", last.rev()));
         }
         let (create_revision, version) = match (last.is_tombstone(), change.is_tombstone()) {
-            (true, true) => return Err(format!("{rev:?} deletes what is deleted")),
+            (true, true) => return Err(format!("{rev:?} deletes a key that is already deleted")),
             (false, true) => (0, 0),
             (true, false) => (change.main, 1),
             (false, false) => (last.create_revision, last.version + 1),

@@ -279,7 +279,7 @@ impl<T: Item> Sorted<T> {
     /// A block and the next one.
     fn two(&mut self, first: usize) -> [&mut Vec<T>; 2] {
         let two = self.blocks.get_disjoint_mut([first, first + 1]);
-        two.expect("whoever asks has seen both")
+        two.expect("the caller checked that both blocks exist")
     }
 
     pub fn remove(&mut self, slot: Slot) -> T {

@@ -55,9 +55,9 @@ pub fn start() -> Result<(), String> {
     if let Ok(name) = std::env::var(MUTANT) {
         let mutant = mutant(&name).map_err(|error| format!("{MUTANT}: {error}"))?;
         plant(Some(mutant));
-        tracing::warn!(mutant = name, about = mutant.about(), "a bug is in effect");
+        tracing::warn!(mutant = name, about = mutant.about(), "mutant enabled: a deliberate bug is active");
     }
-    tracing::warn!("this is a build for fault campaigns: it has fault points and planted bugs");
+    tracing::warn!("this is a fault-injection build: it includes failpoints and mutants (deliberate bugs)");
     Ok(())
 }
 
@@ -84,15 +84,15 @@ fn mutant(name: &str) -> Result<Mutant, String> {
     let mutant = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
     mutant
         .copied()
-        .ok_or_else(|| format!("there is no bug {name:?}"))
+        .ok_or_else(|| format!("unknown mutant {name:?}"))
 }
 
 fn parse(item: &str) -> Result<(u8, Armed), String> {
     let (name, action) = item
         .split_once('=')
-        .ok_or_else(|| format!("{item:?} is not point=action"))?;
+        .ok_or_else(|| format!("invalid failpoint {item:?}: expected point=action"))?;
     let point = Point::ALL.iter().find(|point| point.name() == name);
-    let point = point.ok_or_else(|| format!("there is no point {name:?}"))?;
+    let point = point.ok_or_else(|| format!("unknown failpoint {name:?}"))?;
     let number = |text: &str| {
         let number = text.parse().ok().filter(|number| *number > 0);
         number.ok_or_else(|| format!("{text:?} is not a positive number"))
@@ -110,7 +110,7 @@ fn parse(item: &str) -> Result<(u8, Armed), String> {
             time: Duration::from_millis(number(millis)?),
             hits_left: number(hits)?,
         },
-        _ => return Err(format!("there is no action {action:?}")),
+        _ => return Err(format!("unknown failpoint action {action:?}")),
     };
     let action = action.to_owned();
     Ok((*point as u8, Armed { action, kind }))

@@ -139,7 +139,7 @@ pub(super) fn read_batch(file: &[u8], at: usize, serial: u32, batch: u64, chain:
         Sector::Current { batch: found } if found != batch => {
             return damage(
                 at,
-                format!("batch {found} stands where batch {batch} is expected"),
+                format!("expected batch {batch}, found batch {found}"),
             );
         }
         Sector::Current { .. } => {}
@@ -150,7 +150,7 @@ pub(super) fn read_batch(file: &[u8], at: usize, serial: u32, batch: u64, chain:
     if before != chain || at + framed > file.len() {
         return damage(
             at,
-            format!("batch {batch} does not follow the one before it"),
+            format!("batch {batch} does not chain to the previous batch"),
         );
     }
     let mut damaged = None;

@@ -99,21 +99,21 @@ pub enum Driver {
 pub enum OpenError {
     /// The WAL should exist but does not.
     #[error(
-        "the log is gone. This member may have voted and acknowledged writes that it no longer knows of, so it must \
-         not go on under its id. {help}",
+        "the WAL is missing. This member may have lost votes and writes that it acknowledged, so it must not rejoin under its \
+         current ID. {help}",
         help = LOST_MEMBER_HELP
     )]
     Missing,
     /// Synced data is corrupt or missing.
     #[error(
-        "the log is damaged in {0}. Nothing was changed. Entries that this member acknowledged may be lost, so it \
-         must not go on under its id. {help}",
+        "the WAL is damaged in {0}. Nothing was changed. This member may have lost entries that it acknowledged, so it must \
+         not rejoin under its current ID. {help}",
         help = LOST_MEMBER_HELP
     )]
     Damaged(Damage),
     /// A newer release wrote the WAL.
     #[error(
-        "{file} has log format {found}, and this version knows formats up to {known}: start the version that wrote it"
+        "{file} has WAL format {found}, but this version supports only formats up to {known}: run the version that wrote it"
     )]
     NewerFormat {
         /// File name in the WAL directory.
@@ -124,7 +124,7 @@ pub enum OpenError {
         known: u32,
     },
     /// An I/O operation failed.
-    #[error("cannot read or write {file:?} of the log: {source}")]
+    #[error("cannot read or write WAL file {file:?}: {source}")]
     Io {
         /// File name in the WAL directory, or empty for the directory itself.
         file: String,
@@ -238,7 +238,7 @@ struct Failure {
 
 impl Failure {
     fn error(&self) -> io::Error {
-        io::Error::new(self.kind, format!("the log has failed: {}", self.text))
+        io::Error::new(self.kind, format!("the WAL has failed: {}", self.text))
     }
 }
 
@@ -450,7 +450,7 @@ impl Log {
             let (locations, limit) = {
                 let inner = self.shared.inner.lock();
                 if next < next_after(inner.state.purged) {
-                    return Err(io::Error::new(io::ErrorKind::NotFound, "entry is purged"));
+                    return Err(io::Error::new(io::ErrorKind::NotFound, "the entry has been purged"));
                 }
                 let to = to.min(next_after(inner.state.last));
                 if next >= to || (bytes >= max_bytes && !found.is_empty()) {
@@ -491,7 +491,7 @@ impl Log {
             if found.last().is_none_or(|entry| entry.id.index < next) {
                 // Either the segment was purged and recycled during the read, or it is corrupt.
                 if next >= next_after(self.state().purged) {
-                    let text = format!("entry {next} is not where it was written");
+                    let text = format!("entry {next} is missing from its recorded position in the WAL");
                     return Err(io::Error::new(io::ErrorKind::InvalidData, text));
                 }
             }
@@ -543,10 +543,10 @@ impl Inner {
             let next = next_after(before);
             let term = before.map_or(0, |before| before.term);
             let text = if id.index != next {
-                format!("entry {} given where {next} comes next", id.index)
+                format!("cannot append entry {}: the next index is {next}", id.index)
             } else if id.term < term {
                 format!(
-                    "entry {next} of term {} given after one of term {term}",
+                    "cannot append entry {next} with term {}: the previous entry has the higher term {term}",
                     id.term
                 )
             } else {

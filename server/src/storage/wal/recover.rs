@@ -71,7 +71,7 @@ impl DurableLog {
                     let next = next_after(self.state.last);
                     if id.index != next {
                         return Err(format!(
-                            "entry {} stands where {next} is expected",
+                            "found entry {}, expected entry {next}",
                             id.index
                         ));
                     }
@@ -218,7 +218,7 @@ pub(super) fn recover<D: Disk>(
     for (i, (serial, name)) in names.iter().enumerate() {
         let (header, file) = segment::load(disk, name, *serial)?;
         if header.name() != *name {
-            let what = format!("the file has another name: it was {}", header.name());
+            let what = format!("the segment file was renamed: its header has the name {}", header.name());
             return Err(OpenError::damaged(name, 0, &what));
         }
         if i == 0 {
@@ -226,7 +226,7 @@ pub(super) fn recover<D: Disk>(
         }
         if let Some((before, before_name, position, batch, chain)) = &previous {
             if before + 1 != *serial {
-                let what = format!("the segment {} before it is missing", serial - 1);
+                let what = format!("the preceding segment {} is missing", serial - 1);
                 return Err(OpenError::damaged(name, 0, &what));
             }
             if (*batch, *chain) != (header.batch, header.chain) {
@@ -240,7 +240,7 @@ pub(super) fn recover<D: Disk>(
                 return Err(OpenError::damaged(
                     name,
                     0,
-                    "the segment does not begin with what the one before it ends with",
+                    "the segment's initial state does not match the final state of the preceding segment",
                 ));
             }
         }
@@ -303,7 +303,7 @@ pub(super) fn recover<D: Disk>(
     if content.first > purged {
         let name = names.first().map_or("", |(_, name)| name);
         let what = format!(
-            "the log begins with entry {}, but only entries before {purged} were purged: a segment is missing",
+            "the WAL begins with entry {}, but only entries before {purged} were purged: a segment is missing",
             content.first
         );
         return Err(OpenError::damaged(name, 0, &what));

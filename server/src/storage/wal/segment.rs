@@ -57,7 +57,7 @@ impl Header {
             .get(..SECTOR)
             .ok_or_else(|| damaged("the file is shorter than a header"))?;
         if classify(sector, 0, serial) != (Sector::Current { batch: 0 }) {
-            return Err(damaged("the header of the segment is damaged"));
+            return Err(damaged("the segment header is damaged"));
         }
         let mut input = &sector[..BODY];
         let mut decode = || -> Option<Result<Self, u32>> {
@@ -77,7 +77,7 @@ impl Header {
             }))
         };
         match decode() {
-            None => Err(damaged("the header of the segment makes no sense")),
+            None => Err(damaged("the segment header cannot be decoded")),
             Some(Err(found)) => Err(OpenError::NewerFormat {
                 file: name.to_owned(),
                 found,
@@ -88,7 +88,7 @@ impl Header {
                     file: name.to_owned(),
                     offset: file.len() as u64,
                     what: format!(
-                        "the segment is {} bytes long and was {}",
+                        "the segment is {} bytes long, expected {}",
                         file.len(),
                         header.len
                     ),

@@ -385,7 +385,7 @@ impl<D: Disk> Writer<D> {
         };
         match step() {
             Err(error) if out_of_space(&error) => {
-                tracing::warn!(%error, "no space for the next segment of the log");
+                tracing::warn!(%error, "not enough disk space for the next WAL segment");
                 shared.space_low.store(true, Ordering::Relaxed);
                 self.retry_fill_at = self.position + FILL_BYTES;
                 self.drop_filling()

@@ -234,23 +234,23 @@ impl Tree {
         for (path, node) in self.nodes.iter().filter(|(path, _)| !path.is_empty()) {
             let above = parent(path).and_then(|above| self.nodes.get(above));
             if node.key != path || !above.is_some_and(|above| above.dir) {
-                return Err(format!("{node:?} is at {path:?}"));
+                return Err(format!("{node:?} is stored at {path:?}, which is not its key or has no parent directory"));
             }
             if node.dir == node.value.is_some() || node.modified_index > self.index() {
-                return Err(format!("{node:?} cannot be"));
+                return Err(format!("{node:?} has an invalid value or modified index"));
             }
             if let Some(expiration) = node.expiration {
                 expiring += 1;
                 let due = (expiration, node.created_index, path.clone());
                 if !self.expiring.contains(&due) {
-                    return Err(format!("{node:?} would not expire"));
+                    return Err(format!("{node:?} is missing from the expiry queue"));
                 }
             }
             bytes += row_of(node).bytes();
         }
         if (bytes, expiring) != (self.bytes, self.expiring.len()) {
             return Err(format!(
-                "rows have {bytes} bytes and {expiring} expire, counted {} and {}",
+                "the rows have {bytes} bytes and {expiring} expiring nodes, but the tracked counts are {} and {}",
                 self.bytes,
                 self.expiring.len()
             ));
