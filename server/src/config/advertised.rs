@@ -46,7 +46,9 @@ pub(super) async fn check(
                 .any(|at| addresses(b, &hosts).contains(at))
     })
     .map_err(|difference| {
-        let found = hosts.iter().map(|(host, at)| format!("{host} is {at:?}"));
+        let found = hosts
+            .iter()
+            .map(|(host, at)| format!("{host} resolves to {at:?}"));
         format!("{difference}; {}", found.collect::<Vec<_>>().join(", "))
     })
 }
@@ -88,13 +90,13 @@ async fn find(
     deadline: Instant,
     look_up: &impl AsyncFn(&str) -> io::Result<Vec<IpAddr>>,
 ) -> Result<Vec<IpAddr>, String> {
-    let mut why = "no answer".to_owned();
+    let mut why = "no response".to_owned();
     let found = timeout_at(deadline, async {
         loop {
             match look_up(host).await {
                 Ok(addresses) => return addresses,
                 Err(error) => {
-                    tracing::warn!(host, %error, "cannot resolve the host of a peer URL; trying again");
+                    tracing::warn!(host, %error, "cannot resolve the host of a peer URL; retrying");
                     why = error.to_string();
                 }
             }

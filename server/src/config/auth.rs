@@ -47,19 +47,24 @@ fn tokens(text: &str, warnings: &mut Vec<String>) -> Result<Option<Arc<Jwt>>, St
             return Err(format!("{option:?} is not of the form name=value"));
         }
         if options.insert(name, value).is_some() {
-            return Err(format!("{name} is given twice"));
+            return Err(format!("option {name} is given twice"));
         }
     }
     let mut take = |name| options.remove(name).filter(|value| !value.is_empty());
     let jwt = match kind {
         "simple" => None,
         "jwt" => Some(Jwt::new(&JwtOptions {
-            sign_method: take("sign-method").ok_or("jwt needs sign-method, such as RS256")?,
+            sign_method: take("sign-method")
+                .ok_or("jwt requires the sign-method option, such as sign-method=RS256")?,
             public_key: take("pub-key"),
             private_key: take("priv-key"),
             ttl: take("ttl").map_or(Ok(TOKEN_TTL_DEFAULT), ttl)?,
         })?),
-        _ => return Err(format!("tokens are 'simple' or 'jwt', not {kind:?}")),
+        _ => {
+            return Err(format!(
+                "token type must be 'simple' or 'jwt', not {kind:?}"
+            ));
+        }
     };
     warnings.extend(
         options
@@ -72,5 +77,5 @@ fn tokens(text: &str, warnings: &mut Vec<String>) -> Result<Option<Arc<Jwt>>, St
 fn ttl(text: &str) -> Result<Duration, String> {
     // JWT expiry has a resolution of one second.
     let ttl = value::parse_duration(text).filter(|ttl| ttl.as_secs() > 0);
-    ttl.ok_or_else(|| format!("ttl={text} has to be a time of a second or more, such as 5m"))
+    ttl.ok_or_else(|| format!("ttl={text} must be a duration of at least 1s, such as 5m"))
 }

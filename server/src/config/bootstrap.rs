@@ -120,7 +120,7 @@ pub(super) fn bootstrap(
 ) -> Result<Bootstrap, String> {
     let own = cluster.get(name).ok_or_else(|| {
         format!(
-            "couldn't find local name {name:?} in the initial cluster configuration: give the --name that this member has in \
+            "couldn't find local name {name:?} in the initial cluster configuration: --name must match this member's name in \
              --initial-cluster"
         )
     })?;

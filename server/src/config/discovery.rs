@@ -71,7 +71,7 @@ impl Discovery {
         }
         if settings.text("initial-cluster-state") == "existing" {
             return Err(
-                "--discovery-endpoints is for new clusters: give a member that joins one --initial-cluster"
+                "--discovery-endpoints is for new clusters only: use --initial-cluster to join an existing cluster"
                     .to_owned(),
             );
         }
@@ -129,7 +129,7 @@ fn credentials(settings: &Settings) -> Result<Option<Credentials>, String> {
     ) {
         ("", _) => return Ok(None),
         (user, "") => user.split_once(':').ok_or(
-            "--discovery-user has no password: give it as NAME:PASSWORD, or with --discovery-password",
+            "--discovery-user has no password: use NAME:PASSWORD, or set --discovery-password",
         )?,
         given => given,
     };

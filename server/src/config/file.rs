@@ -75,16 +75,16 @@ fn collect(
             let mut children = children.into_iter();
             return children.try_for_each(|(key, value)| collect(&parents, key, value, entries));
         }
-        _ if is_section => return Err(format!("{key} is not a section")),
+        _ if is_section => return Err(format!("{key} must be a mapping")),
         Value::Number(ns) if flag.is_some_and(|flag| flag.kind == Kind::Duration) => {
             format!("{ns}ns")
         }
         Value::Array(items) => match items.iter().map(scalar).collect::<Option<Vec<_>>>() {
             Some(texts) => texts.join(","),
             None if flag.is_none() => Value::Array(items).to_string(),
-            None => return Err(format!("{key} is not a list of values")),
+            None => return Err(format!("{key} must be a list of scalar values")),
         },
-        value => scalar(&value).ok_or_else(|| format!("{key} is not a value"))?,
+        value => scalar(&value).ok_or_else(|| format!("{key} must be a scalar value"))?,
     };
     // As with environment variables, an empty value counts as unset.
     if !text.is_empty() {

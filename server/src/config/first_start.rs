@@ -58,7 +58,7 @@ impl FirstStart {
             "existing" => InitialClusterState::Existing,
             other => {
                 return Err(format!(
-                    "invalid value {other:?} for --initial-cluster-state: 'new' or 'existing'"
+                    "invalid value {other:?} for --initial-cluster-state: must be 'new' or 'existing'"
                 ));
             }
         };

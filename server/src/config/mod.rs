@@ -305,7 +305,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         "extensive" => true,
         other => {
             return Err(format!(
-                "invalid value {other:?} for --metrics: 'basic' or 'extensive'"
+                "invalid value {other:?} for --metrics: must be 'basic' or 'extensive'"
             ));
         }
     };
@@ -429,7 +429,7 @@ fn quota(settings: &Settings, warnings: &mut Vec<String>) -> Result<Option<u64>,
     };
     if bytes > QUOTA_BYTES_ADVISED {
         warnings.push(format!(
-            "--quota-backend-bytes={given} is more than the advised maximum of {QUOTA_BYTES_ADVISED}"
+            "--quota-backend-bytes={given} exceeds the recommended maximum of {QUOTA_BYTES_ADVISED}"
         ));
     }
     Ok(Some(bytes))

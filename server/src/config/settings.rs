@@ -42,7 +42,7 @@ impl Settings {
             Some(value) => value,
             None => {
                 flags::find(name)
-                    .unwrap_or_else(|| panic!("the table of flags has {name}"))
+                    .unwrap_or_else(|| panic!("flag {name} is missing from the flag table"))
                     .default
             }
         }
@@ -102,7 +102,7 @@ impl Settings {
                 )));
             }
             self.warnings
-                .push(format!("--{old} is an old name: use --{new} instead"));
+                .push(format!("--{old} is deprecated: use --{new} instead"));
         }
         Ok(())
     }
@@ -201,14 +201,16 @@ fn from_file(
 ) -> Result<Settings, ConfigError> {
     let text = read_file(path)
         .map_err(|error| match error.kind() {
-            std::io::ErrorKind::InvalidData => "it is not in UTF-8: save it as UTF-8".to_owned(),
+            std::io::ErrorKind::InvalidData => {
+                "the file is not valid UTF-8: save it as UTF-8".to_owned()
+            }
             _ => error.to_string(),
         })
         .map_err(|why| ConfigError::fatal(format!("cannot read the config file {path}: {why}")))?;
     let mut settings = Settings::default();
     if ignores_flags {
         settings.warnings.push(format!(
-            "the config file {path} is used: all other flags are ignored"
+            "using the config file {path}: all other flags are ignored"
         ));
     }
     let invalid = |why| ConfigError::fatal(format!("the config file {path} is not valid: {why}"));

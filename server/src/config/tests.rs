@@ -421,7 +421,9 @@ fn short_values_are_cached_unless_the_cache_is_disabled() {
 fn a_quota_above_eight_gibibytes_is_accepted_with_a_warning() {
     let warned = |flag| {
         let warnings = flags(&[flag]).warnings;
-        warnings.iter().any(|warning| warning.contains("advised"))
+        warnings
+            .iter()
+            .any(|warning| warning.contains("recommended maximum"))
     };
     assert!(warned("--quota-backend-bytes=8589934593"));
     assert!(!warned("--quota-backend-bytes=8589934592"));
@@ -616,11 +618,11 @@ fn an_unprotected_listener_causes_a_warning() {
     for (args, warning) in [
         (
             &["--cert-file=a", "--key-file=b"][..],
-            "http://localhost:2379 is not encrypted: the certificate and key files are ignored there",
+            "http://localhost:2379 is not encrypted: the certificate and key files are ignored for this URL",
         ),
         (
             &["--client-cert-auth"],
-            "http://localhost:2379 is not encrypted: --client-cert-auth is ignored there",
+            "http://localhost:2379 is not encrypted: --client-cert-auth is ignored for this URL",
         ),
         (
             &[
@@ -628,8 +630,8 @@ fn an_unprotected_listener_causes_a_warning() {
                 "--peer-key-file=b",
                 "--peer-cert-allowed-cn=c",
             ],
-            "the allowed names and revocation lists for peer certificates have no effect, because no certificates are \
-             asked for",
+            "the allowed names and revocation lists for peer certificates have no effect, \
+             because the server does not request certificates",
         ),
         (
             &["--peer-cert-file=a", "--peer-key-file=b", "--peer-auto-tls"],
@@ -637,7 +639,7 @@ fn an_unprotected_listener_causes_a_warning() {
         ),
         (
             &["--cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_AES_128_CBC_SHA"],
-            "the weak cipher suite TLS_RSA_WITH_AES_128_CBC_SHA is not offered",
+            "ignoring the weak cipher suite TLS_RSA_WITH_AES_128_CBC_SHA",
         ),
     ] {
         let warnings = flags(args).warnings;
@@ -664,14 +666,14 @@ fn an_unusable_config_file_is_rejected_with_the_reason() {
     for (file, error) in [
         ("name: [", "is not valid"),
         ("max-txn-ops: many", "\"many\" for max-txn-ops"),
-        ("max-txn-ops: {a: 1}", "max-txn-ops is not a value"),
+        ("max-txn-ops: {a: 1}", "max-txn-ops must be a scalar value"),
         (
             "peer-transport-security: {cert-file: x}",
             "--peer-cert-file and --peer-key-file must both be present",
         ),
         (
             "client-transport-security: 7",
-            "client-transport-security is not a section",
+            "client-transport-security must be a mapping",
         ),
         (
             "listen-client-urls: http://localhost:1",
@@ -701,9 +703,12 @@ fn jwt_options_follow_the_etcd_syntax() {
         (tokens(",ttl"), "\"ttl\" is not of the form name=value"),
         (tokens(",ttl=1s=2s"), "is not of the form name=value"),
         (tokens(",ttl=1s,ttl=2s"), "ttl is given twice"),
-        (tokens(",ttl=0s"), "ttl=0s has to be"),
-        (tokens(",ttl=long"), "ttl=long has to be"),
-        ("--auth-token=jwt".to_owned(), "jwt needs sign-method"),
+        (tokens(",ttl=0s"), "ttl=0s must be"),
+        (tokens(",ttl=long"), "ttl=long must be"),
+        (
+            "--auth-token=jwt".to_owned(),
+            "jwt requires the sign-method option",
+        ),
         ("--auth-token=".to_owned(), "not \"\""),
         ("--auth-token=opaque".to_owned(), "not \"opaque\""),
     ] {

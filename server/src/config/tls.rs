@@ -128,7 +128,7 @@ impl Common {
         let mut cipher_suites = Vec::new();
         for name in &suites {
             if WEAK_CIPHER_SUITES.contains(&name.as_str()) {
-                warnings.push(format!("the weak cipher suite {name} is not offered"));
+                warnings.push(format!("ignoring the weak cipher suite {name}"));
             } else {
                 let suite = cipher_suite(name);
                 cipher_suites
@@ -136,7 +136,9 @@ impl Common {
             }
         }
         if !suites.is_empty() && cipher_suites.is_empty() {
-            return Err("--cipher-suites has none that this server offers".to_owned());
+            return Err(
+                "--cipher-suites must include at least one supported cipher suite".to_owned(),
+            );
         }
         Ok(Self {
             versions: match (min, max) {
@@ -270,8 +272,8 @@ impl Tls {
         )?;
         if is_auto && (authorities.is_some() || identifies_clients || allowed != Allowed::All) {
             return Err(
-                "members with --peer-auto-tls trust any certificate: to verify them, give each a certificate with \
-                 --peer-cert-file and --peer-key-file"
+                "members with --peer-auto-tls trust any certificate: to verify peers, set --peer-cert-file and --peer-key-file \
+                 on every member"
                     .to_owned(),
             );
         }
@@ -341,8 +343,8 @@ impl Tls {
         let has_rules = self.allowed != Allowed::All || self.revocations.is_some();
         if has_rules && !self.asks_for_certificates() {
             warnings.push(format!(
-                "the allowed names and revocation lists for {} certificates have no effect, because no certificates \
-                 are asked for",
+                "the allowed names and revocation lists for {} certificates have no effect, because the server does not request \
+                 certificates",
                 self.endpoint
             ));
         }
@@ -426,11 +428,13 @@ fn warn_about_plaintext_listeners(
     for url in listen.iter().filter(|url| !url.is_encrypted()) {
         if has_identity {
             warnings.push(format!(
-                "{url} is not encrypted: the certificate and key files are ignored there"
+                "{url} is not encrypted: the certificate and key files are ignored for this URL"
             ));
         }
         if let Some(flag) = asks_by {
-            warnings.push(format!("{url} is not encrypted: {flag} is ignored there"));
+            warnings.push(format!(
+                "{url} is not encrypted: {flag} is ignored for this URL"
+            ));
         }
     }
 }

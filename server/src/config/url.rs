@@ -42,7 +42,7 @@ impl Url {
         };
         if matches!(scheme, Scheme::Unix | Scheme::Unixs) {
             if address.is_empty() {
-                return Err(format!("URL names no socket: {text}"));
+                return Err(format!("URL has no socket path: {text}"));
             }
         } else {
             let authority = match address.split_once(['/', '?', '#']) {
@@ -83,7 +83,7 @@ impl Url {
         let urls = texts.iter().map(|text| Self::parse(text));
         let mut urls = urls.collect::<Result<Vec<_>, _>>()?;
         if urls.is_empty() {
-            return Err("a member needs a peer URL".to_owned());
+            return Err("at least one peer URL is required".to_owned());
         }
         urls.sort();
         Ok(urls)
@@ -177,7 +177,7 @@ mod tests {
             ("http://a:70000", "does not have the form \"host:port\""),
             ("http://::1:2", "does not have the form \"host:port\""),
             ("http://a:1/x", "URL must not contain a path"),
-            ("unix://", "names no socket"),
+            ("unix://", "has no socket path"),
         ] {
             let refusal = Url::parse(text).unwrap_err();
             assert!(refusal.contains(error), "{text}: {refusal}");

@@ -36,10 +36,10 @@ pub(super) fn check(kind: Kind, text: &str) -> Result<(), String> {
         Kind::Int => parse_int(text).is_some(),
         Kind::Uint => parse_int(text).is_some_and(|n| n >= 0),
         Kind::Millis if parse_number(kind, text).is_none() => {
-            return Err("give a number of milliseconds, such as 100 or 100ms".to_owned());
+            return Err("expected a number of milliseconds, such as 100 or 100ms".to_owned());
         }
         Kind::Bytes if parse_number(kind, text).is_none() => {
-            return Err("give a number of bytes, such as 8589934592 or 8GiB".to_owned());
+            return Err("expected a number of bytes, such as 8589934592 or 8GiB".to_owned());
         }
         Kind::Millis | Kind::Bytes => true,
         Kind::Duration => parse_duration(text).is_some(),

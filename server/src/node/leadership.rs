@@ -41,7 +41,7 @@ pub(super) async fn watch(
         }
         if view.failed {
             fatal(format!(
-                "consensus stopped on a storage error. {FAILED_DISK_HELP}"
+                "Raft stopped on a storage error. {FAILED_DISK_HELP}"
             ));
             return;
         }
@@ -90,7 +90,7 @@ pub(super) async fn watch(
         };
         if has_ended {
             if !*core.stopping().borrow() {
-                fatal("consensus stopped unexpectedly: start this member again".to_owned());
+                fatal("Raft stopped unexpectedly: restart this member".to_owned());
             }
             return;
         }

@@ -66,8 +66,8 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_millis(400);
 const TRANSFER_ATTEMPTS_MAX: usize = 2;
 
 /// Advice for the operator of a removed member.
-pub const REMOVED_MEMBER_HELP: &str = "this member was removed from the cluster for good. To let this machine take part again, \
-     add it as a new member with `batonctl member add NAME --peer-urls=URL`, and start it with an empty data directory";
+pub const REMOVED_MEMBER_HELP: &str = "this member was removed from the cluster permanently. To rejoin, add this machine \
+     as a new member with `batonctl member add NAME --peer-urls=URL`, and start it with an empty data directory";
 
 /// A member's startup options.
 #[derive(Clone, Debug)]
@@ -296,7 +296,7 @@ impl Node {
                 version: options.version.clone(),
             };
             if let Err(error) = core.propose(INTERNAL_CALLER, publish).await {
-                tracing::warn!(%error, "cannot publish this member yet; trying again");
+                tracing::warn!(%error, "cannot publish this member's attributes yet; retrying");
             }
         }
         self.clear_divergence_alarm().await;
@@ -329,9 +329,9 @@ impl Node {
                 break;
             };
             match tokio::time::timeout(TRANSFER_TIMEOUT, core.transfer_leader(to)).await {
-                Ok(Ok(next)) => tracing::info!(to = format!("{next:x}"), "handed leadership over"),
+                Ok(Ok(next)) => tracing::info!(to = format!("{next:x}"), "transferred leadership"),
                 Ok(Err(_)) | Err(_) => {
-                    tracing::warn!(to = format!("{to:x}"), "could not hand leadership over");
+                    tracing::warn!(to = format!("{to:x}"), "leadership transfer failed");
                 }
             }
         }
@@ -366,7 +366,7 @@ impl Node {
             Ok(Ok(()))
         ) {
             tracing::debug!(
-                "the state store did not settle in time: the next start has more to replay"
+                "the state store was not flushed in time: the next start will replay more of the Raft log"
             );
         }
         for task in self.tasks {

@@ -73,12 +73,12 @@ impl Acceptor {
                 Err(_) if !throttle.should_log(hello.from) => {}
                 Err(refusal) if refusal.kind() == REMOVED => tracing::info!(
                     from = format!("{:x}", hello.from),
-                    "told a member that it was removed from the cluster"
+                    "notified a peer that it was removed from the cluster"
                 ),
                 Err(refusal) => tracing::warn!(
                     from = format!("{:x}", hello.from),
                     %refusal,
-                    "refused a member's stream"
+                    "refused a peer stream"
                 ),
             }
             accepted
@@ -101,18 +101,18 @@ impl Acceptor {
         let refused = |why: String| Err(io::Error::other(why));
         if hello.cluster_id != self.core.cluster_id() {
             return refused(format!(
-                "cluster ID mismatch: this member belongs to cluster {:x}, the caller to {:x}. Members belong together if they first \
-                 started with the same --initial-cluster and --initial-cluster-token, or were restored from the same snapshot \
-                 with the same options: begin anew that way with whichever does not belong here",
+                "cluster ID mismatch: this member belongs to cluster {:x}, the caller to {:x}. All members must be bootstrapped \
+                 with the same --initial-cluster and --initial-cluster-token, or restored from the same snapshot with the same \
+                 options: bootstrap or restore the mismatched member again",
                 self.core.cluster_id(),
                 hello.cluster_id
             ));
         }
         if self.is_unknown_to_single_member(hello.from) && !planted(Mutant::JoinerFounds) {
             let why = format!(
-                "member {:x} runs in this cluster, in which this one knows nobody but itself: it has lost its data and begun \
-                 anew, or was given an older copy of them. What was written to it since then is not in the cluster, and it \
-                 must not go on. {LOST_MEMBER_HELP}",
+                "member {:x} belongs to this cluster, but the local member list contains only this member: this member has lost \
+                 its data and bootstrapped again, or was started from an older copy of its data. Writes to this member since \
+                 then are not in the cluster, so it must stop. {LOST_MEMBER_HELP}",
                 hello.from
             );
             self.core.shared.raft.fail(why);
@@ -122,7 +122,7 @@ impl Acceptor {
         if hello.to != self.core.member_id() && !is_passed_on {
             self.stop_if_replaced(hello.to);
             return refused(format!(
-                "member ID mismatch: this is member {:x}, the caller wants {:x}",
+                "member ID mismatch: this is member {:x}, the caller expected {:x}",
                 self.core.member_id(),
                 hello.to
             ));
@@ -130,7 +130,7 @@ impl Acceptor {
         let (lowest, highest) = PROTOCOL_VERSIONS;
         if hello.version_max < lowest || hello.version_min > highest {
             return refused(format!(
-                "peer protocol mismatch: this member speaks {lowest} to {highest}, the caller {} to {}",
+                "peer protocol mismatch: this member supports versions {lowest} to {highest}, the caller {} to {}",
                 hello.version_min, hello.version_max
             ));
         }
@@ -196,9 +196,9 @@ impl Acceptor {
             && raft.voters().contains(&self.core.member_id());
         if waits && !peers.members().borrow().contains_key(&successor) {
             raft.fail(format!(
-                "the cluster runs already, and looks for member {successor:x} here. This one waits in vain for the members that \
-                 it was first started with. Remove its data directory, which has no data yet, and start it with \
-                 --initial-cluster-state=existing"
+                "the cluster is already running and expects member {successor:x} at this address, so this member cannot \
+                 bootstrap with its original --initial-cluster. Remove its data directory, which has no data yet, and start it \
+                 with --initial-cluster-state=existing"
             ));
         }
     }
@@ -245,7 +245,10 @@ impl Acceptor {
                         may_be_old,
                     })
                 }
-                _ => refuse(refused::Reason::Invalid, "only members may ask"),
+                _ => refuse(
+                    refused::Reason::Invalid,
+                    "only membership queries are allowed on this stream",
+                ),
             };
             let reply = Reply {
                 id: call.id,
@@ -339,9 +342,12 @@ impl Acceptor {
 
     async fn consensus(&self, call: &Call) -> reply::Answer {
         let reply = self.core.shared.raft.answer(call).await;
-        reply
-            .and_then(|reply| reply.answer)
-            .unwrap_or_else(|| refuse(refused::Reason::Invalid, "the question has no answer here"))
+        reply.and_then(|reply| reply.answer).unwrap_or_else(|| {
+            refuse(
+                refused::Reason::Invalid,
+                "this member cannot serve the peer request",
+            )
+        })
     }
 
     async fn read_index(&self, asker: ReadRequester) -> reply::Answer {
@@ -396,7 +402,7 @@ impl Acceptor {
     async fn change_members(&self, request: &ChangeMembersRequest) -> Option<reply::Answer> {
         let change = request.change.as_ref().and_then(|c| c.kind.as_ref());
         let Some(change) = change else {
-            let unknown = "this release does not know the change";
+            let unknown = "this release does not support the membership change";
             return Some(refuse(refused::Reason::Invalid, unknown));
         };
         match self.core.change_members_local(request.term, change).await {
@@ -464,7 +470,7 @@ impl Acceptor {
                 return;
             }
             if let Err(error) = raft::send_state(&shared.flusher, &stream.tx).await {
-                tracing::warn!(%error, "a member asked for a snapshot and did not get it");
+                tracing::warn!(%error, "cannot send the snapshot that a peer requested");
             }
             return;
         }
@@ -485,5 +491,5 @@ fn refuse(reason: refused::Reason, detail: &str) -> reply::Answer {
 }
 
 fn not_leader() -> reply::Answer {
-    refuse(refused::Reason::NotLeader, "this member does not lead")
+    refuse(refused::Reason::NotLeader, "this member is not the leader")
 }

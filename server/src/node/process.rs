@@ -105,7 +105,7 @@ fn inspect(args: &[String]) -> ExitCode {
         _ => None,
     };
     let (Some(shows_entries), [dir]) = (shows_entries, &dirs[..]) else {
-        return usage_error("inspect takes a data directory, and --entries to show entries too");
+        return usage_error("inspect takes a data directory and an optional --entries flag");
     };
     let found = crate::storage::inspect(Path::new(dir), shows_entries);
     let printed = print(&format!("{found:#}\n"));
@@ -385,7 +385,7 @@ async fn end(
 fn fatal(logging: &Logging) -> Arc<dyn Fn(String) + Send + Sync> {
     let logging = logging.clone();
     Arc::new(move |error| {
-        tracing::error!(error, "cannot go on");
+        tracing::error!(error, "exiting after an unrecoverable error");
         logging.flush();
         std::process::exit(1);
     })
@@ -414,7 +414,10 @@ fn watch_signals(threads: &Threads, logging: &Logging) -> watch::Receiver<bool> 
                 _ = interrupt.recv() => "SIGINT",
             };
             if asked.send_replace(true) {
-                tracing::warn!(signal = name, "received a second signal; exiting at once");
+                tracing::warn!(
+                    signal = name,
+                    "received a second signal; exiting immediately"
+                );
                 logging.flush();
                 std::process::exit(1);
             }
@@ -505,7 +508,7 @@ async fn release_free_memory() -> Infallible {
             .name("memory".to_owned())
             .spawn(|| drop(std::hint::black_box(Box::new(0_u64))));
         if let Err(error) = thread {
-            tracing::debug!(%error, "cannot give back memory");
+            tracing::debug!(%error, "cannot release unused memory");
         }
     }
 }

@@ -40,7 +40,7 @@ pub(super) async fn recover(
     let me = options.identity.member_id;
     match open(options, peers, log, store, loaded).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::warn!(%error, "the applied state cannot be read; rebuilding it");
+            tracing::warn!(%error, "the state store cannot be read; rebuilding it");
             // The existing state may be the last copy, so discard it only once a replacement is available.
             if log.state().purged.is_some() {
                 restore_from_peer(options, peers, log, store).await?;
@@ -140,8 +140,8 @@ async fn fetch_recent(
     // Without --initial-cluster the configuration describes a cluster of one, under whatever id.
     if others.is_empty() || !options.members.contains_key(&me) {
         return Err(io::Error::other(format!(
-            "the applied state is gone or cannot be read, and the log no longer reaches back to its beginning. \
-             {LOST_STATE_HELP}"
+            "the state store is missing or unreadable, and the Raft log cannot rebuild the state because its oldest entries \
+             were purged. {LOST_STATE_HELP}"
         )));
     }
     let needed = log.state().purged.map_or(0, |id| id.index).max(known);
@@ -160,12 +160,12 @@ async fn fetch_recent(
                     from = format!("{id:x}"),
                     index = snapshot.last.index,
                     needed,
-                    "the applied state of the other member is older than the one needed; trying again"
+                    "the peer's snapshot is older than the required index; retrying"
                 ),
                 Err(error) => tracing::warn!(
                     from = format!("{id:x}"),
                     %error,
-                    "cannot fetch a snapshot to rebuild the applied state; trying again"
+                    "cannot fetch a snapshot to rebuild the applied state; retrying"
                 ),
             }
         }
@@ -195,7 +195,7 @@ async fn discard_conflicting_tail(log: &Log, applied: log::LogId) -> io::Result<
     );
     voided
         .await
-        .unwrap_or_else(|_| Err(io::Error::other("the log was closed")))
+        .unwrap_or_else(|_| Err(io::Error::other("the Raft log was closed")))
 }
 
 async fn fetch(peers: &Peers, from: u64) -> io::Result<raft::FetchedSnapshot> {

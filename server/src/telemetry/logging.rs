@@ -70,7 +70,7 @@ pub fn start(log: &Log) -> io::Result<Logging> {
             location = panic.location().map(tracing::field::display),
             backtrace = %std::backtrace::Backtrace::capture(),
             "panic: {}",
-            panic.payload_as_str().unwrap_or("of unknown cause")
+            panic.payload_as_str().unwrap_or("unknown cause")
         );
         at_panic.flush();
     }));

@@ -86,7 +86,7 @@ pub(super) fn certificates(
         .collect::<Result<Vec<_>, String>>()
         .map_err(unusable)?;
     if found.is_empty() {
-        return Err(unusable("it is not PEM".to_owned()));
+        return Err(unusable("no PEM certificate block found".to_owned()));
     }
     Ok((found, validities))
 }
@@ -94,7 +94,7 @@ pub(super) fn certificates(
 /// Reads a private key. Errors never include the file's contents.
 pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
     PrivateKeyDer::from_pem_slice(&read(path)?)
-        .map_err(|_| format!("{} has no private key in PEM", path.display()))
+        .map_err(|_| format!("{} has no private key in PEM format", path.display()))
 }
 
 /// Serial numbers of revoked certificates. As in etcd, the CRL's issuer is not checked.

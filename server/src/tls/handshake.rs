@@ -112,8 +112,8 @@ const ALERTS: &[(AlertDescription, &str)] = &[
 /// Rewrites the message of a rejected handshake to explain the cause. Returns other messages unchanged.
 pub fn explain(error: String) -> String {
     if error == Error::NoCertificatesPresented.to_string() {
-        return "client certificate authentication failed: the other side shows no certificate. Some clients show none whose \
-                key is not of a kind that is asked for: ECDSA with P-256 or P-384, Ed25519, or RSA"
+        return "client certificate authentication failed: the remote side presented no certificate. Some clients omit a \
+             certificate whose key type is not one of those requested: ECDSA with P-256 or P-384, Ed25519, or RSA"
             .to_owned();
     }
     let is_received = |(alert, _): &&(AlertDescription, &str)| {
@@ -123,13 +123,11 @@ pub fn explain(error: String) -> String {
         None => error,
         Some((AlertDescription::CertificateRequired, words)) => {
             format!(
-                "remote error: tls: {words}: the other side wants a certificate, and this one shows none"
+                "remote error: tls: {words}: the remote side requires a certificate, but none was presented"
             )
         }
         Some((_, words)) if words.contains("certificate") => {
-            format!(
-                "remote error: tls: {words}: the other side refuses the certificate that this one shows"
-            )
+            format!("remote error: tls: {words}: the remote side rejected the local certificate")
         }
         Some((_, words)) => format!("remote error: tls: {words}"),
     }

@@ -25,13 +25,13 @@ pub(super) fn refusal(
             Some(curve) if [OID_EC_P256, OID_NIST_EC_P384].contains(&curve) => return None,
             Some(curve) if curve == OID_NIST_EC_P521 => "ECDSA with P-521".to_owned(),
             Some(curve) => format!("ECDSA with the curve {curve}"),
-            None => "ECDSA with a curve of its own".to_owned(),
+            None => "ECDSA with a custom curve".to_owned(),
         },
         _ if *kind == OID_SIG_ED25519 => return None,
-        _ => format!("of the kind {kind}"),
+        _ => format!("of type {kind}"),
     };
     let (least, most) = (rsa_bits.start(), rsa_bits.end());
     Some(format!(
-        "its key is {found}, and has to be ECDSA with P-256 or P-384, Ed25519, or RSA with {least} to {most} bits"
+        "its key is {found}, but must be ECDSA with P-256 or P-384, Ed25519, or RSA with {least} to {most} bits"
     ))
 }

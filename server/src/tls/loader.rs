@@ -140,7 +140,7 @@ impl Loader<'_> {
             let roots = self.authorities()?;
             if roots.is_empty() {
                 return Err(
-                    "certificates are required, but there is no file of authorities, and the operating system trusts none"
+                    "certificates are required, but no trusted CA file is set and the system trust store is empty"
                         .to_owned(),
                 );
             }
@@ -270,7 +270,7 @@ fn unusable(pair: &KeyPair, own: &CertificateDer<'_>, error: &rustls::Error) -> 
     let (certificate, key) = (pair.certificate.display(), pair.key.display());
     let why = match files::parse(own) {
         Ok(own) if own.version() == X509Version::V1 => Some(
-            "it is of X.509 version 1, which names no hosts: make one with a subjectAltName"
+            "an X.509 version 1 certificate cannot list host names: issue a certificate with a subjectAltName"
                 .to_owned(),
         ),
         Ok(own) => key_types::refusal(&own, &key_types::OWN_RSA_BITS),

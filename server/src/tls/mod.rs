@@ -160,13 +160,13 @@ impl Tls {
             };
             last_check.is_usable = refusals.is_empty();
             if has_changed && last_check.is_usable {
-                tracing::info!(endpoint, "TLS files have changed and are in use");
+                tracing::info!(endpoint, "reloaded changed TLS files");
             }
             for error in refusals {
                 tracing::warn!(
                     endpoint,
                     error,
-                    "a TLS file has changed and cannot be used: the previous one stays in use"
+                    "cannot reload a changed TLS file: the previous one stays in use"
                 );
             }
         }
@@ -223,7 +223,8 @@ impl Tls {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let server = self.loaded().server.clone();
-        let server = server.ok_or_else(|| io::Error::other("there is no certificate to show"))?;
+        let server =
+            server.ok_or_else(|| io::Error::other("no TLS server certificate is configured"))?;
         let accepting = TlsAcceptor::from(server).accept(stream);
         let stream = handshake::make(self.handshakes.as_ref(), accepting).await?;
         let Some([own, ..]) = stream.get_ref().1.peer_certificates() else {
@@ -245,7 +246,9 @@ impl Tls {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let client = self.loaded().client.clone();
-        let client = client.ok_or_else(|| io::Error::other("nothing says whom to trust"))?;
+        let client = client.ok_or_else(|| {
+            io::Error::other("no trusted CA is configured for outgoing TLS connections")
+        })?;
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connecting = TlsConnector::from(client).connect(name, stream);
         handshake::make(self.handshakes.as_ref(), connecting).await
@@ -257,7 +260,7 @@ impl Tls {
 fn valid_common_name(certificate: &CertificateDer<'_>) -> Result<String, String> {
     let certificate = files::parse(certificate)?;
     if !certificate.validity().is_valid() {
-        return Err("the certificate has ended".to_owned());
+        return Err("the certificate has expired or is not yet valid".to_owned());
     }
     Ok(policy::common_name(&certificate).to_owned())
 }

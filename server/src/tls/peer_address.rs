@@ -32,7 +32,7 @@ pub(super) async fn check(certificate: &CertificateDer<'_>, address: IpAddr) -> 
         return Ok(());
     }
     Err(format!(
-        "{address} is neither in the certificate nor the address of a host in it ({})",
+        "{address} matches no IP address in the certificate, and none of its DNS names ({}) resolves to that address",
         hosts.join(", ")
     ))
 }
@@ -41,7 +41,9 @@ pub(super) async fn check(certificate: &CertificateDer<'_>, address: IpAddr) -> 
 fn names(certificate: &CertificateDer<'_>) -> Result<(Vec<String>, bool), String> {
     let certificate = files::parse(certificate)?;
     let names = certificate.subject_alternative_name();
-    let names = names.map_err(|error| format!("the certificate has no names: {error}"))?;
+    let names = names.map_err(|error| {
+        format!("cannot read the certificate's subject alternative names: {error}")
+    })?;
     let names = names.map_or(&[][..], |names| &names.value.general_names);
     let hosts = names.iter().filter_map(|name| match name {
         GeneralName::DNSName(host) => Some((*host).to_owned()),

@@ -52,7 +52,7 @@ impl CertificatePolicy {
         if !is_allowed {
             let subject = certificate.subject();
             handshake::refuse(format!(
-                "client certificate authentication failed: the certificate of {subject} is not one of those allowed"
+                "client certificate authentication failed: the certificate of {subject} does not have an allowed name"
             ));
             return Err(CertificateError::NotValidForName);
         }

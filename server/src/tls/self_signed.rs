@@ -18,8 +18,8 @@ const YEARS_MAX: u16 = 7000;
 
 /// Generates a certificate and key and writes them to the files of `pair`.
 pub(super) fn make(pair: &KeyPair, wanted: &SelfSigned) -> Result<(), String> {
-    let (certificate, key) =
-        generate(wanted).map_err(|error| format!("cannot make a certificate: {error}"))?;
+    let (certificate, key) = generate(wanted)
+        .map_err(|error| format!("cannot generate a self-signed certificate: {error}"))?;
     // Write the certificate last, so that its presence implies a complete pair.
     for (path, text) in [(&pair.key, key), (&pair.certificate, certificate)] {
         write(path, &text).map_err(|error| format!("cannot write {}: {error}", path.display()))?;
@@ -27,7 +27,7 @@ pub(super) fn make(pair: &KeyPair, wanted: &SelfSigned) -> Result<(), String> {
     tracing::warn!(
         certificate = %pair.certificate.display(),
         years = wanted.years,
-        "generated a self-signed certificate: it does not keep others from posing as this member"
+        "generated a self-signed certificate: it does not protect against impersonation of this member"
     );
     Ok(())
 }

@@ -231,7 +231,10 @@ async fn only_allowed_names_are_accepted() {
         let server = server(&authority, &identity, &[rule.to_owned()]);
         call(&allowed, &server).await.unwrap();
         let refusal = call(&other, &server).await.unwrap_err();
-        assert!(refusal.contains("not one of those allowed"), "{refusal}");
+        assert!(
+            refusal.contains("does not have an allowed name"),
+            "{refusal}"
+        );
     }
 }
 
@@ -255,7 +258,7 @@ async fn listeners_and_dialers_send_an_alert_to_a_rejected_peer() {
     for (rule, reason, alert) in [
         (
             "--peer-cert-allowed-cn=m0".to_owned(),
-            "the certificate of CN=m1 is not one of those allowed",
+            "the certificate of CN=m1 does not have an allowed name",
             "remote error: tls: bad certificate",
         ),
         (
@@ -328,7 +331,10 @@ async fn a_peer_is_accepted_only_from_the_addresses_in_its_certificate() {
     for member in [&strict, &by_name] {
         call_from(member, &strict, here).await.unwrap();
         let refusal = call_from(member, &strict, elsewhere).await.unwrap_err();
-        assert!(refusal.contains("192.0.2.1 is neither"), "{refusal}");
+        assert!(
+            refusal.contains("192.0.2.1 matches no IP address"),
+            "{refusal}"
+        );
         call_from(member, &lenient, elsewhere).await.unwrap();
     }
 }

@@ -35,13 +35,13 @@ pub async fn run(core: &Core, compactor: &Compactor) {
         if core.free_disk_bytes().is_ok_and(|free| free < before) {
             tracing::warn!(
                 needed = before,
-                "the disk is too full to give unused space back unasked; `batonctl defrag` tries it all the same"
+                "skipping automatic defragmentation: not enough free disk space; run `batonctl defrag` to try anyway"
             );
             continue;
         }
         if let Err(error) = core.reclaim().await {
             // The output of a failed merge remains until the next start, so a retry could fill the disk.
-            tracing::warn!(%error, "cannot give disk space back; trying again after the next start");
+            tracing::warn!(%error, "automatic defragmentation failed; disabled until the next restart");
             return;
         }
         left_last_time = core.disk_bytes();
@@ -49,7 +49,7 @@ pub async fn run(core: &Core, compactor: &Compactor) {
             before,
             after = left_last_time,
             in_use,
-            "gave disk space back"
+            "reclaimed disk space"
         );
     }
 }

@@ -54,11 +54,11 @@ pub async fn rewrite_store(
     let needed = find_live_rows(core, revision).await?;
     match core.retain_rows(needed, generation).await {
         Ok(()) => {
-            tracing::info!(before, after = core.disk_bytes(), "gave disk space back");
+            tracing::info!(before, after = core.disk_bytes(), "reclaimed disk space");
             Some(generation)
         }
         Err(error) => {
-            tracing::warn!(%error, "cannot write the state anew, so rows are removed one by one");
+            tracing::warn!(%error, "cannot rewrite the state store for compaction; falling back to deleting rows individually");
             None
         }
     }

@@ -24,7 +24,7 @@ pub(super) async fn bootstrap(config: &Config) -> Result<Bootstrap, BootError> {
     let found = found.map_err(BootError::NotFound)?;
     tracing::info!(
         members = found.members.len(),
-        "found the members of the cluster"
+        "discovered the cluster members"
     );
     Ok(found)
 }
@@ -62,19 +62,19 @@ async fn by_dns(config: &Config, domain: &Domain) -> Result<Bootstrap, String> {
                 .any(|own| own.scheme() == record.scheme()) => {}
         [record] => {
             return Err(format!(
-                "DNS has {record} for this member, but --initial-advertise-peer-urls={own}: one of them has the wrong scheme"
+                "the SRV record for this member is {record}, but --initial-advertise-peer-urls={own}: the URL schemes must match"
             ));
         }
         [] => {
             return Err(format!(
-                "--discovery-srv={}: DNS does not name this member, which others reach at \
-                 --initial-advertise-peer-urls={own}. It names {found}",
+                "--discovery-srv={}: no SRV record matches this member's --initial-advertise-peer-urls={own}. Records found: \
+                 {found}",
                 domain.name
             ));
         }
         _ => {
             return Err(format!(
-                "--discovery-srv={}: DNS has several records for this member, and may have one: {found}",
+                "--discovery-srv={}: several SRV records match this member, but only one is allowed: {found}",
                 domain.name
             ));
         }
@@ -94,7 +94,7 @@ fn check_host(config: &Config, domain: &Domain, url: &Url) -> Result<(), String>
         .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
     if url.is_encrypted() && trusts_public && !is_inside {
         return Err(format!(
-            "DNS names {url}, which is outside of {}: say whose certificates members have, with --peer-trusted-ca-file",
+            "SRV target {url} is outside the domain {}: set --peer-trusted-ca-file to the CA that issues the peer certificates",
             domain.name
         ));
     }

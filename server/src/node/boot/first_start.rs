@@ -103,12 +103,12 @@ async fn find_membership(
                 if !running.may_be_old || membership.as_ref().is_ok_and(is_first) {
                     return membership.inspect(log_join);
                 }
-                "only members without a majority answer, and who the members are may have changed; trying again until a \
-                 majority runs. If it is lost for good, one member can go on alone with --force-new-cluster, and others be \
-                 added to it"
+                "the members that respond have no quorum, so their member list may be stale; retrying until quorum is restored. \
+                 If quorum is permanently lost, restart one member with --force-new-cluster and then add the other members to \
+                 it"
             }
             _ if joins => {
-                "--initial-cluster-state=existing, but no other member of --initial-cluster answers; trying again until one does"
+                "--initial-cluster-state=existing, but no other member of --initial-cluster responds; retrying until one does"
             }
             Some(_) => return Ok(of_new_cluster(bootstrap)),
             None if !is_known && !is_known_to_peers(net, bootstrap).await => {
@@ -119,7 +119,7 @@ async fn find_membership(
             }
             None => {
                 known += 1;
-                "another member knows this one, and does not say who the members are; asking again"
+                "a peer recognizes this member but did not return the member list; retrying"
             }
         };
         if std::mem::replace(&mut last_logged, waits_for) != waits_for {

@@ -107,7 +107,7 @@ fn report(safeguards: Safeguards) {
         "--force-new-cluster-bump-counters 1000000000",
         "--force-new-cluster-revoke-holds",
     ];
-    for warning in safeguards.warnings("before clients connect, force it again", flags) {
+    for warning in safeguards.warnings("before clients connect, force a new cluster again", flags) {
         tracing::warn!("--force-new-cluster: {warning}");
     }
 }

@@ -49,7 +49,7 @@ impl JoinListener {
             if hello.to != 0 && called.try_send((hello, stream)).is_ok() && is_offer {
                 return Ok(());
             }
-            Err(io::Error::other("this member has only just started"))
+            Err(io::Error::other("this member is still starting"))
         });
         let limiter = ConnectionLimiter::prepare(config.rpc_threads).map_err(io::Error::other);
         let limiter = limiter.map_err(BootError::Listen)?;

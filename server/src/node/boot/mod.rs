@@ -46,10 +46,10 @@ pub enum BootError {
     #[error(transparent)]
     Config(#[from] config::ConfigError),
     /// The members of the cluster were not found.
-    #[error("cannot find the members of the cluster: {0}")]
+    #[error("cluster discovery failed: {0}")]
     NotFound(String),
     /// The peer certificates, keys or revocation lists are unusable.
-    #[error("TLS between members: {0}")]
+    #[error("peer TLS: {0}")]
     Tls(String),
     /// The data directory belongs to another member or is unusable.
     #[error(transparent)]
@@ -58,7 +58,7 @@ pub enum BootError {
     #[error(transparent)]
     Restore(#[from] RestoreError),
     /// The WAL is damaged or missing.
-    #[error("cannot open the log in {path}: {source}")]
+    #[error("cannot open the Raft log in {path}: {source}")]
     Log {
         /// The WAL directory.
         path: String,
@@ -66,17 +66,18 @@ pub enum BootError {
         source: OpenError,
     },
     /// The state store cannot be opened, for a reason other than damage.
-    #[error("cannot open the applied state: {0}")]
+    #[error("cannot open the state store: {0}")]
     State(#[source] StateError),
     /// The state store is damaged and cannot be rebuilt from the WAL or a peer.
     #[error(
-        "{0}, and the log no longer reaches back to its beginning. Nothing was changed. {help}",
+        "{0}, and the Raft log cannot rebuild the state because its oldest entries were purged. Nothing was changed. {help}",
         help = LOST_STATE_HELP
     )]
     CannotRebuild(#[source] StateError),
     /// The data directory is lost, and the remaining WAL has been partly purged.
     #[error(
-        "the log is there, but not the data directory, and the log no longer reaches back to its beginning. {help}",
+        "the data directory is missing, and the remaining Raft log cannot rebuild the state because its oldest entries were \
+         purged. {help}",
         help = LOST_STATE_HELP
     )]
     LogWithoutState,
@@ -95,8 +96,8 @@ pub enum BootError {
     },
     /// The data directory is empty, but peers know that this member has already served.
     #[error(
-        "data directory {path} is empty, but member {member:x} has already served in this cluster. It may have voted \
-         and acknowledged writes that it no longer knows of, so it must not go on under its id. {help}",
+        "data directory {path} is empty, but member {member:x} has already served in this cluster. It may have lost votes and \
+         acknowledged writes, so it must not rejoin under the same member ID. {help}",
         help = LOST_MEMBER_HELP
     )]
     DataLost {
@@ -211,7 +212,7 @@ pub async fn start(
     let options = LogOptions {
         create: found.is_none(),
         on_fatal: Box::new(move |error| {
-            on_fatal(format!("the log failed: {error}. {FAILED_DISK_HELP}"))
+            on_fatal(format!("the Raft log failed: {error}. {FAILED_DISK_HELP}"))
         }),
         ..LogOptions::default()
     };
@@ -288,7 +289,7 @@ pub async fn start(
         .map_err(BootError::Start)?;
     // Safe to remove: the member started, so its state is complete or the WAL completes it.
     if let Err(error) = data_dir.remove_quarantined_state() {
-        tracing::warn!(%error, "cannot remove the damaged state");
+        tracing::warn!(%error, "cannot remove the damaged state store");
     }
     let data_dir = Arc::new(data_dir);
     tokio::spawn(save_members(Arc::clone(&data_dir), node.core().clone()));
@@ -313,9 +314,10 @@ fn check_stored_membership(store: &dyn StateStore, member: u64) -> io::Result<()
         .iter()
         .map(|(id, node)| format!("{id:x} at {}", node.peer_urls.join(",")));
     Err(io::Error::other(format!(
-        "member/meta.json is missing, and by its flags this is member {member:x}, whom the data do not know. They know {}. \
-         Start it with the --initial-cluster, --initial-advertise-peer-urls and --initial-cluster-token of its first start, or \
-         restore the file from a copy. A member without others can go on once with --force-new-cluster",
+        "member/meta.json is missing, and the member ID derived from the flags, {member:x}, is not in the stored member list \
+         ({}). Start the member with the --initial-cluster, --initial-advertise-peer-urls and --initial-cluster-token of its \
+         first start, or restore the file from a copy. To recover a single-member cluster, start it once with \
+         --force-new-cluster",
         members.collect::<Vec<_>>().join("; ")
     )))
 }
@@ -423,7 +425,7 @@ fn quarantine_if_damaged(
             Err(BootError::CannotRebuild(error))
         }
         Err(error @ StateError::Damaged { .. }) => {
-            tracing::warn!(%error, "the applied state is damaged; rebuilding it");
+            tracing::warn!(%error, "the state store is damaged; rebuilding it");
             data_dir.quarantine_state().map_err(BootError::Start)?;
             let store = data_dir.open_state().map_err(BootError::State)?;
             Ok((store, None))

@@ -38,8 +38,8 @@ pub(super) async fn join(config: &Config, registry: &Registry) -> Result<Bootstr
         }
         let found = members[..size].iter().map(|member| member.urls.as_str());
         Err(format!(
-            "the cluster of --discovery-token={token} has its {size} members: {}. Use another token for another cluster, or \
-             add this member with `batonctl member add`",
+            "the cluster of --discovery-token={token} is full, with {size} members: {}. Use a different token for a new \
+             cluster, or add this member with `batonctl member add`",
             found.collect::<Vec<_>>().join(",")
         ))
     };
@@ -72,8 +72,8 @@ pub(super) async fn join(config: &Config, registry: &Registry) -> Result<Bootstr
     let found = Bootstrap::of(&config.name, &members, token)?;
     if found.member_id != own {
         return Err(format!(
-            "another member has registered under the name {}, too: {members}. Give each its own --name, and use another \
-             --discovery-token",
+            "another member has already registered under the name {}: {members}. Give each member a unique --name, and use a \
+             new --discovery-token",
             config.name
         ));
     }
@@ -103,8 +103,8 @@ impl RegistryClient {
         size.filter(|size| *size > 0).ok_or_else(|| {
             let found = text.map_or("nothing".to_owned(), |text| format!("{text:?}"));
             format!(
-                "the cluster at --discovery-endpoints has {found} where it should say how many members the new one has. Put \
-                 their number there: `batonctl --endpoints={} put {} NUMBER`",
+                "the cluster size in the discovery cluster must be a positive integer, but found {found}. Set it with `batonctl \
+                 --endpoints={} put {} NUMBER`",
                 registry.endpoints.join(","),
                 self.size_key
             )
@@ -132,9 +132,13 @@ async fn with_retries<T>(request: impl AsyncFn() -> Result<T, Error>) -> Result<
         match request().await {
             Ok(answer) => return Ok(answer),
             Err(error @ (Error::Unavailable { .. } | Error::Unknown { .. })) => {
-                tracing::warn!(%error, "cannot ask the cluster at --discovery-endpoints; trying again");
+                tracing::warn!(%error, "request to the cluster at --discovery-endpoints failed; retrying");
             }
-            Err(error) => return Err(format!("the cluster at --discovery-endpoints: {error}")),
+            Err(error) => {
+                return Err(format!(
+                    "request to the cluster at --discovery-endpoints failed: {error}"
+                ));
+            }
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

@@ -39,7 +39,7 @@ pub fn runtime(seed: u64) -> Runtime {
         .start_paused(true)
         .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
         .build()
-        .expect("a runtime without input and output needs nothing of the system")
+        .expect("building a runtime without an I/O driver cannot fail")
 }
 
 /// A member's disks, which survive restarts. Clones share the same disks.
@@ -192,7 +192,7 @@ pub async fn start(
     let on_fatal = Arc::clone(&fatal);
     let log_options = LogOptions {
         segment_bytes: SEGMENT_BYTES,
-        on_fatal: Box::new(move |error| on_fatal(format!("the log failed: {error}"))),
+        on_fatal: Box::new(move |error| on_fatal(format!("the Raft log failed: {error}"))),
         ..LogOptions::default()
     };
     let log = Log::open(log_disk, log_options, driver).map_err(io::Error::other)?;

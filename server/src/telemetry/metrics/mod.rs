@@ -177,19 +177,19 @@ const HISTOGRAMS: &[(&str, f64, usize, &str)] = &[
         "etcd_disk_wal_fsync_duration_seconds",
         0.001,
         14,
-        "Time to sync the log.",
+        "WAL fsync latency.",
     ),
     (
         "etcd_disk_wal_write_duration_seconds",
         0.001,
         14,
-        "Time to write to the log, without syncing it.",
+        "WAL write latency, excluding fsync.",
     ),
     (
         "etcd_disk_backend_commit_duration_seconds",
         0.001,
         14,
-        "Time to store a batch of applied state.",
+        "Latency of committing a batch to the state store.",
     ),
     (
         "etcd_disk_backend_snapshot_duration_seconds",
@@ -207,49 +207,49 @@ const HISTOGRAMS: &[(&str, f64, usize, &str)] = &[
         "etcd_network_peer_round_trip_time_seconds",
         0.0001,
         16,
-        "Round trip to another member.",
+        "Round-trip time to a peer.",
     ),
     (
         "etcd_server_apply_duration_seconds",
         0.0001,
         20,
-        "Time to apply an entry.",
+        "Time to apply a Raft entry.",
     ),
     (
         "etcd_server_range_duration_seconds",
         0.0001,
         20,
-        "Time to read a range, without the wait for the read index.",
+        "Time to read a range, excluding the wait for the read index.",
     ),
     (
         "etcd_server_request_duration_seconds",
         0.001,
         14,
-        "Time from a request to its outcome, by its kind.",
+        "Request latency, by request type.",
     ),
     (
         "etcd_network_snapshot_send_total_duration_seconds",
         0.1,
         10,
-        "Time to send a snapshot to another member.",
+        "Time to send a snapshot to a peer.",
     ),
     (
         "etcd_network_snapshot_receive_total_duration_seconds",
         0.1,
         10,
-        "Time to receive a snapshot of the leader and install it.",
+        "Time to receive and install a snapshot from the leader.",
     ),
     (
         "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
         100.0,
         14,
-        "Time to remove what a compaction made unreadable.",
+        "Time to delete compacted revisions.",
     ),
     (
         "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
         1.0,
         12,
-        "Pauses in which a compaction keeps entries from being applied.",
+        "Duration of the pauses in which compaction blocks applying Raft entries.",
     ),
     (
         "etcd_mvcc_hash_duration_seconds",
@@ -285,7 +285,7 @@ const LABELLED_HISTOGRAMS: &[&str] = &[
 const COUNTERS: &[(&str, &str)] = &[
     (
         "etcd_disk_wal_write_bytes_total",
-        "Bytes written to the log.",
+        "Bytes written to the WAL.",
     ),
     (
         "etcd_server_leader_changes_seen_total",
@@ -301,21 +301,21 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "etcd_server_slow_apply_total",
-        "Batches of entries that took long to apply.",
+        "Batches of Raft entries that were slow to apply.",
     ),
     (
         "etcd_server_slow_read_indexes_total",
-        "Read barriers that took long.",
+        "Slow read index requests.",
     ),
     (
         "etcd_server_read_indexes_failed_total",
-        "Read barriers that failed.",
+        "Failed read index requests.",
     ),
     ("etcd_server_health_success", "Health checks passed."),
     ("etcd_server_health_failures", "Health checks failed."),
     (
         "etcd_server_learner_promote_successes",
-        "Learners promoted while leading.",
+        "Learners promoted while this member was the leader.",
     ),
     (
         "etcd_network_client_grpc_received_bytes_total",
@@ -327,7 +327,7 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
     ("etcd_mvcc_put_total", "Puts applied."),
     ("etcd_mvcc_delete_total", "Keys deleted."),
-    ("etcd_mvcc_range_total", "Ranges answered."),
+    ("etcd_mvcc_range_total", "Range requests served."),
     ("etcd_mvcc_txn_total", "Transactions applied."),
     (
         "etcd_debugging_mvcc_events_total",
@@ -335,48 +335,48 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "etcd_debugging_mvcc_db_compaction_keys_total",
-        "Revisions of keys removed by compaction.",
+        "Key revisions removed by compaction.",
     ),
     ("etcd_debugging_lease_granted_total", "Leases granted."),
     ("etcd_debugging_lease_revoked_total", "Leases revoked."),
     (
         "etcd_debugging_lease_renewed_total",
-        "Leases renewed while leading.",
+        "Leases renewed while this member was the leader.",
     ),
     (
         "etcd_debugging_server_lease_expired_total",
         "Leases that expired.",
     ),
-    ("baton_lock_granted_total", "Locks granted by calls."),
+    ("baton_lock_granted_total", "Locks granted to lock calls."),
     (
         "baton_lock_cancelled_total",
-        "Lock calls whose client went away before it was answered.",
+        "Lock calls that the client abandoned before the response.",
     ),
     (
         "baton_lock_expired_total",
-        "Lock calls whose key went away while they waited.",
+        "Lock calls whose key was deleted while they waited.",
     ),
     (
         "baton_lock_cleanup_failures_total",
-        "Failed attempts to remove keys of clients that went away. They are repeated.",
+        "Failed attempts to delete the keys of abandoned calls. Failed deletions are retried.",
     ),
-    ("baton_queue_granted_total", "Jobs handed out by calls."),
+    ("baton_queue_granted_total", "Jobs claimed by calls."),
     (
         "baton_queue_cancelled_total",
-        "Calls for a job whose client went away before it had one.",
+        "Claim calls that the client abandoned before receiving a job.",
     ),
     (
         "baton_queue_expired_total",
-        "Calls for a job whose key went away while they waited.",
+        "Claim calls whose key was deleted while they waited.",
     ),
     ("baton_election_granted_total", "Campaigns that were won."),
     (
         "baton_election_cancelled_total",
-        "Campaigns whose client went away before it was answered.",
+        "Campaigns that the client abandoned before the response.",
     ),
     (
         "baton_election_expired_total",
-        "Campaigns whose key went away while they waited.",
+        "Campaigns whose key was deleted while they waited.",
     ),
     (
         "baton_idle_connections_closed_total",
@@ -388,15 +388,21 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "baton_log_lines_dropped_total",
-        "Lines dropped because the reader of the log was too slow.",
+        "Server log lines dropped because the log reader was too slow.",
     ),
 ];
 
 /// Gauges without labels that exist from the start.
 const GAUGES: &[(&str, &str)] = &[
     ("etcd_server_has_leader", "Whether a leader is known."),
-    ("etcd_server_is_leader", "Whether this member leads."),
-    ("etcd_server_is_learner", "Whether this member has no vote."),
+    (
+        "etcd_server_is_leader",
+        "Whether this member is the leader.",
+    ),
+    (
+        "etcd_server_is_learner",
+        "Whether this member is a learner.",
+    ),
     (
         "etcd_server_proposals_committed_total",
         "Index of the last committed entry.",
@@ -407,11 +413,11 @@ const GAUGES: &[(&str, &str)] = &[
     ),
     (
         "etcd_server_proposals_pending",
-        "Proposals without an answer yet.",
+        "Proposals awaiting a result.",
     ),
     (
         "etcd_server_quota_backend_bytes",
-        "Size of the store from which writes are refused, in bytes.",
+        "Storage quota in bytes, above which writes are rejected.",
     ),
     (
         "etcd_server_snapshot_apply_in_progress_total",
@@ -419,83 +425,89 @@ const GAUGES: &[(&str, &str)] = &[
     ),
     (
         "etcd_mvcc_db_total_size_in_bytes",
-        "Bytes that keys and values take on disk.",
+        "Size of keys and values on disk, in bytes.",
     ),
     (
         "etcd_mvcc_db_total_size_in_use_in_bytes",
-        "Bytes of keys and values that are kept.",
+        "Size of the keys and values in use, in bytes.",
     ),
     ("etcd_mvcc_db_open_read_transactions", "Scans in progress."),
     (
         "etcd_disk_defrag_inflight",
         "Whether the store is being defragmented.",
     ),
-    ("etcd_debugging_mvcc_keys_total", "Keys that exist."),
-    ("etcd_debugging_mvcc_current_revision", "Newest revision."),
+    ("etcd_debugging_mvcc_keys_total", "Number of keys."),
+    (
+        "etcd_debugging_mvcc_current_revision",
+        "Current revision of the MVCC store.",
+    ),
     (
         "etcd_debugging_mvcc_compact_revision",
         "Last compacted revision.",
     ),
     (
         "etcd_debugging_auth_revision",
-        "Revision of users and roles: grows with each change.",
+        "Auth revision, which increases with each change to users or roles.",
     ),
     (
         "etcd_debugging_mvcc_db_compaction_last",
-        "When the last compaction ended, in seconds since 1970; 0 if none has since the start.",
+        "Unix time of the end of the last compaction, in seconds; 0 if there has been none since startup.",
     ),
     (
         "etcd_debugging_mvcc_total_put_size_in_bytes",
-        "Bytes of keys and values that were put.",
+        "Total size of the keys and values written by puts, in bytes.",
     ),
     ("etcd_debugging_mvcc_watcher_total", "Watchers."),
     ("etcd_debugging_mvcc_watch_stream_total", "Watch streams."),
     (
         "etcd_debugging_mvcc_slow_watcher_total",
-        "Watchers that are still reading history.",
+        "Slow watchers, which are still catching up on history.",
     ),
     (
         "etcd_debugging_mvcc_pending_events_total",
-        "Events buffered for watchers: always 0, a watcher that is behind reads them again.",
+        "Events buffered for watchers. Always 0, because a slow watcher rereads events from the store.",
     ),
-    (
-        "baton_lock_waiting",
-        "Lock calls that are not answered yet.",
-    ),
-    ("baton_queue_waiting", "Calls that wait for a job."),
-    (
-        "baton_election_waiting",
-        "Campaigns that are not answered yet.",
-    ),
+    ("baton_lock_waiting", "Lock calls waiting for a lock."),
+    ("baton_queue_waiting", "Claim calls waiting for a job."),
+    ("baton_election_waiting", "Campaigns waiting to be elected."),
     (
         "process_cpu_seconds_total",
         "CPU time of this process, in seconds.",
     ),
     ("process_open_fds", "Open file descriptors."),
-    ("process_max_fds", "Limit of open file descriptors."),
-    ("process_resident_memory_bytes", "Resident memory."),
-    ("process_virtual_memory_bytes", "Virtual memory."),
+    (
+        "process_max_fds",
+        "Maximum number of open file descriptors.",
+    ),
+    (
+        "process_resident_memory_bytes",
+        "Resident memory size, in bytes.",
+    ),
+    (
+        "process_virtual_memory_bytes",
+        "Virtual memory size, in bytes.",
+    ),
     (
         "process_start_time_seconds",
-        "Start of this process, in seconds since 1970.",
+        "Start time of this process, in seconds since the Unix epoch.",
     ),
     ("os_fd_used", "Open file descriptors."),
-    ("os_fd_limit", "Limit of open file descriptors."),
+    ("os_fd_limit", "Maximum number of open file descriptors."),
 ];
 
 /// Gauges that get their labels as they are recorded.
 const LABELLED_GAUGES: &[(&str, &str)] = &[
     (
         "etcd_server_feature_enabled",
-        "Whether this server has a feature that etcd has a gate for.",
+        "Whether the feature behind an etcd feature gate is enabled.",
     ),
     (
         "baton_certificate_days_left",
-        "Days until the first certificate of a chain expires, or the last authority of a list.",
+        "Days until the earliest expiry in a certificate chain, or the latest expiry in a CA bundle.",
     ),
     (
         "baton_tls_files_unusable",
-        "Whether TLS files have changed and cannot be used, so that the previous ones are still in use.",
+        "Whether reloading changed TLS files failed, leaving the previous files in use.",
     ),
 ];
 
@@ -507,11 +519,11 @@ fn recorder() -> PrometheusRecorder {
                 Matcher::Full((*name).to_owned()),
                 &exponential_buckets(*start, *count),
             )
-            .expect("there are bounds");
+            .expect("histogram buckets are not empty");
     }
     builder
         .set_buckets(DEFAULT_BUCKETS)
-        .expect("there are bounds")
+        .expect("histogram buckets are not empty")
         .build_recorder()
 }
 
