@@ -41,7 +41,7 @@ impl Address {
         let text = text.trim();
         let invalid = |why: &str| {
             Error::Invalid(format!(
-                "{text:?} is no endpoint: {why}; write host:port, http://host:port, https://host:port or unix:path"
+                "invalid endpoint {text:?}: {why}; use host:port, http://host:port, https://host:port or unix:path"
             ))
         };
         let (scheme, rest) = match text.split_once("://") {
@@ -54,11 +54,11 @@ impl Address {
         let tls = match scheme {
             "http" | "unix" => false,
             "https" | "unixs" => true,
-            _ => return Err(invalid("its scheme is not known")),
+            _ => return Err(invalid("unsupported scheme")),
         };
         if scheme.starts_with("unix") {
             if rest.is_empty() {
-                return Err(invalid("it has no path"));
+                return Err(invalid("the socket path is missing"));
             }
             return Ok(Self {
                 text: text.to_owned(),
@@ -72,9 +72,9 @@ impl Address {
             .strip_suffix('/')
             .unwrap_or(rest)
             .parse()
-            .map_err(|_| invalid("it has no host and port"))?;
+            .map_err(|_| invalid("expected a host and a port"))?;
         if authority.as_str().contains('@') {
-            return Err(invalid("user and password belong into the options"));
+            return Err(invalid("pass the user and password in the options, not in the URL"));
         }
         let host = authority.host();
         let host = host
@@ -82,13 +82,13 @@ impl Address {
             .and_then(|host| host.strip_suffix(']'))
             .unwrap_or(host);
         if host.is_empty() {
-            return Err(invalid("it has no host"));
+            return Err(invalid("the host is missing"));
         }
         let after_host = authority.as_str().rsplit_once(':').map(|(_, port)| port);
         let port = match authority.port_u16() {
             Some(port) => port,
             None if after_host.is_some_and(|port| !port.ends_with(']')) => {
-                return Err(invalid("its port is no number"));
+                return Err(invalid("the port must be a number"));
             }
             None => DEFAULT_PORT,
         };
@@ -127,7 +127,7 @@ pub fn fuzz(text: &str) {
                 .path_and_query("/");
             assert!(uri.build().is_ok());
         }
-        Err(error) => assert!(error.to_string().contains("write host:port")),
+        Err(error) => assert!(error.to_string().contains("use host:port")),
     }
 }
 

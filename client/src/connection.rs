@@ -89,7 +89,7 @@ impl Dialer {
         match tokio::time::timeout(limit, self.dial(&address)).await {
             Ok(Ok(send)) => Ok(Connection { send, address }),
             Ok(Err(error)) => Err(format!("{address}: {error}")),
-            Err(_) => Err(format!("{address}: no connection within {limit:?}")),
+            Err(_) => Err(format!("{address}: connection timed out after {limit:?}")),
         }
     }
 
@@ -126,7 +126,7 @@ impl Dialer {
             // A TLS server closes a plaintext connection, so add a hint to the error.
             let opened = handshake(&self.options, stream).await;
             return opened
-                .map_err(|why| format!("{why} (one that serves TLS is named https://HOST:PORT)"));
+                .map_err(|why| format!("{why} (if the server uses TLS, use https://HOST:PORT)"));
         }
         let (connector, name) = self.tls.connector()?;
         let name = tls::server_name(name, &address.host)?;
@@ -155,7 +155,7 @@ async fn handshake(
     let opened = opened.map(|(send, connection)| {
         tokio::spawn(async move {
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "a connection ended");
+                tracing::debug!(%error, "connection closed");
             }
         });
         send
@@ -187,7 +187,7 @@ pub enum SendError {
     #[error("the connection was closed before the request was sent")]
     NotSent(#[source] hyper::Error),
     /// The connection failed, and the server may have received the request.
-    #[error("the connection broke: {0}")]
+    #[error("connection lost: {0}")]
     Broke(#[source] hyper::Error),
 }
 

@@ -91,7 +91,7 @@ impl Core {
                 }
                 Some(Err(status)) => status,
                 None => {
-                    let why = format!("{}: no answer in time", endpoint.address);
+                    let why = format!("{}: request timed out", endpoint.address);
                     endpoint.timed_out(why.clone());
                     match policy.effect {
                         Effect::Read => continue,
@@ -223,7 +223,7 @@ fn refused(status: &Status, unknown_outcome: Option<String>) -> Error {
         // Any key from an earlier attempt was deleted with the lease.
         Some(_) if refusal.is_lease_not_found() || refusal.is_session_expired() => refusal.into(),
         Some(reason) => Error::Unknown {
-            reason: format!("{reason}; repeated, it was refused: {refusal}"),
+            reason: format!("{reason}; the retry was rejected: {refusal}"),
         },
         None => refusal.into(),
     }

@@ -273,7 +273,7 @@ impl Endpoints {
             }
         }
         if failures.is_empty() {
-            return "no answer".to_owned();
+            return "no response".to_owned();
         }
         failures.join("; ")
     }
@@ -298,7 +298,7 @@ fn parse<E: AsRef<str>>(
     }
     if list.is_empty() {
         return Err(Error::Invalid(
-            "no endpoint given; write host:port of at least one member".to_owned(),
+            "no endpoints given: specify host:port of at least one member".to_owned(),
         ));
     }
     Ok(list)

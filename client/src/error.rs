@@ -38,7 +38,7 @@ pub enum Error {
     #[error("{0}")]
     Invalid(String),
     /// The server's response is malformed. A write may or may not have taken effect.
-    #[error("the server's answer makes no sense: {0}")]
+    #[error("malformed server response: {0}")]
     Malformed(String),
 }
 

@@ -70,7 +70,7 @@ impl Client {
             Ok(Ok(result)) => result,
             // Happens only while the runtime is shutting down.
             Ok(Err(_)) => Err(Error::Unknown {
-                reason: "the task that serves renewals ended".to_owned(),
+                reason: "the lease renewal task has stopped".to_owned(),
             }),
             Err(_) => Err(self.shared.core.unavailable(limit)),
         }

@@ -20,7 +20,7 @@ use crate::{Client, Error, Refusal};
 fn needs_lease(lease: i64) -> Result<(), Error> {
     if lease == 0 {
         return Err(Error::Invalid(
-            "a lock and a candidate need a lease: grant one and renew it".to_owned(),
+            "locks and elections require a lease: grant one and keep it alive".to_owned(),
         ));
     }
     Ok(())
@@ -67,7 +67,7 @@ impl Client {
     /// See [`Error`].
     pub async fn unlock(&self, key: impl AsRef<[u8]>) -> Result<UnlockResponse, Error> {
         if key.as_ref().is_empty() {
-            return Err(Error::Invalid("the key of the lock is empty".to_owned()));
+            return Err(Error::Invalid("the lock key must not be empty".to_owned()));
         }
         let request = UnlockRequest {
             key: self.namespace.with(key.as_ref()),

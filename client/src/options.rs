@@ -79,14 +79,14 @@ impl Options {
         ];
         for (name, time) in times {
             if time.is_zero() {
-                return Err(Error::Invalid(format!("{name} is zero; give it some time")));
+                return Err(Error::Invalid(format!("{name} must be greater than zero")));
             }
         }
         if let Some(credentials) = &self.credentials
             && credentials.user.is_empty()
         {
             return Err(Error::Invalid(
-                "the user name of the credentials is empty".to_owned(),
+                "the user name in the credentials must not be empty".to_owned(),
             ));
         }
         Ok(())

@@ -32,7 +32,7 @@ impl<T> Parts<T> {
                 }
                 Failure::NotDone | Failure::Unknown => Error::Unavailable {
                     waited: Duration::ZERO,
-                    last: format!("the answer broke off: {}", status.message()),
+                    last: format!("the response stream was interrupted: {}", status.message()),
                 },
             })
     }

@@ -50,9 +50,9 @@ fn check_first_byte(first: Option<u8>) -> Result<(), &'static str> {
         // The high byte of the SETTINGS frame's length, which is always 0 because the frame is short.
         Some(0) => Ok(()),
         Some(_) => {
-            Err("whoever answers there does not speak HTTP/2, as servers of the etcd API do")
+            Err("the server does not speak HTTP/2, which the etcd API requires")
         }
-        None => Err("the server closed the connection without a word"),
+        None => Err("the server closed the connection without responding"),
     }
 }
 

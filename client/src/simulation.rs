@@ -37,7 +37,7 @@ pub fn time() -> Option<Duration> {
 /// Returns a random number. In a simulation, it is derived from the seed.
 #[allow(
     clippy::disallowed_methods,
-    reason = "a simulation has a seed in its place"
+    reason = "a simulation uses its seed instead"
 )]
 pub fn chance() -> u64 {
     SIMULATION.with_borrow_mut(|it| match it {

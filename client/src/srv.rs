@@ -71,7 +71,7 @@ impl Domain {
         };
         let (https, http) = (why(https), why(http));
         Err(io::Error::other(format!(
-            "DNS names no member: {encrypted}: {https}; {plain}: {http}"
+            "DNS discovery found no members: {encrypted}: {https}; {plain}: {http}"
         )))
     }
 
@@ -93,7 +93,7 @@ async fn look_up(resolver: &StubResolver, name: &str, scheme: &str) -> io::Resul
     match answer.header().rcode() {
         Rcode::NOERROR => {}
         Rcode::NXDOMAIN => return Err(io::Error::other("no such name")),
-        code => return Err(io::Error::other(format!("the DNS server answers {code}"))),
+        code => return Err(io::Error::other(format!("the DNS server returned {code}"))),
     }
     let records = answer.answer().map_err(io::Error::other)?;
     let mut urls = Vec::new();

@@ -118,7 +118,7 @@ impl Ready {
         let renewed = tls.and_then(prepare).or_else(|error| match &*used {
             None => Err(error),
             Some((previous, _)) => {
-                tracing::warn!(error, "keeping the certificates as they were");
+                tracing::warn!(error, "cannot reload the TLS certificates; keeping the previous ones");
                 prepare(previous.clone())
             }
         });
@@ -134,7 +134,7 @@ pub(crate) fn server_name(
     host: &str,
 ) -> Result<ServerName<'static>, String> {
     let name = given.as_deref().unwrap_or(host);
-    ServerName::try_from(name.to_owned()).map_err(|_| format!("{name:?} is no name of a server"))
+    ServerName::try_from(name.to_owned()).map_err(|_| format!("invalid TLS server name {name:?}"))
 }
 
 /// Formats a connection error, with a clearer message if the server does not use TLS or rejects the client certificate.
@@ -150,7 +150,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
     };
     match alert {
         Alert::CertificateRequired => {
-            "the server wants a client certificate, and was shown none".to_owned()
+            "the server requires a client certificate, but none was provided".to_owned()
         }
         // Servers also send some of these alerts for a missing certificate.
         Alert::BadCertificate
@@ -160,7 +160,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
         | Alert::CertificateUnknown
         | Alert::UnknownCA
         | Alert::AccessDenied => {
-            format!("the server wants a client certificate that it trusts: {error}")
+            format!("the server requires a trusted client certificate: {error}")
         }
         _ => error.to_string(),
     }
@@ -185,11 +185,11 @@ fn connector(tls: &Tls) -> Result<Connector, String> {
     let mut config = match &tls.identity {
         None => builder.with_no_client_auth(),
         Some(identity) => {
-            let chain = certificates(&identity.certificates, "the client's certificate")?;
+            let chain = certificates(&identity.certificates, "the client certificate")?;
             let key = PrivateKeyDer::from_pem_slice(&identity.key)
-                .map_err(|error| format!("the client's key is no PEM of a private key: {error}"))?;
+                .map_err(|error| format!("the client key is not a valid PEM private key: {error}"))?;
             let shown = baton_trust::shown(chain, key, &provider)
-                .map_err(|error| format!("the client's certificate and key: {error}"))?;
+                .map_err(|error| format!("invalid client certificate or key: {error}"))?;
             builder.with_client_cert_resolver(shown)
         }
     };
@@ -206,21 +206,21 @@ fn authorities(tls: &Tls) -> Result<Authorities, String> {
         let authorities = Authorities::of_the_system(found.certs);
         if authorities.is_empty() {
             return Err(
-                "the operating system has no trusted certificates; give those of the server's authority"
+                "the operating system has no trusted certificates; provide the server's CA certificate"
                     .to_owned(),
             );
         }
         return Ok(authorities);
     }
-    let certificates = certificates(&tls.ca, "the authority's certificate")?;
-    Authorities::of(certificates).map_err(|error| format!("the authority's certificate: {error}"))
+    let certificates = certificates(&tls.ca, "the CA certificate")?;
+    Authorities::of(certificates).map_err(|error| format!("invalid CA certificate: {error}"))
 }
 
 fn certificates(pem: &[u8], what: &str) -> Result<Vec<CertificateDer<'static>>, String> {
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    let certificates = certificates.map_err(|error| format!("{what} is no PEM: {error}"))?;
+    let certificates = certificates.map_err(|error| format!("{what} is not valid PEM: {error}"))?;
     if certificates.is_empty() {
-        return Err(format!("{what} is no PEM of a certificate"));
+        return Err(format!("{what} contains no PEM certificate"));
     }
     Ok(certificates)
 }

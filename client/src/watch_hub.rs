@@ -334,7 +334,7 @@ impl Drop for Hub {
     fn drop(&mut self) {
         self.fail_all(&WatchError::Failed(Error::Unavailable {
             waited: Duration::ZERO,
-            last: "the runtime the watch was begun in is gone".to_owned(),
+            last: "the runtime that started the watch has shut down".to_owned(),
         }));
     }
 }
@@ -433,7 +433,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
         match end {
             StreamEnd::TimedOut => {
                 let limit = core.options.attempt_timeout;
-                endpoint.timed_out(format!("{}: no watch within {limit:?}", endpoint.address));
+                endpoint.timed_out(format!("{}: watch creation timed out after {limit:?}", endpoint.address));
             }
             StreamEnd::EndpointTimedOut => {}
             StreamEnd::Failed(status) => match retry::classify(&status) {

@@ -116,7 +116,7 @@ impl From<baton_client::Error> for Failure {
             ))
             .transient(),
             Unknown { reason } => Self::error(format!(
-                "{reason} (no answer came back: it is not known whether this was carried out)"
+                "{reason} (no response received: the request may or may not have been applied)"
             ))
             .transient(),
             error => Self::error(error.to_string()),
@@ -124,17 +124,18 @@ impl From<baton_client::Error> for Failure {
     }
 }
 
-const RETRY_HINT: &str = "The member may have stopped or be cut off: try again, or name another one with --endpoints=HOST:PORT.";
+const RETRY_HINT: &str = "The member may be down or partitioned: retry, or choose another one with --endpoints=HOST:PORT.";
 
-const ENDPOINTS_HINT: &str = "Is the server running? Name its endpoints with --endpoints=HOST:PORT,... or in BATONCTL_ENDPOINTS.";
+const ENDPOINTS_HINT: &str = "Is the server running? Set its endpoints with --endpoints=HOST:PORT,... or BATONCTL_ENDPOINTS.";
 
-const QUORUM_HINT: &str = "A member answers, but has no majority: start the others. If too many are lost for good, one can go on alone: start it once with --force-new-cluster.";
+const QUORUM_HINT: &str = "A member is reachable but has no quorum: start the other members. If too many are permanently lost, \
+    recover from one member by starting it once with --force-new-cluster.";
 
 const SCHEME_HINT: &str =
-    "Is the server running, and with TLS? If it has no TLS, use http://HOST:PORT.";
+    "Is the server running with TLS enabled? If it does not use TLS, use http://HOST:PORT.";
 
 const CERTIFICATE_HINT: &str =
-    "Give your client certificate and its private key with --cert=FILE and --key=FILE.";
+    "Pass your client certificate and its private key with --cert=FILE and --key=FILE.";
 
 impl From<baton_recipes::Error> for Failure {
     fn from(error: baton_recipes::Error) -> Self {

@@ -199,7 +199,7 @@ impl Flags {
         }
         if found.is_empty() {
             return Err(Failure::error(format!(
-                "--discovery-srv={name}: DNS names no encrypted endpoint, and --insecure-discovery=false takes no other"
+                "--discovery-srv={name}: DNS lists no TLS endpoint, and --insecure-discovery=false rejects plaintext endpoints"
             )));
         }
         self.endpoints = found;
@@ -269,8 +269,8 @@ impl Flags {
                 key: read("key", key)?,
             }),
             (None, None) => None,
-            (Some(_), None) => return Err(Failure::arguments("--cert needs its --key")),
-            (None, Some(_)) => return Err(Failure::arguments("--key needs its --cert")),
+            (Some(_), None) => return Err(Failure::arguments("--cert requires --key")),
+            (None, Some(_)) => return Err(Failure::arguments("--key requires --cert")),
         };
         let ca = match &self.cacert {
             Some(path) => read("cacert", path)?,
@@ -364,7 +364,7 @@ pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<S
         };
         if is_on_command_line(matches, flag.get_id().as_str()) {
             return Err(Failure::error(format!(
-                "--{name} is given, and {variable} is set in the environment: remove one of them"
+                "--{name} conflicts with the environment variable {variable}: remove one of them"
             )));
         }
         found.push(format!("--{name}={value}"));

@@ -101,7 +101,7 @@ pub fn rounded(time: Duration) -> Duration {
 /// Formats a size in SI units: `20 kB`, `2.1 GB`.
 #[expect(
     clippy::cast_precision_loss,
-    reason = "two digits are shown, of far more that are right"
+    reason = "only two digits are shown, far fewer than are exact"
 )]
 pub fn bytes(count: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];

@@ -225,7 +225,7 @@ pub fn print(bytes: impl AsRef<[u8]>) -> Result<()> {
         .and_then(|()| stdout.flush());
     written.map_err(|error| match error.kind() {
         ErrorKind::BrokenPipe => Failure::silent(crate::error::ERROR),
-        _ => Failure::error(format!("cannot print: {error}")),
+        _ => Failure::error(format!("cannot write to standard output: {error}")),
     })
 }
 

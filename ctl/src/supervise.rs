@@ -129,7 +129,7 @@ pub async fn run(
             report = supervisor.report() => match report {
                 Some(Report::Started(pid)) => command = Some(pid),
                 Some(Report::Suspended) if !task.foreground => reporter.report(
-                    "the command was stopped (SIGCONT lets it go on); one that reads from the terminal needs --foreground"
+                    "the command was suspended (SIGCONT resumes it); a command that reads from the terminal needs --foreground"
                 ),
                 Some(Report::Suspended) => {}
                 Some(Report::Ended { code, stopped_for }) => {
@@ -179,7 +179,7 @@ pub async fn run(
 /// Describes why a command was stopped.
 pub fn describe_loss(reason: Option<LossReason>) -> String {
     reason.map_or_else(
-        || "no renewal was answered in time".to_owned(),
+        || "the lease was not renewed in time".to_owned(),
         |reason| reason.to_string(),
     )
 }
@@ -196,12 +196,12 @@ pub fn report_renewals(
             *in_jeopardy = true;
             let left = go::duration(rounded(until.remaining()));
             reporter.report(format_args!(
-                "a renewal has no answer; {what} is certainly held for another {left}"
+                "lease renewal is overdue; {what} is guaranteed to be held for another {left}"
             ));
         }
         SessionState::Safe { .. } if *in_jeopardy => {
             *in_jeopardy = false;
-            reporter.report("renewals are answered again");
+            reporter.report("lease renewals have recovered");
         }
         _ => {}
     }
@@ -242,6 +242,6 @@ fn kill_group(command: Option<Pid>, foreground: bool) {
 async fn supervisor_died(supervisor: Supervisor, command: Option<Pid>, foreground: bool) -> Exit {
     kill_group(command, foreground);
     supervisor.wait().await;
-    queue_stderr("batonctl: the guard of the command was killed: the command was killed with it");
+    queue_stderr("batonctl: the supervisor was killed, so the command was killed too");
     Exit::Stopped(None)
 }

@@ -480,7 +480,7 @@ fn supervise(command: &[OsString], options: SupervisorOptions) -> u8 {
     let supervised =
         runtime.and_then(|runtime| runtime.block_on(supervise_command(command, options)));
     let code = supervised.unwrap_or_else(|error| {
-        queue_stderr(format_args!("batonctl: cannot guard the command: {error}"));
+        queue_stderr(format_args!("batonctl: cannot supervise the command: {error}"));
         NOT_EXECUTABLE
     });
     flush_stderr();
@@ -493,7 +493,7 @@ async fn supervise_command(
 ) -> std::io::Result<u8> {
     let (first, stdin) = receive_with_standard_input(std::io::stdin())?;
     let Some(Directive::Until(until)) = Directive::decode(&first) else {
-        return Err(std::io::Error::other("no deadline came"));
+        return Err(std::io::Error::other("no deadline received from batonctl"));
     };
     let socket = Socket::from(std::io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
@@ -515,7 +515,7 @@ async fn supervise_command(
     let pid = child
         .id()
         .and_then(|id| Pid::from_raw(id.cast_signed()))
-        .ok_or_else(|| std::io::Error::other("the command has no process"))?;
+        .ok_or_else(|| std::io::Error::other("the command has no process ID"))?;
     let _ = reports.write_all(&Report::Started(pid).encode()).await;
     let mut watch = Monitor {
         command: pid,
@@ -592,7 +592,7 @@ impl Monitor {
                         is_owned = false;
                         self.terminate();
                         self.status_message(&format!(
-                            "batonctl is gone, and nobody renews the {}: stopping the command (SIGTERM)",
+                            "batonctl has exited and no longer renews the {}: stopping the command (SIGTERM)",
                             self.held()
                         ));
                     }
@@ -613,7 +613,7 @@ impl Monitor {
         if self.options.foreground || self.options.leave || !self.has_leftovers() {
             return;
         }
-        self.status_message("the command has ended; stopping what it left running (SIGTERM)");
+        self.status_message("the command has exited; stopping its remaining processes (SIGTERM)");
         self.signal_command(Signal::TERM);
         self.signal_command(Signal::CONT);
         let grace = self.until.kill.saturating_sub(self.until.terminate);
@@ -662,7 +662,7 @@ impl Monitor {
             && error != rustix::io::Errno::SRCH
         {
             queue_stderr(format_args!(
-                "batonctl: cannot send {signal:?} to the command, which may go on: {error}"
+                "batonctl: cannot send {signal:?} to the command, which may keep running: {error}"
             ));
         }
     }
@@ -687,9 +687,9 @@ impl Monitor {
         if now() >= self.until.kill {
             self.kill();
             let why = match self.until.cause {
-                Cause::Loss => format!("the {held} can be lost any moment now"),
-                Cause::TimeLimit => "the time limit is over".to_owned(),
-                Cause::Requested => "it has not ended by itself".to_owned(),
+                Cause::Loss => format!("the {held} may be lost at any moment"),
+                Cause::TimeLimit => "the visibility timeout has expired".to_owned(),
+                Cause::Requested => "the command is still running".to_owned(),
             };
             self.status_message(&format!("{why}: killing the command (SIGKILL)"));
         } else if self.stopping == Stopping::No {
@@ -697,10 +697,10 @@ impl Monitor {
             let left = crate::go::duration(rounded(self.until.kill.saturating_sub(now())));
             let why = match self.until.cause {
                 Cause::Loss => format!(
-                    "no renewal is answered: stopping the command before the {held} can be lost"
+                    "lease renewal is overdue: stopping the command before the {held} can be lost"
                 ),
                 Cause::TimeLimit => {
-                    "the time limit is almost over: stopping the command".to_owned()
+                    "the visibility timeout is about to expire: stopping the command".to_owned()
                 }
                 Cause::Requested => "stopping the command".to_owned(),
             };
@@ -725,7 +725,7 @@ impl Monitor {
                     _ => "is",
                 };
                 self.status_message(&format!(
-                    "the {} {are} gone: killing the command (SIGKILL)",
+                    "the {} {are} no longer held: killing the command (SIGKILL)",
                     self.held()
                 ));
             }

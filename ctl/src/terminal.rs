@@ -15,7 +15,7 @@ const INTERRUPTED: u8 = 130;
 pub fn ask(prompt: &str) -> Result<String> {
     let cannot = |error: &dyn std::fmt::Display| {
         Failure::error(format!(
-            "cannot ask for a password ({error}): give it with --user=NAME:PASSWORD or --password"
+            "cannot prompt for a password ({error}): pass it with --user=NAME:PASSWORD or --password"
         ))
     };
     let mut terminal = OpenOptions::new()

@@ -242,7 +242,7 @@ async fn a_fenced_write_fails_after_the_whole_process_tree_was_suspended() {
     assert!(
         rejection
             .expect("a file")
-            .contains("is not held any more: nothing was done")
+            .contains("is no longer held with this fencing token: the request was not applied")
     );
     signal_group(supervisor, Signal::CONT);
     wait_for_exit(command).await;
@@ -264,7 +264,7 @@ async fn a_partition_kills_the_command_before_the_next_holder_runs() {
     let (status, stderr) = holder.wait().await;
     assert_eq!(status.code(), Some(76), "{stderr}");
     for text in [
-        "a renewal has no answer",
+        "lease renewal is overdue",
         "stopping the command before the lock can be lost (SIGTERM",
         "lost the lock \"name\"",
     ] {
@@ -303,8 +303,8 @@ async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
     let (status, stderr) = waiting.wait().await;
     assert_eq!(status.code(), Some(75), "{stderr}");
     for text in [
-        "a renewal has no answer; the place in line for the lock \"name\"",
-        "the lock \"name\" was not obtained, and the place in line is lost",
+        "lease renewal is overdue; the wait queue position for the lock \"name\"",
+        "the lock \"name\" was not acquired, and the wait queue position was lost",
     ] {
         assert!(stderr.contains(text), "{text:?} is missing: {stderr}");
     }
@@ -327,7 +327,7 @@ async fn a_repeating_candidate_leads_again_after_a_long_partition() {
     assert_eq!(candidate.line().await, "leads");
     proxy.partition();
     candidate
-        .wait_for_stderr("the command was stopped; standing again")
+        .wait_for_stderr("the command was stopped; campaigning again")
         .await;
     // Wait until the first retry has failed too.
     candidate
@@ -417,7 +417,7 @@ async fn leftover_processes_are_stopped_before_the_lock_is_released() {
         assert_eq!(next.line().await, "ALONE");
         next.wait().await;
         let (_, stderr) = holder.wait().await;
-        assert!(stderr.contains("stopping what it left running"), "{stderr}");
+        assert!(stderr.contains("stopping its remaining processes"), "{stderr}");
     }
     let mut leaving = server.lock(&["--leave"], "true; sleep 600 > /dev/null 2>&1 & echo $!");
     let leftover = leaving.read_pid().await;
@@ -450,7 +450,7 @@ async fn the_timeout_includes_connecting_to_the_server() {
         .run("127.0.0.1:1", "lock --timeout 300ms name -- true", "")
         .await;
     assert_eq!(output.code, Some(75), "{output}");
-    assert!(output.err.contains("not obtained within 1s"), "{output}");
+    assert!(output.err.contains("not acquired within 1s"), "{output}");
 }
 
 #[tokio::test]
@@ -467,7 +467,7 @@ async fn a_forced_release_kills_the_command() {
     wait_for_exit(command).await;
     let (status, stderr) = holder.wait().await;
     assert_eq!(status.code(), Some(76), "{stderr}");
-    assert!(stderr.contains("forced to be released"), "{stderr}");
+    assert!(stderr.contains("forced release"), "{stderr}");
     let again = server
         .ctl(&format!("lock release name --token {token}"))
         .await;
@@ -506,7 +506,7 @@ async fn a_waiter_behind_a_foreign_key_prints_how_to_remove_it() {
     // Reported even with `--quiet`, because the wait would never end.
     let mut waiting = server.lock(&["--quiet"], "echo held");
     waiting
-        .wait_for_stderr("the key \"name/state\" stands in line, and nobody behind it gets a turn")
+        .wait_for_stderr("key \"name/state\" blocks the wait queue")
         .await;
     let (status, stderr) = server.lock(&["--try"], "echo never").wait().await;
     assert_eq!(status.code(), Some(75), "{stderr}");
@@ -526,7 +526,7 @@ async fn a_waiter_behind_a_nested_lock_does_not_suggest_deleting_it() {
     assert!(longer.line().await.starts_with("name/more/"));
     let mut waiting = server.lock(&[], "echo held");
     waiting
-        .wait_for_stderr("until \"name/more\" is released")
+        .wait_for_stderr("until \"name/more\", another lock or election, is released")
         .await;
     assert!(
         !waiting.stderr().contains("lock release"),
@@ -544,7 +544,7 @@ async fn an_election_observer_reports_a_foreign_key() {
     let mut watching = Background::start(&server.address, &["elect", "--listen", "name"]);
     assert_eq!(watching.line().await, "name/state");
     watching
-        .wait_for_stderr("the key \"name/state\" stands in line")
+        .wait_for_stderr("key \"name/state\" blocks the wait queue")
         .await;
 }
 
@@ -591,7 +591,7 @@ async fn a_fenced_write_into_its_own_wait_queue_is_rejected() {
     assert_eq!(running.line().await, "OK");
     let (status, stderr) = running.wait().await;
     assert_eq!(status.code(), Some(0), "{stderr}");
-    assert!(stderr.contains("does not begin with \"name/\""), "{stderr}");
+    assert!(stderr.contains("Use a key outside \"name/\""), "{stderr}");
     assert_eq!(server.ctl("get name --prefix").await.out, "name\ndata\n");
 }
 
@@ -696,14 +696,14 @@ async fn etcdctl_and_batonctl_wait_for_each_other() {
 async fn invalid_arguments_are_rejected_with_a_remedy() {
     let server = Server::start().await;
     for (line, text) in [
-        ("lock  -- true", "at least one character"),
-        ("lock a/ -- true", "leave the last '/' out"),
-        ("lock a --ttl=0 -- true", "give it a second or more"),
+        ("lock  -- true", "must not be empty"),
+        ("lock a/ -- true", "remove the trailing '/'"),
+        ("lock a --ttl=0 -- true", "use one second or more"),
         ("lock a --ttl=-3 -- true", "--ttl"),
         ("lock a --ttl=soon -- true", "--ttl"),
         ("lock a --ttl=10 --grace=9 -- true", "raise --ttl"),
         ("lock release a --token=0", "see batonctl lock show"),
-        ("lock release a --token=5", "look again"),
+        ("lock release a --token=5", "has no holder or waiter"),
         ("put --fence k v", "BATON_FENCING_TOKEN"),
         ("put --fence=nonsense k v", "KEY@TOKEN"),
         ("put --fence=a@0 k v", "greater than 0"),

@@ -78,7 +78,7 @@ async fn a_semaphore_admits_commands_up_to_its_limit_in_distinct_slots() {
     assert_eq!(slots, ["0", "1"]);
     let full = server.ctl("semaphore s --try -- true").await;
     assert_eq!(full.code, Some(75), "{full}");
-    assert!(full.err.contains("2 of 2 permits are taken"), "{full}");
+    assert!(full.err.contains("2 of 2 permits are held"), "{full}");
     let limit = server.ctl("semaphore limit s 3").await;
     assert_eq!(limit.code, Some(0), "{limit}");
     let free = server.ctl("semaphore s --try -- true").await;
@@ -181,7 +181,7 @@ async fn a_visibility_timeout_sends_sigterm_and_then_sigkill() {
     assert_eq!(worker.line().await, "asked");
     // A `batonctl` that is running may kill the command before its supervisor does, without this message.
     worker.signal(Signal::STOP);
-    let kill = "the time limit is over: killing the command (SIGKILL)";
+    let kill = "the visibility timeout has expired: killing the command (SIGKILL)";
     worker.wait_for_stderr(kill).await;
     worker.signal(Signal::CONT);
     let (status, stderr) = worker.wait().await;
@@ -279,7 +279,7 @@ async fn a_handover_stops_the_leaders_command_before_the_successor_leads() {
     let plain = Background::start(&server.address, &["elect", "e", "plain"]);
     plain.wait_for_stderr("held by").await;
     let refused = server.ctl("elect --hand-over e better").await;
-    assert!(refused.err.contains("without a priority"), "{refused}");
+    assert!(refused.err.contains("has no priority"), "{refused}");
     plain.signal(Signal::TERM);
     plain.wait().await;
     let forced = server.ctl("elect --hand-over --force e better").await;
@@ -304,7 +304,7 @@ async fn a_holder_reports_release_requests_and_obeys_them_only_with_yield() {
         let asked = server.ctl(&format!("lock release l --ask={why}")).await;
         assert_eq!(asked.out, "Asked the holder of l to release it\n");
         keeper
-            .wait_for_stderr(&format!("somebody asks for the lock \"l\": {why}"))
+            .wait_for_stderr(&format!("another client requested the release of the lock \"l\": {why}"))
             .await;
     }
     keeper.signal(Signal::TERM);
@@ -313,7 +313,7 @@ async fn a_holder_reports_release_requests_and_obeys_them_only_with_yield() {
     server.ctl("lock release l --ask").await;
     let (status, stderr) = yielder.wait().await;
     assert_eq!(status.code(), Some(76), "{stderr}");
-    assert!(stderr.contains("gave up the lock \"l\""), "{stderr}");
+    assert!(stderr.contains("released the lock \"l\" at another client's request"), "{stderr}");
 }
 
 #[tokio::test]
@@ -465,7 +465,7 @@ async fn a_once_waiter_opens_a_new_session_when_its_lease_is_revoked() {
     let working = leases(1).await;
     let waiter = Background::start(&server.address, &["once", "w", "--", "echo", "again"]);
     // Revoking the lease while the session is still being opened would fail the command.
-    waiter.wait_for_stderr("waiting until").await;
+    waiter.wait_for_stderr("to complete").await;
     let both = leases(2).await;
     let lost = both.difference(&working).next().expect("the waiter's");
     server.ctl(&format!("lease revoke {lost}")).await;
@@ -475,7 +475,7 @@ async fn a_once_waiter_opens_a_new_session_when_its_lease_is_revoked() {
     assert_eq!(status.code(), Some(0), "{stderr}");
     let (status, stderr) = waiter.wait().await;
     assert_eq!(status.code(), Some(0), "{stderr}");
-    assert_eq!(stderr.matches("done already").count(), 1, "{stderr}");
+    assert_eq!(stderr.matches("already completed").count(), 1, "{stderr}");
 }
 
 #[tokio::test]

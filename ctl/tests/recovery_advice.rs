@@ -142,7 +142,7 @@ async fn a_member_that_lost_acknowledged_data_is_replaced() {
         let command = suggested_command(&message, "member replace", &[("NAME", "m2")]);
         let words: Vec<&str> = command.split(' ').chain([LONG_TIMEOUT]).collect();
         let replacing = Background::start(&cluster.members[0].address(), &words);
-        replacing.wait_for_stderr("waiting for it").await;
+        replacing.wait_for_stderr("waiting for the new member").await;
         let _ = fs::remove_dir_all(&data);
         cluster.members[2].start().expect("the server starts");
         let (status, stderr) = replacing.wait().await;

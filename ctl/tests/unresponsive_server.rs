@@ -70,7 +70,7 @@ async fn an_interrupted_snapshot_download_leaves_no_partial_file() {
     let save = Background::start(&address, &["snapshot", "save", name]);
     let (status, stderr) = save.wait().await;
     assert_eq!(status.code(), Some(5), "{stderr}");
-    assert!(stderr.contains("try again"), "{stderr}");
+    assert!(stderr.contains("retry, or choose another"), "{stderr}");
     assert!(!part.exists() && !file.exists());
 
     let address = truncating(member.address(), 2 << 20, false).await;
@@ -98,9 +98,9 @@ async fn a_watch_reports_an_outage_and_resumes() {
     let mut event = async || [watch.line().await, watch.line().await, watch.line().await];
     assert_eq!(event().await, ["PUT", "k", "1"]);
     cluster.members[0].kill();
-    watch.wait_for_stderr("the watch broke off").await;
+    watch.wait_for_stderr("the watch was interrupted").await;
     cluster.members[0].start().expect("the server starts");
-    watch.wait_for_stderr("the watch goes on").await;
+    watch.wait_for_stderr("the watch has resumed").await;
     cluster.ready().await.expect("the server is ready");
     cluster.members[0]
         .client()
@@ -136,10 +136,10 @@ async fn every_command_reports_a_missing_or_untrusted_client_certificate() {
         Tool::batonctl().run(&address, &line, "").await
     };
     let cases = [
-        ("get k", ca.clone(), "was shown none"),
-        ("put k v", ca.clone(), "was shown none"),
-        ("watch k", ca.clone(), "was shown none"),
-        ("get k", flags_for(&untrusted), "that it trusts"),
+        ("get k", ca.clone(), "none was provided"),
+        ("put k v", ca.clone(), "none was provided"),
+        ("watch k", ca.clone(), "none was provided"),
+        ("get k", flags_for(&untrusted), "a trusted client certificate"),
     ];
     let runs = cases
         .iter()
@@ -150,7 +150,7 @@ async fn every_command_reports_a_missing_or_untrusted_client_certificate() {
         assert_eq!(output.code, Some(1), "{command}: {output}");
         assert!(output.err.contains(expected), "{command}: {output}");
         assert!(output.err.contains("--cert=FILE"), "{command}: {output}");
-        assert!(!output.err.contains("not known"), "{command}: {output}");
+        assert!(!output.err.contains("may or may not"), "{command}: {output}");
     }
     let line = format!("{} put k v", flags_for(&client));
     let output = Tool::batonctl().run(&member.address(), &line, "").await;

@@ -1,6 +1,6 @@
 //! A barrier: three tasks block until it is opened.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use baton_client::Client;
 use baton_recipes::Barrier;
@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let barrier = barrier.clone();
         waiters.push(tokio::spawn(async move {
             let opened = barrier.wait().await?;
-            println!("{name} goes: it was open at revision {opened}");
+            println!("{name} passes: the barrier was open at revision {opened}");
             Ok::<_, baton_client::Error>(())
         }));
     }

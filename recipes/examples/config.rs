@@ -1,6 +1,6 @@
 //! Live configuration: a change takes effect without a restart.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use baton_client::{Client, Put, Txn};
 use baton_recipes::Config;
@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let config = Config::<Settings>::builder(&client, "examples/config/");
     let config = config.check(|settings| match settings.workers {
-        0 => Err("without workers nothing is done"),
+        0 => Err("workers must be at least 1"),
         _ => Ok(()),
     });
     let mut config = config.open().await?;
@@ -37,6 +37,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     set("0", "good night").await?;
     set("16", "good evening").await?;
-    println!("the bad one was never used: {:?}", config.changed().await);
+    println!("the invalid update was ignored: {:?}", config.changed().await);
     Ok(())
 }

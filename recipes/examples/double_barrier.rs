@@ -1,6 +1,6 @@
 //! A double barrier: three members enter and leave together twice, then one member times out.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
             for _ in 0..2 {
                 let inside = barrier.enter().await.map_err(|error| error.to_string())?;
                 println!(
-                    "{me} is inside generation {} with {:?}",
+                    "{me} entered generation {} with {:?}",
                     inside.generation(),
                     inside.members()
                 );

@@ -1,6 +1,6 @@
 //! Leader election: two candidates, an observer, and work that stops when leadership is lost.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use std::time::Duration;
 
@@ -25,11 +25,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 Ok(LeaderEvent::Elected(leader)) => {
                     elected += 1;
                     let value = String::from_utf8_lossy(&leader.candidate.value).into_owned();
-                    println!("  observer: {value} leads, term {}", leader.candidate.token);
+                    println!("  observer: {value} is the leader, term {}", leader.candidate.token);
                 }
                 Ok(LeaderEvent::Updated(leader)) => {
                     let value = String::from_utf8_lossy(&leader.candidate.value).into_owned();
-                    println!("  observer: the leader says {value}");
+                    println!("  observer: the leader proclaimed {value}");
                     if elected == 2 {
                         return;
                     }
@@ -41,7 +41,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     });
 
     let leadership = ann.election("examples/election").campaign("ann").await?;
-    println!("ann leads, term {}", leadership.term());
+    println!("ann is the leader, term {}", leadership.term());
     let bobs = bob.election("examples/election").campaign("bob");
     let bobs = tokio::spawn(bobs.into_future());
 
@@ -52,7 +52,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("ann resigned; her work ended: {}", work.await?.unwrap_err());
 
     let leadership = bobs.await??;
-    println!("bob leads, term {}", leadership.term());
+    println!("bob is the leader, term {}", leadership.term());
     leadership.proclaim("bob, at your service").await?;
     observer.await?;
     leadership.resign().await?;

@@ -1,6 +1,6 @@
 //! Fencing: after a long pause, a holder's fenced write is rejected while its unfenced write succeeds.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use baton_client::{Client, Get, Put, Txn};
 use baton_recipes::{Error, Session};
@@ -39,7 +39,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .then(Put::new("examples/balance", "90"));
     let answer = client.txn(fenced).await?;
     println!(
-        "a transaction with its fence was done: {}",
+        "a transaction with its fence succeeded: {}",
         answer.succeeded
     );
 

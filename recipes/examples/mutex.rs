@@ -1,6 +1,6 @@
 //! A lock: two workers acquire it in FIFO order.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use std::time::Duration;
 
@@ -21,19 +21,19 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .lock()
         .value("the nightly report")
         .await?;
-    println!("ann holds it, with token {}", guard.token());
+    println!("ann holds the lock with token {}", guard.token());
 
     let none = bob.mutex("examples/mutex").try_lock().await?;
     println!(
         "bob tries: {}",
-        if none.is_some() { "held" } else { "not free" }
+        if none.is_some() { "held" } else { "not available" }
     );
     let impatient = bob
         .mutex("examples/mutex")
         .lock()
         .timeout(Duration::from_millis(200));
     if let Err(error @ Error::TimedOut(_)) = impatient.await {
-        println!("bob waits for a fifth of a second: {error}");
+        println!("bob waits for 200 ms: {error}");
     }
 
     let (enqueued, position) = tokio::sync::oneshot::channel();
@@ -41,7 +41,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         let _ = enqueued.send(position);
     });
     let waiting = tokio::spawn(waiting.into_future());
-    println!("bob stands in line, {} in front of him", position.await?.0);
+    println!("bob is queued, with {} ahead of him", position.await?.0);
 
     let line = ann.mutex("examples/mutex").inspect().await?;
     for (place, waiter) in line.holder.iter().chain(&line.waiters).enumerate() {
@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("ann wrote under the lock, and released it");
 
     let guard = waiting.await??;
-    println!("bob holds it, with the greater token {}", guard.token());
+    println!("bob holds the lock with the greater token {}", guard.token());
     guard.release().await?;
 
     // `run` acquires the lock, runs the body and releases the lock. It cancels the body if the lock is lost.

@@ -1,6 +1,6 @@
 //! A priority queue: a waiting worker claims the highest-priority job, not the job that woke it.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use baton_client::Client;
 use baton_recipes::{Queue, Session};

@@ -1,6 +1,6 @@
 //! A job queue: a job has one worker at a time, is redelivered if the worker crashes, and is deleted when acknowledged.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use std::time::Duration;
 
@@ -24,19 +24,19 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let dying = Session::builder(&client).label("dying").open().await?;
     let job = dying.queue("example-mails")?.pop().await?;
     println!(
-        "a worker has {:?}, with token {}",
+        "a worker claimed {:?} with token {}",
         job.payload(),
         job.token()
     );
     let info = queue.inspect().await?;
     println!(
-        "{} jobs in the queue, {} of them with {}",
+        "{} jobs in the queue, {} of them claimed by {}",
         info.jobs,
         info.claims.len(),
         info.claims[0].label
     );
     client.revoke(dying.id().lease()).await?;
-    println!("its session ended; what it results in comes too late:");
+    println!("its session ended, so its result is rejected:");
     let late = job
         .ack_with([Put::new("examples/sent", "by the dying worker")])
         .await;
@@ -44,7 +44,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     while let Some(job) = queue.try_pop().await? {
         println!(
-            "another worker has {:?}, with token {}",
+            "another worker claimed {:?} with token {}",
             job.payload(),
             job.token()
         );
@@ -53,11 +53,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         job.ack_with([result]).await?;
     }
     let sent = client.get(Get::key("examples/sent")).await?;
-    println!("the last that was sent: {:?}", sent.kvs[0].value);
+    println!("last mail sent: {:?}", sent.kvs[0].value);
 
     let impatient = tokio::time::timeout(Duration::from_millis(200), queue.pop());
     if impatient.await.is_err() {
-        println!("no job for a fifth of a second: given up, with nothing left behind");
+        println!("no job within 200 ms: the wait was canceled and left no keys behind");
     }
     session.close().await?;
     Ok(())

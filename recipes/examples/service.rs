@@ -1,6 +1,6 @@
 //! Service discovery: a client calls a service by name while instances come and go. The instances are Baton servers.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use baton_client::pb::kv_client::KvClient;
 use baton_client::{Client, Get};
@@ -22,7 +22,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     instances.changed().await;
     println!("found: {instances:?}");
     store.range(Get::key("greeting").request).await?;
-    println!("called by its name");
+    println!("called the service by name");
 
     let second = Instance::new(address).id("second").weight(2);
     let _second = service.register(second).await?;

@@ -1,6 +1,6 @@
 //! A session: lease renewal, state changes, and resumption by another process.
 
-#![allow(clippy::print_stdout, reason = "it tells what happens")]
+#![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .open()
         .await?;
     println!(
-        "session {} ends in {:?} unless it is renewed",
+        "session {} expires in {:?} unless it is renewed",
         session.id(),
         session.remaining()
     );
@@ -40,7 +40,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // session.
     let id = session.detach();
     println!(
-        "detached: for this handle the lock is over: {:?}",
+        "detached: this handle has lost the lock: {:?}",
         guard.lost().await
     );
 

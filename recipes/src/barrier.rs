@@ -31,7 +31,7 @@ impl Barrier {
         let name = name.into();
         if name.is_empty() {
             return Err(Error::Invalid(
-                "a barrier needs a name: give it one of at least one character".to_owned(),
+                "barrier name must not be empty".to_owned(),
             ));
         }
         check_unreserved(&name).map_err(Error::Invalid)?;
@@ -97,7 +97,7 @@ impl Barrier {
                 Ok(response) => response,
                 Err(error) if first || !is_transient(&error) => return Err(error),
                 Err(error) => {
-                    tracing::debug!(barrier = self.name, %error, "cannot read whether it is open");
+                    tracing::debug!(barrier = self.name, %error, "cannot read the barrier state; retrying");
                     backoff.pause().await;
                     continue;
                 }
@@ -111,7 +111,7 @@ impl Barrier {
                 Ok(opened) => return Ok(opened),
                 Err(error) if !is_transient_watch(&error) => return Err(watch_failure(error)),
                 Err(error) => {
-                    tracing::debug!(barrier = self.name, %error, "the watch ended: looking again");
+                    tracing::debug!(barrier = self.name, %error, "watch ended; reading the barrier again");
                     backoff.pause().await;
                 }
             }

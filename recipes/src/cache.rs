@@ -184,7 +184,7 @@ impl Cache {
                 Ok(newest) => shared
                     .state
                     .send_modify(|state| state.advance_if_current(&newest)),
-                Err(error) if is_transient(&error) => tracing::debug!("a cache waits: {error}"),
+                Err(error) if is_transient(&error) => tracing::debug!("cannot check that the cache is current: {error}"),
                 Err(error) => return Err(error),
             }
         }
@@ -286,9 +286,9 @@ async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
         };
         let prefix = String::from_utf8_lossy(&shared.prefix);
         if is_transient_watch(&error) {
-            tracing::debug!(%prefix, "a cache reads its keys again: {error}");
+            tracing::debug!(%prefix, "reloading the cache: {error}");
         } else {
-            tracing::warn!(%prefix, "a cache stays as it is until its keys can be read again: {error}");
+            tracing::warn!(%prefix, "cache is stale until its keys can be reloaded: {error}");
         }
         let mut backoff = Backoff::new();
         watcher = loop {
@@ -296,7 +296,7 @@ async fn follow(shared: Arc<Shared>, mut watcher: Watcher) {
                 Ok(watcher) => break watcher,
                 Err(error) => error,
             };
-            tracing::debug!(%prefix, "a cache cannot read its keys: {error}");
+            tracing::debug!(%prefix, "cannot load the cache: {error}");
             backoff.pause().await;
         };
     }
@@ -340,7 +340,7 @@ impl Changes {
             change = Some(state.take(self.subscriber));
             false
         });
-        change.unwrap_or_else(|| unreachable!("it was called"))
+        change.unwrap_or_else(|| unreachable!("send_if_modified always calls its closure"))
     }
 }
 

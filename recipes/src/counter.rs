@@ -38,7 +38,7 @@ impl Session {
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn counter(&self, name: impl AsRef<str>) -> Result<Counter, Error> {
-        check_segment("counter's name", name.as_ref())?;
+        check_segment("counter name", name.as_ref())?;
         Ok(Counter {
             inner: Arc::new(Inner {
                 session: self.clone(),
@@ -58,7 +58,7 @@ impl Session {
     pub fn sequence(&self, name: impl AsRef<str>, block: u32) -> Result<Sequence, Error> {
         if block == 0 {
             return Err(Error::Invalid(
-                "a sequence cannot take 0 ids at a time: let it take one or more".to_owned(),
+                "sequence batch size must be at least 1, got 0".to_owned(),
             ));
         }
         Ok(Sequence {
@@ -103,11 +103,11 @@ impl Inner {
     fn invalid(&self, error: CounterError, delta: i64) -> Error {
         Error::Invalid(match error {
             CounterError::NotAnInteger(value) => format!(
-                "the key {:?} of a counter has no number but {:?}: somebody else wrote it",
+                "counter key {:?} holds the non-integer value {:?}, written by another client",
                 String::from_utf8_lossy(&self.key),
                 String::from_utf8_lossy(&value)
             ),
-            CounterError::Overflow => format!("adding {delta} makes the counter overflow"),
+            CounterError::Overflow => format!("adding {delta} would overflow the counter"),
         })
     }
 
@@ -115,7 +115,7 @@ impl Inner {
         let _turn = self.turn.lock().await;
         let session = self.session.shared();
         let read = || session.client.get(Get::key(&self.key));
-        let response = session.retry("to read a counter", read).await?;
+        let response = session.retry("read counter", read).await?;
         let mut found = response.kvs.into_iter().next();
         loop {
             let added = counter::add(&self.key, found.as_ref(), much);

@@ -51,7 +51,7 @@ impl Schedule {
             let error = error.to_string();
             let error = error.trim_end_matches('.');
             Error::Invalid(format!(
-                "{pattern:?} is no schedule: {error}. Give it as in \"*/5 * * * *\": minute, hour, day, month, weekday"
+                "invalid cron pattern {pattern:?}: {error}. Expected minute, hour, day, month and weekday, as in \"*/5 * * * *\""
             ))
         })?;
         let schedule = Self {
@@ -60,7 +60,7 @@ impl Schedule {
         };
         if schedule.after(now().as_secs()).is_none() {
             return Err(Error::Invalid(format!(
-                "the schedule {pattern:?} fits no time to come: correct the day or the month"
+                "cron pattern {pattern:?} matches no future time: correct the day or the month"
             )));
         }
         Ok(schedule)
@@ -166,7 +166,7 @@ impl Cron {
                     continue;
                 }
                 Due::Never => {
-                    let error = "the schedule fits no time to come any more";
+                    let error = "the cron pattern matches no more future times";
                     return Err(Error::Invalid(error.to_owned()));
                 }
             }
@@ -195,9 +195,9 @@ impl Cron {
             request: cron::initialize(&key, now().as_secs()),
         };
         let read = || shared.client.get(Get::key(&key));
-        let mut found = shared.retry("to look for a time", read).await?.kvs;
+        let mut found = shared.retry("read last run time", read).await?.kvs;
         if found.is_empty() {
-            let response = shared.retry_txn("to set a beginning", &txn).await?;
+            let response = shared.retry_txn("initialize schedule", &txn).await?;
             found = (0..2)
                 .flat_map(|index| pairs(&response, index).to_vec())
                 .collect();
@@ -205,7 +205,7 @@ impl Cron {
         let value = found.first().and_then(|found| parse_decimal(&found.value));
         value.ok_or_else(|| {
             let key = String::from_utf8_lossy(&key);
-            let error = format!("the key {key} has no time: remove it");
+            let error = format!("key {key} does not hold a valid timestamp: delete it");
             baton_client::Error::Malformed(error).into()
         })
     }
@@ -242,7 +242,7 @@ fn due_at(schedule: &Schedule, missed: Missed, started: u64, now: u64) -> Due {
 /// A run that this process has claimed. It holds the [lock](Mutex) with the job's name: [`lost`](Grant::lost) resolves when the
 /// work must stop, and [`put`](Grant::put) writes only while the run holds the lock. Dropping it ends the run in the background.
 #[derive(Debug)]
-#[must_use = "the run is over when this is dropped"]
+#[must_use = "the run ends when this is dropped"]
 pub struct CronRun {
     time: SystemTime,
     guard: MutexGuard,
@@ -304,7 +304,7 @@ mod tests {
     #[test]
     fn an_invalid_pattern_is_rejected_with_a_remedy() {
         let error = |pattern| Schedule::utc(pattern).unwrap_err().to_string();
-        assert!(error("every day").contains("minute, hour, day, month, weekday"));
-        assert!(error("0 0 30 2 *").contains("fits no time to come"));
+        assert!(error("every day").contains("minute, hour, day, month and weekday"));
+        assert!(error("0 0 30 2 *").contains("matches no future time"));
     }
 }

@@ -132,7 +132,7 @@ impl Lane {
                 biased;
                 reason = &mut lost => {
                     // The attempt in flight may have committed, too.
-                    let reason = format!("{reason} before there was an answer");
+                    let reason = format!("{reason} before a response arrived");
                     return Err(unknown.unwrap_or(ClientError::Unknown { reason }).into());
                 }
                 response = session.client.txn(txn.clone()) => response,
@@ -141,7 +141,7 @@ impl Lane {
                 Ok(response) => break response,
                 Err(error) if error.outcome() == Outcome::Unknown => unknown = Some(error),
                 Err(error) if is_transient(&error) => {
-                    tracing::debug!(session = %session.id, "a transaction is sent once more: {error}");
+                    tracing::debug!(session = %session.id, "retrying transaction: {error}");
                 }
                 // The rejection of this attempt does not reveal the outcome of the earlier one.
                 Err(_) if must_be_known && unknown.is_some() => {
@@ -174,7 +174,7 @@ impl Lane {
             return Ok((done, Some(response)));
         }
         let Some(counted) = nested(&response, lane) else {
-            let reason = "a transaction's answer lacks an operation's".to_owned();
+            let reason = "the transaction response lacks an operation's result".to_owned();
             return Err(ClientError::Malformed(reason).into());
         };
         if counted.succeeded {

@@ -95,10 +95,10 @@ impl Members {
     }
 
     fn check(&self, me: &str) -> Result<(), Error> {
-        check_segment("member's name", me)?;
+        check_segment("member name", me)?;
         if self.size() == 0 {
             return Err(Error::Invalid(
-                "a double barrier without members would never open: say how many there are, or name them"
+                "a double barrier needs at least one member: specify the number of members or their names"
                     .to_owned(),
             ));
         }
@@ -106,16 +106,16 @@ impl Members {
             return Ok(());
         };
         for (index, name) in names.iter().enumerate() {
-            check_segment("member's name", name)?;
+            check_segment("member name", name)?;
             if names[..index].contains(name) {
                 return Err(Error::Invalid(format!(
-                    "the member {name:?} is named twice: each needs a name of its own"
+                    "duplicate member name {name:?}: member names must be unique"
                 )));
             }
         }
         if !names.iter().any(|name| name == me) {
             return Err(Error::Invalid(format!(
-                "{me:?} is not one of the members {}: add it, or enter under one of these names",
+                "{me:?} is not one of the members {}: add it, or enter with one of these names",
                 names.join(", ")
             )));
         }
@@ -128,7 +128,8 @@ impl Members {
 #[non_exhaustive]
 pub enum EnterError {
     /// Not all members arrived before the timeout. This member has withdrawn.
-    #[error("after {after:?} {} of {size} members had come ({}); missing: {}", here.len(), here.join(", "), missing(absent, here.len(), *size))]
+    #[error("timed out after {after:?}: {} of {size} members arrived ({}); missing: \
+        {}", here.len(), here.join(", "), missing(absent, here.len(), *size))]
     TimedOut {
         /// The timeout.
         after: Duration,
@@ -141,7 +142,7 @@ pub enum EnterError {
     },
     /// The other members expect a different member count.
     #[error(
-        "this member waits for {own} members, but the others wait for {others}: give all the same number"
+        "this member expects {own} members, but the others expect {others}: all members must use the same size"
     )]
     Mismatch {
         /// The count that this member expects.
@@ -151,7 +152,7 @@ pub enum EnterError {
     },
     /// The current generation is complete without this member.
     #[error(
-        "all {} places are taken, by {}: this member is one too many, or should enter under one of these names",
+        "the barrier is full with {} members ({}): this member is surplus, or must enter with one of these names",
         roster.len(), roster.join(", ")
     )]
     Full {
@@ -159,7 +160,7 @@ pub enum EnterError {
         roster: Vec<String>,
     },
     /// Another session entered under this member's name.
-    #[error("another process came as {member:?}: each member needs a name of its own")]
+    #[error("another process entered as {member:?}: member names must be unique")]
     Replaced {
         /// The member's name.
         member: String,
@@ -191,7 +192,7 @@ impl Session {
         me: impl Into<String>,
     ) -> Result<DoubleBarrier, Error> {
         let (name, members, me) = (name.into(), members.into(), me.into());
-        check_segment("double barrier's name", &name)?;
+        check_segment("double barrier name", &name)?;
         members.check(&me)?;
         Ok(DoubleBarrier {
             inner: Arc::new(Inner {
@@ -308,7 +309,7 @@ impl DoubleBarrier {
 }
 
 /// The guard of a member that has entered. Dropping it leaves the barrier without waiting for the other members.
-#[must_use = "dropped, the member leaves at once"]
+#[must_use = "the member leaves immediately when this is dropped"]
 pub struct Inside {
     key: MemberKey,
     generation: u64,
@@ -440,7 +441,7 @@ impl Drop for MemberKey {
                 let key = inner.layout.member(&inner.me);
                 tracing::debug!(
                     key = &*String::from_utf8_lossy(&key),
-                    "goes with its session: {error}"
+                    "cannot delete the member key; it expires with the session: {error}"
                 );
             }
             drop(turn);
@@ -457,11 +458,11 @@ impl Inner {
     async fn state(&self) -> Result<(State, i64), Error> {
         let client = self.session.client();
         let all = || client.get(Get::prefix(self.layout.prefix()));
-        let response = self.session().retry("to look", all).await?;
+        let response = self.session().retry("read barrier state", all).await?;
         let state = State::parse(&self.layout, &response.kvs).map_err(|pair| {
             let key = String::from_utf8_lossy(&pair.key);
             baton_client::Error::Malformed(format!(
-                "{key} is no key of a double barrier: remove it"
+                "{key} is not a valid double barrier key: delete it"
             ))
         })?;
         *self.last.lock() = state.clone();
@@ -473,7 +474,7 @@ impl Inner {
         match self.session.client().txn(Txn { request }).await {
             Ok(_) => Ok(()),
             Err(error) if is_transient(&error) => {
-                tracing::debug!(barrier = self.name, "looking again: {error}");
+                tracing::debug!(barrier = self.name, "reading the barrier again: {error}");
                 backoff.pause().await;
                 Ok(())
             }
@@ -486,7 +487,7 @@ impl Inner {
         if !is_transient_watch(&error) {
             return Err(watch_failure(error).into());
         }
-        tracing::debug!(barrier = self.name, "looking again: {error}");
+        tracing::debug!(barrier = self.name, "reading the barrier again: {error}");
         backoff.pause().await;
         Ok(())
     }

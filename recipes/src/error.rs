@@ -16,17 +16,17 @@ pub enum Error {
     #[error("{0}")]
     Lost(LossReason),
     /// The wait timed out. The waiter's key is deleted in the background.
-    #[error("not obtained within {0:?}")]
+    #[error("not acquired within {0:?}")]
     TimedOut(Duration),
     /// A fenced write was rejected because the hold had ended. The write had no effect.
-    #[error("{fence} is not held any more: nothing was done")]
+    #[error("{fence} is no longer held: the request was not applied")]
     Stale {
         /// The hold that ended.
         fence: Fence,
     },
     /// No holder or waiter has this token. The call had no effect.
     #[error(
-        "nobody holds or waits for {name:?} with token {token}: it may have ended by itself; look again with inspect"
+        "{name:?} has no holder or waiter with token {token}: it may already have been released; check with inspect"
     )]
     NoSuchHold {
         /// Name of the lock or election.
@@ -36,7 +36,7 @@ pub enum Error {
     },
     /// The push would exceed the queue's capacity. None of its jobs were pushed.
     #[error(
-        "the queue {queue:?} is full: it has {jobs} jobs, and {capacity} at most; push again when some are done"
+        "queue {queue:?} is full ({jobs} jobs, capacity {capacity}): retry after some jobs complete"
     )]
     Full {
         /// Name of the queue.
@@ -48,8 +48,8 @@ pub enum Error {
     },
     /// Leadership cannot be handed over to this session. The call had no effect.
     #[error(
-        "session {session} cannot be made the leader of {election:?}: it has to campaign with a priority, and nobody may \
-         wait in line without one"
+        "session {session} cannot become the leader of {election:?}: it must campaign with a priority, and no candidate without \
+         a priority may be waiting"
     )]
     NoSuccessor {
         /// The name of the election.
@@ -59,7 +59,7 @@ pub enum Error {
     },
     /// The request exceeds the semaphore's limit. No permits were acquired.
     #[error(
-        "{wanted} permits can never be had at once, for the semaphore has {limit}: ask for fewer, or raise its limit"
+        "cannot acquire {wanted} permits: the semaphore's limit is {limit}; request fewer, or raise the limit"
     )]
     TooManyPermits {
         /// Number of permits requested.
@@ -68,13 +68,13 @@ pub enum Error {
         limit: u32,
     },
     /// The session to resume does not exist.
-    #[error("there is no session {0}: it ran out, was closed, or never was; open a new one")]
+    #[error("session {0} not found: it expired, was closed, or never existed; open a new session")]
     NoSuchSession(SessionId),
     /// The stored configuration is invalid.
     #[error("{0}")]
     Config(String),
     /// Every attempt of a transaction conflicted with a concurrent write. Nothing was written.
-    #[error("others changed what it had read, {tries} times in a row: nothing was done")]
+    #[error("the transaction conflicted with concurrent writes {tries} times in a row and was not applied")]
     Contended {
         /// Number of attempts made.
         tries: u32,

@@ -30,7 +30,7 @@ impl Group {
     /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under `baton.recipes/`.
     pub fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
         let name = name.into();
-        check_path("group", &name)?;
+        check_path("group name", &name)?;
         Ok(Self {
             client: client.clone(),
             name,
@@ -64,7 +64,7 @@ impl Group {
     /// [`Error::Invalid`] if `member` is empty or contains a `/`, [`Error::Client`] if the server rejects the request. The call
     /// keeps waiting while no server is reachable; for a timeout, use `tokio::time::timeout`.
     pub async fn join(&self, member: &str, value: impl AsRef<[u8]>) -> Result<Membership, Error> {
-        check_segment("group's member", member)?;
+        check_segment("group member name", member)?;
         let key = discovery::key(&self.name, member);
         let value = Bytes::copy_from_slice(value.as_ref());
         let presence = Presence::begin(&self.client, key, value, self.ttl).await?;
@@ -87,7 +87,7 @@ impl Group {
 }
 
 /// The guard of a group membership. Dropping it leaves the group in the background.
-#[must_use = "dropped, the group is left at once"]
+#[must_use = "the member leaves the group immediately when this is dropped"]
 pub struct Membership {
     presence: Presence,
 }

@@ -31,7 +31,7 @@ impl CountdownLatch {
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn new(client: &Client, name: impl Into<String>, count: u32) -> Result<Self, Error> {
         let name = name.into();
-        check_segment("latch's name", &name)?;
+        check_segment("latch name", &name)?;
         Ok(Self {
             client: client.clone(),
             name,
@@ -56,7 +56,7 @@ impl CountdownLatch {
     /// [`Error::Invalid`] if `who` is empty or contains a `/`, or if the latch has a different count; [`Error::Client`] if a
     /// request fails.
     pub async fn arrive(&self, who: &str) -> Result<u32, Error> {
-        check_segment("name that arrives", who)?;
+        check_segment("participant name", who)?;
         let request = self.keys().arrive(who, self.count);
         self.client.txn(Txn { request }).await?;
         Ok(self.read_missing().await?.0)
@@ -83,7 +83,7 @@ impl CountdownLatch {
             && count.value != self.count.to_string()
         {
             return Err(Error::Invalid(format!(
-                "the latch {:?} counts to {}, not to {}: give all who use it the same number, or reset it",
+                "latch {:?} has count {}, not {}: use the same count in all clients, or reset the latch",
                 self.name,
                 String::from_utf8_lossy(&count.value),
                 self.count
@@ -107,7 +107,7 @@ impl CountdownLatch {
             match self.arrivals(missing, seen).await {
                 Ok(()) => {}
                 Err(error) if is_transient_watch(&error) => {
-                    tracing::debug!(latch = self.name, "looking again: {error}");
+                    tracing::debug!(latch = self.name, "reading the latch again: {error}");
                     backoff.pause().await;
                 }
                 Err(error) => return Err(watch_failure(error).into()),

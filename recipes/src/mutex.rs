@@ -85,7 +85,7 @@ impl Mutex {
             result = body(guard.grant().clone()) => result,
         };
         if let Err(error) = guard.release().await {
-            tracing::debug!(name = %self.name, "the lock went with its session: {error}");
+            tracing::debug!(name = %self.name, "the lock was released with its session: {error}");
         }
         Ok(result)
     }
@@ -120,8 +120,8 @@ impl Mutex {
             let waiter = Waiter::of(&self.name, holder.clone())?;
             if waiter.session.is_none() {
                 return Err(Error::Invalid(format!(
-                    "{:?} is held by the key {:?}, which is no session's and cannot be asked: \
-                     remove the key, or force its release",
+                    "cannot request the release of {:?}: its holder key {:?} belongs to no session; delete the key, or force \
+                     the release",
                     self.name.as_str(),
                     waiter.key
                 )));
@@ -150,7 +150,7 @@ impl Mutex {
 /// The guard of a held lock. Dropping it releases the lock in the background; [`release`](Self::release) also waits for that. It
 /// dereferences to [`Grant`].
 #[derive(Debug)]
-#[must_use = "dropped, it is released at once"]
+#[must_use = "the lock is released immediately when this is dropped"]
 pub struct MutexGuard {
     hold: Hold,
 }
@@ -215,7 +215,7 @@ impl Waiter {
     pub(crate) fn of(name: &Name, found: KeyValue) -> Result<Self, baton_client::Error> {
         let key = String::from_utf8_lossy(&found.key).into_owned();
         let token = Token::from_revision(found.create_revision).ok_or_else(|| {
-            baton_client::Error::Malformed(format!("{key:?} was created at no revision"))
+            baton_client::Error::Malformed(format!("key {key:?} has no create revision"))
         })?;
         Ok(Self {
             session: name.session_of(&found),

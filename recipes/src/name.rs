@@ -30,14 +30,14 @@ impl Name {
     pub(crate) fn check(&self) -> Result<(), Error> {
         let name = &*self.0;
         let error = match name::check_path(name) {
-            Err(NameError::Empty) => "is empty: give it at least one character",
-            _ if name.contains('\0') => "contains a NUL character: leave it out",
+            Err(NameError::Empty) => "must not be empty",
+            _ if name.contains('\0') => "must not contain a NUL character",
             Err(NameError::Slash) => {
-                "ends with '/', which separates a name from its waiters: leave the last '/' out"
+                "must not end with '/', which separates a name from its waiters: remove the trailing '/'"
             }
             Ok(()) => return check_unreserved(name).map_err(Error::Invalid),
         };
-        Err(Error::Invalid(format!("the name {name:?} {error}")))
+        Err(Error::Invalid(format!("name {name:?} {error}")))
     }
 
     /// Returns the prefix of the wait queue's keys.
@@ -62,9 +62,9 @@ impl Name {
 pub(crate) fn check_segment(what: &str, name: &str) -> Result<(), Error> {
     name::check_segment(name).map_err(|error| {
         Error::Invalid(match error {
-            NameError::Empty => format!("a {what} cannot be empty: give it at least one character"),
+            NameError::Empty => format!("{what} must not be empty"),
             NameError::Slash => format!(
-                "a {what} cannot contain \"/\", which divides the parts of a key: use \"-\" or \".\" in {name:?}"
+                "{what} {name:?} must not contain \"/\", the key separator: use \"-\" or \".\" instead"
             ),
         })
     })
@@ -76,7 +76,7 @@ pub(crate) fn check_path(what: &str, name: &str) -> Result<(), Error> {
         Ok(()) => check_unreserved(name).map_err(Error::Invalid),
         Err(NameError::Empty) => check_segment(what, name),
         Err(NameError::Slash) => Err(Error::Invalid(format!(
-            "a {what} cannot end with \"/\", which separates it from what is in it: leave the last \"/\" out of {name:?}"
+            "{what} {name:?} must not end with \"/\", which separates the name from its entries"
         ))),
     }
 }
@@ -85,7 +85,7 @@ pub(crate) fn check_path(what: &str, name: &str) -> Result<(), Error> {
 pub(crate) fn check_unreserved(name: &str) -> Result<(), String> {
     match name::is_reserved(name.as_bytes()) {
         true => Err(format!(
-            "the name {name:?} lies under \"baton.recipes\", which is reserved for the keys of recipes: choose another"
+            "name {name:?} must not be under \"baton.recipes\", which is reserved for recipe keys: choose another"
         )),
         false => Ok(()),
     }
@@ -119,9 +119,9 @@ mod tests {
 
     #[test]
     fn a_name_that_collides_with_the_layout_is_rejected_with_a_remedy() {
-        assert!(error("").contains("at least one character"));
+        assert!(error("").contains("must not be empty"));
         assert!(error("a\0b").contains("NUL"));
-        assert!(error("a/").contains("leave the last '/' out"));
+        assert!(error("a/").contains("remove the trailing '/'"));
         assert!(error("baton.recipes").contains("choose another"));
         assert!(error("baton.recipes/sessions").contains("choose another"));
     }

@@ -148,7 +148,7 @@ impl Keeper {
                 Err(error) => error,
             }
         };
-        tracing::debug!(key = self.key, "to keep a key there, once more: {error}");
+        tracing::debug!(key = self.key, "retrying key registration: {error}");
         if !is_transient(&error) {
             for reply in self.waiting.drain(..) {
                 let _ = reply.send(Err(error.clone()));
@@ -167,7 +167,7 @@ impl Keeper {
         } else {
             tracing::info!(
                 key = self.key,
-                "the lease of a key expired: putting it again"
+                "the key's lease expired; registering the key again"
             );
             self.lease = None;
             self.is_written = false;

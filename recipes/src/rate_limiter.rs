@@ -40,8 +40,8 @@ impl RateLimiter {
     ) -> Result<Self, Error> {
         let name = name.as_ref();
         let reason = match per.checked_div(permits) {
-            _ if name.is_empty() => "needs a name",
-            None | Some(Duration::ZERO) => "needs permits, and a time for them",
+            _ if name.is_empty() => "name must not be empty",
+            None | Some(Duration::ZERO) => "permits and period must be greater than zero, with at most one permit per nanosecond",
             Some(interval) => {
                 return Ok(Self {
                     client: client.clone(),
@@ -54,7 +54,7 @@ impl RateLimiter {
                 });
             }
         };
-        Err(Error::Invalid(format!("a rate limiter {reason}")))
+        Err(Error::Invalid(format!("rate limiter {reason}")))
     }
 
     /// Sets the burst size: the number of permits that can be acquired at once after an idle period. The minimum is 1.
@@ -102,7 +102,7 @@ impl RateLimiter {
     async fn reserve(&self, permits: u32, patience: Duration) -> Result<(Duration, bool), Error> {
         if permits > self.rate.burst {
             return Err(Error::Invalid(format!(
-                "{permits} permits are never there at once, only {}: take fewer, or allow a greater burst",
+                "cannot acquire {permits} permits at once: the burst is {}; request fewer, or raise the burst",
                 self.rate.burst
             )));
         }
@@ -133,7 +133,7 @@ impl RateLimiter {
                 // A reservation whose response was lost is forfeited, which errs on the side of a lower rate.
                 Err(error) if is_transient(&error) || error.outcome() == Outcome::Unknown => {
                     let key = &*String::from_utf8_lossy(&self.key);
-                    tracing::debug!(key, "asking for a permit once more: {error}");
+                    tracing::debug!(key, "retrying permit request: {error}");
                     found = None;
                     backoff.pause().await;
                 }

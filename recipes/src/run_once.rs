@@ -24,7 +24,7 @@ impl Session {
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn run_once(&self, name: impl Into<String>) -> Result<RunOnce, Error> {
         let name = name.into();
-        check_segment("name of work", &name)?;
+        check_segment("task name", &name)?;
         Ok(RunOnce {
             session: self.clone(),
             name,
@@ -94,7 +94,7 @@ impl RunOnce {
                 other => Ok(other),
             }
         };
-        session.retry("to keep a result", keep).await??;
+        session.retry("store result", keep).await??;
         Ok(result)
     }
 

@@ -91,7 +91,7 @@ impl RwLock {
 /// The guard of a shared lock. Dropping it releases the lock in the background; [`release`](Self::release) also waits for that.
 /// It dereferences to [`Grant`].
 #[derive(Debug)]
-#[must_use = "dropped, it is released at once"]
+#[must_use = "the lock is released immediately when this is dropped"]
 pub struct ReadGuard {
     hold: Hold,
 }
@@ -99,7 +99,7 @@ pub struct ReadGuard {
 /// The guard of an exclusive lock. Dropping it releases the lock in the background; [`release`](Self::release) also waits for
 /// that. It dereferences to [`Grant`].
 #[derive(Debug)]
-#[must_use = "dropped, it is released at once"]
+#[must_use = "the lock is released immediately when this is dropped"]
 pub struct WriteGuard {
     hold: Hold,
 }

@@ -7,7 +7,7 @@ use baton_client::simulation;
 /// Returns the time since the Unix epoch, by the local clock.
 #[allow(
     clippy::disallowed_methods,
-    reason = "a simulation has a time of its own"
+    reason = "a simulation uses its own clock instead"
 )]
 pub(crate) fn now() -> Duration {
     simulation::time().unwrap_or_else(|| unix_time(SystemTime::now()))

@@ -48,9 +48,8 @@ impl Name {
         let key = String::from_utf8_lossy(&put.key);
         if key != own {
             return Err(Error::Invalid(format!(
-                "cannot put {key:?}: every key under {prefix:?} stands in line for {:?}, and nobody could hold that again \
-                 until this one is deleted. Use a key that does not begin with {prefix:?}, or give the lock a name of its \
-                 own, such as {:?}",
+                "cannot put {key:?}: every key under {prefix:?} is part of the wait queue of {:?}, so this key would block the \
+                 lock until it is deleted. Use a key outside {prefix:?}, or give the lock a separate name, such as {:?}",
                 self.as_str(),
                 format!("locks/{self}")
             )));
@@ -59,8 +58,7 @@ impl Name {
             return Ok(());
         }
         Err(Error::Invalid(format!(
-            "cannot put {key:?} without its lease: it holds {:?}, and would stay when the session ends. Put it with the \
-             lease {session}",
+            "cannot put {key:?} without its lease: the key holds {:?} and would outlive the session. Put it with lease {session}",
             self.as_str()
         )))
     }
@@ -77,12 +75,12 @@ impl Name {
             return Ok(());
         }
         Err(Error::Invalid(format!(
-            "cannot delete {}: every key under {prefix:?} stands in line for {:?}. Delete what lies elsewhere; to take one \
-             out of the line, force its release",
+            "cannot delete {}: every key under {prefix:?} is part of the wait queue of {:?}. Delete only keys outside this \
+             prefix; to remove a holder or waiter, force its release",
             if end.is_empty() {
                 format!("{:?}", String::from_utf8_lossy(key))
             } else {
-                format!("the keys from {:?} on", String::from_utf8_lossy(key))
+                format!("the range starting at {:?}", String::from_utf8_lossy(key))
             },
             self.as_str()
         )))
@@ -107,7 +105,7 @@ mod tests {
         let error = error(Put::new("orders/42/state", "paid")).unwrap();
         assert!(error.contains("\"orders/42/state\""), "{error}");
         assert!(
-            error.contains("does not begin with \"orders/42/\""),
+            error.contains("Use a key outside \"orders/42/\""),
             "{error}"
         );
     }
@@ -138,7 +136,7 @@ mod tests {
             Delete::range("a", "\0"),
         ] {
             let error = error(delete).unwrap();
-            assert!(error.contains("stands in line"), "{error}");
+            assert!(error.contains("is part of the wait queue"), "{error}");
         }
     }
 

@@ -47,7 +47,7 @@ async fn a_put_to_a_stopped_cluster_reports_no_effect(program: Program) {
         assert_eq!(error.outcome(), Outcome::NotDone);
         match &error {
             // The timeout elapsed before the first connection attempt had ended.
-            Error::Unavailable { last, .. } if last == "no answer" => {}
+            Error::Unavailable { last, .. } if last == "no response" => {}
             Error::Unavailable { .. } => break error,
             other => panic!("{other:?}"),
         }

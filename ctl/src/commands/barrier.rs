@@ -59,7 +59,7 @@ impl Barrier {
                 output::print(format!("Barrier {name} opened\n"))
             }
             Self::Wait { name, timeout } => {
-                let failed = format!("the barrier {name:?} was not opened");
+                let failed = format!("barrier {name:?} was not opened");
                 within(timeout, gate(&name)?.wait(), &failed).await?;
                 Ok(())
             }

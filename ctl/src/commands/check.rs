@@ -119,7 +119,7 @@ impl Perf {
         let prefix = &self.prefix;
         ensure_unused(context, prefix).await?;
         let result = tokio::select! {
-            result = waiting("writing for a minute", write(context, prefix, load)) => Some(result),
+            result = waiting("writing for one minute", write(context, prefix, load)) => Some(result),
             _ = tokio::signal::ctrl_c() => None,
         };
         self.cleanup.clean_up(context, prefix).await?;
@@ -163,7 +163,7 @@ impl Cleanup {
         let deleted = deleted.map_err(|error| {
             let why = Failure::from(error).text;
             Failure::error(format!(
-                "{why}\nWhat was written is still there: delete it with 'batonctl del --prefix {prefix}'"
+                "{why}\nThe test keys were not removed: delete them with 'batonctl del --prefix {prefix}'"
             ))
         })?;
         if self.auto_compact {
@@ -247,7 +247,7 @@ async fn resident_bytes(context: &Context) -> Result<f64> {
     let endpoint = endpoints.first().map_or("", String::as_str);
     let unknown = |why: &dyn std::fmt::Display| {
         Failure::error(format!(
-            "cannot read how much memory the server at {endpoint} takes: {why}"
+            "cannot read the memory usage of the server at {endpoint}: {why}"
         ))
     };
     let mut server = context.client.at(endpoint)?.raw().await?;
@@ -262,7 +262,7 @@ async fn resident_bytes(context: &Context) -> Result<f64> {
     let page = String::from_utf8_lossy(&page);
     let value = page.lines().find_map(|line| line.strip_prefix(METRIC));
     let value = value.and_then(|value| value.trim().parse().ok());
-    value.ok_or_else(|| unknown(&"its metrics do not say"))
+    value.ok_or_else(|| unknown(&"its metrics do not include it"))
 }
 
 /// The latencies, errors and duration of a `check perf` run.
@@ -319,7 +319,7 @@ async fn write(context: &Context, prefix: &str, load: Load) -> Writes {
     clippy::cast_precision_loss,
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,
-    reason = "counts and times of a minute, for people"
+    reason = "a minute's counts and durations, for display only"
 )]
 fn evaluate(writes: &Writes, load: Load) -> Result<()> {
     let mut text = String::new();

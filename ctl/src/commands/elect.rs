@@ -118,7 +118,7 @@ impl Elect {
         if self.candidates {
             if value.is_some() || !self.command.is_empty() {
                 return Err(Failure::arguments(
-                    "--candidates takes nothing but the name of an election",
+                    "--candidates takes only an election name",
                 ));
             }
             return candidates(context, name).await;
@@ -126,7 +126,7 @@ impl Elect {
         if self.hand_over {
             let (Some(value), []) = (value, &self.command[..]) else {
                 return Err(Failure::arguments(
-                    "--hand-over takes the name of an election and the value of the successor",
+                    "--hand-over takes an election name and the successor's value",
                 ));
             };
             return self.hand_over(context, name, value).await;
@@ -152,7 +152,7 @@ impl Elect {
                 {
                     // Print only the first line: the rest is advice about misspelt endpoints.
                     let what = failure.text.lines().next().unwrap_or_default();
-                    reporter.report(format_args!("{what}; standing again"));
+                    reporter.report(format_args!("{what}; campaigning again"));
                     tokio::select! {
                         () = tokio::time::sleep(RETRY_DELAY) => {}
                         signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
@@ -231,7 +231,7 @@ impl Elect {
                     }
                 }
                 Some(Ok(LeaderEvent::NoLeader { .. })) => {
-                    reporter.report(format_args!("nobody leads {name:?}"));
+                    reporter.report(format_args!("election {name:?} has no leader"));
                 }
                 Some(Ok(_)) => {}
                 Some(Err(error)) => return Err(error.into()),
@@ -281,14 +281,15 @@ impl Elect {
             }
             let Some(successor) = successor.map(|candidate| candidate.session) else {
                 return Err(Failure::error(format!(
-                    "no candidate with a priority has the value {value:?}: batonctl elect --candidates {} shows them",
+                    "no candidate with a priority has the value {value:?}: list the candidates with batonctl elect --candidates \
+                     {}",
                     word(name)
                 )));
             };
             if let Some(next) = line.next() {
                 return Err(Failure::error(format!(
-                    "{} waits without a priority, and leads next: nobody can be made the leader before it. Have it stand with \
-                     --priority",
+                    "cannot hand over: {} has no priority, so it is elected next and cannot be skipped. Restart that candidate \
+                     with --priority",
                     describe_waiter(&next)
                 )));
             }

@@ -162,7 +162,7 @@ async fn hash_kv(context: &Context, endpoints: Vec<String>, revision: i64) -> Re
     let mut last_failure = None;
     for endpoint in endpoints {
         let client = context.client.at(&endpoint)?;
-        let what = format!("{endpoint} is hashing");
+        let what = format!("hashing {endpoint}");
         match waiting(&what, client.hash_kv(revision)).await {
             Ok(hash) => found.push((endpoint, hash)),
             Err(error) => {

@@ -53,7 +53,7 @@ impl Fence {
                 ))
             }
             _ => Err(Failure::arguments(format!(
-                "{token:?} is no fencing token: it is a number greater than 0"
+                "invalid fencing token {token:?}: must be a number greater than 0"
             ))),
         }
     }
@@ -71,8 +71,8 @@ fn from_environment() -> Result<(Vec<String>, String)> {
     keys.zip(variable("BATON_FENCING_TOKEN"))
         .ok_or_else(|| {
             Failure::arguments(
-                "--fence without a value is for commands run by `batonctl lock` or `batonctl elect`: BATON_LOCK_KEY and \
-                 BATON_FENCING_TOKEN are not in the environment. Give it as --fence=KEY@TOKEN",
+                "--fence without a value requires BATON_LOCK_KEY and BATON_FENCING_TOKEN, which `batonctl lock` and `batonctl \
+                 elect` set for their command. Otherwise, use --fence=KEY@TOKEN",
             )
         })
 }
@@ -98,13 +98,13 @@ pub async fn fenced(
     if !txn_response.succeeded {
         let keys: Vec<_> = keys.iter().map(|key| go::quote(key)).collect();
         let (what, are) = match keys.len() {
-            1 => ("the lock with the key", "is"),
-            _ => ("the locks with the keys", "are"),
+            1 => ("the lock with key", "is"),
+            _ => ("the locks with keys", "are"),
         };
         return Err(Failure::new(
             LOST,
             format!(
-                "{what} {} and this token {are} not held any more: nothing was done",
+                "{what} {} {are} no longer held with this fencing token: the request was not applied",
                 keys.join(", ")
             ),
         ));
@@ -115,5 +115,5 @@ pub async fn fenced(
 
 /// The error for a response of the wrong type.
 pub fn unexpected() -> Failure {
-    Failure::error("the server answered another operation than the one that was asked")
+    Failure::error("the server's response does not match the requested operation")
 }

@@ -44,7 +44,7 @@ impl History {
             let response = context.client.history(&self.name, after).await?;
             if response.count == 0 {
                 return Err(Failure::error(
-                    "holds are not recorded here: begin with `batonctl history --keep=10000`",
+                    "hold history is not enabled: enable it with `batonctl history --keep=10000`",
                 ));
             }
             if response.holds.is_empty() {

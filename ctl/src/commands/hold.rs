@@ -126,8 +126,8 @@ fn explain_open_error(error: Error, options: &Options) -> Failure {
     }
     if is_denied {
         failure.text.push_str(
-            ": besides the keys of the lock, a user needs those of its session. Grant both with \
-             `batonctl role grant-recipe ROLE KIND NAME`",
+            ": the user needs permission for both the lock keys and the session keys. Grant both with `batonctl role \
+             grant-recipe ROLE KIND NAME`",
         );
     }
     failure
@@ -155,7 +155,7 @@ impl<'a> Holding<'a> {
             session = opening => match session {
                 Ok(session) => session.map_err(|error| explain_open_error(error, options))?,
                 Err(_) => return Err(Failure::new(NOT_OBTAINED, format!(
-                    "{} {name:?} was not obtained within {}: no server has answered",
+                    "{} {name:?} was not acquired within {}: no server responded",
                     words.what,
                     go::duration(limit.unwrap_or_default()),
                 ))),
@@ -201,8 +201,8 @@ impl<'a> Holding<'a> {
             self.close().await;
         } else {
             self.reporter.report(format_args!(
-                "the server has not confirmed that {} {:?} is released. That happens after the TTL of {} at the latest, and \
-                 sooner with: batonctl {manual_release}",
+                "the server did not confirm the release of {} {:?}. It is released when the TTL of {} expires; to release it \
+                 sooner, run: batonctl {manual_release}",
                 self.words.what,
                 self.name,
                 go::duration(self.session.ttl())

@@ -91,7 +91,7 @@ impl Latch {
             }
             Self::Wait { which, timeout } => {
                 let latch = which.latch(context)?;
-                let failed = format!("the latch {:?} was not opened", which.name);
+                let failed = format!("latch {:?} was not opened", which.name);
                 within(timeout, latch.wait(), &failed).await
             }
             Self::Status { which } => {

@@ -143,7 +143,7 @@ impl KeepAlive {
                     }
                     Ok(None) => break 'streams,
                     Err(status) => {
-                        print_stderr(format_args!("{}; trying again", status_text(&status)));
+                        print_stderr(format_args!("{}; retrying", status_text(&status)));
                         tokio::time::sleep(RETRY).await;
                         break;
                     }

@@ -155,7 +155,7 @@ impl Lock {
                 let token = match token.map(Token::from_revision) {
                     Some(None) => {
                         return Err(Failure::arguments(
-                            "a token is a number greater than 0: see batonctl lock show",
+                            "--token must be a number greater than 0: see batonctl lock show",
                         ));
                     }
                     token => token.flatten(),
@@ -184,7 +184,7 @@ fn reject_typo(name: &str, command: &[OsString]) -> Result<()> {
         return Ok(());
     }
     Err(Failure::arguments(format!(
-        "there is no program {program:?} to run under the lock {name:?}; did you mean `batonctl lock {meant}`?"
+        "program {program:?} not found, so it cannot run under the lock {name:?}; did you mean `batonctl lock {meant}`?"
     )))
 }
 
@@ -260,7 +260,7 @@ async fn release(context: &Context, name: &str, token: Token) -> Result<()> {
     match LockInfo::force_release(&context.client, &name.into(), token).await {
         Ok(_) => output::print(format!("Lock {name} released from token {token}\n")),
         Err(baton_recipes::Error::NoSuchHold { .. }) => Err(Failure::error(format!(
-            "nobody holds or waits for {name:?} with token {token}: look again with batonctl lock show {}",
+            "lock {name:?} has no holder or waiter with token {token}: check with batonctl lock show {}",
             word(name)
         ))),
         Err(error) => Err(error.into()),
@@ -284,7 +284,7 @@ async fn request_release(
     let response = response.map_err(|status| Failure::error(status.message().to_owned()))?;
     match response.into_inner().asked {
         0 => Err(Failure::error(format!(
-            "nobody holds {name:?}{}, so there is nobody to ask",
+            "cannot request a release: lock {name:?} has no holder{}",
             token.map_or_else(String::new, |token| format!(" with token {token}"))
         ))),
         1 => output::print(format!("Asked the holder of {name} to release it\n")),

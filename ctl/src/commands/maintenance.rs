@@ -28,7 +28,7 @@ impl Defrag {
         for member in endpoint::endpoints(context, self.cluster).await? {
             let client = context.client.at(&member)?;
             let started = Instant::now();
-            let what = format!("{member} is defragmenting");
+            let what = format!("defragmenting {member}");
             let done = waiting(&what, client.defragment()).await;
             let took = go::duration(started.elapsed());
             match done {

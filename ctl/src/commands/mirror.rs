@@ -94,7 +94,7 @@ impl MakeMirror {
         };
         let next = mirror.next.load(Ordering::Relaxed);
         if next > 0 {
-            print_stderr(format_args!("batonctl: to continue, give --rev={next}"));
+            print_stderr(format_args!("batonctl: to resume, pass --rev={next}"));
         }
         ended
     }
@@ -127,7 +127,7 @@ impl Mirror {
             let any = Get::prefix(&self.prefix).limit(1).keys_only();
             if let Err(error) = self.from.get(any).await {
                 print_stderr(format_args!(
-                    "batonctl: the source does not answer; the mirror continues when it does: {error}"
+                    "batonctl: the source is unavailable; mirroring resumes when it responds: {error}"
                 ));
             }
         }

@@ -133,7 +133,7 @@ impl Run {
             return Err(Failure::arguments("once takes a name and a command"));
         };
         if command.is_empty() {
-            return Err(Failure::arguments("once needs a command behind --"));
+            return Err(Failure::arguments("once requires a command after --"));
         }
         let name = text(name)?;
         let mut terminations = Signals::new(true)?;
@@ -206,7 +206,7 @@ impl Run {
                 biased;
                 done = &mut done => {
                     if done.is_ok() && !has_started.get() {
-                        reporter.report(format_args!("{:?} is done already", once.name()));
+                        reporter.report(format_args!("{:?} has already completed", once.name()));
                     }
                     return done;
                 }
@@ -215,7 +215,7 @@ impl Run {
                 },
                 () = &mut timeout, if !has_started.get() => if !has_started.get() {
                     return Err(Failure::new(NOT_OBTAINED, format!(
-                        "{:?} was not done within {}",
+                        "{:?} did not complete within {}",
                         once.name(),
                         go::duration(self.options.timeout.unwrap_or_default())
                     )));
@@ -223,7 +223,7 @@ impl Run {
                 () = tokio::time::sleep(REPORT_DELAY), if !is_reported => {
                     is_reported = true;
                     if !has_started.get() {
-                        reporter.report(format_args!("waiting until {:?} is done", once.name()));
+                        reporter.report(format_args!("waiting for {:?} to complete", once.name()));
                     }
                 }
             }
@@ -242,7 +242,7 @@ impl Run {
         let reporter = Reporter {
             quiet: self.options.quiet,
         };
-        reporter.report(format_args!("doing {name:?} with token {}", grant.token()));
+        reporter.report(format_args!("running {name:?} with token {}", grant.token()));
         let (stdout, printed) = match self.share {
             true => capture_stdout().map(|(stdout, printed)| (Some(stdout), Some(printed)))?,
             false => (None, None),
@@ -259,7 +259,7 @@ impl Run {
             leave: self.options.leave,
             stdin: None,
             stdout,
-            what: format!("the turn at {name:?}"),
+            what: format!("the run-once lock {name:?}"),
             kind: HoldKind::Turn,
             requested: Box::pin(std::future::pending()),
         };
@@ -268,7 +268,7 @@ impl Run {
             Exit::Completed(code) => return Err(Failure::silent(code)),
             Exit::Stopped(reason) => {
                 let why = describe_loss(reason);
-                let text = format!("lost the turn at {name:?}: {why}; the command was stopped");
+                let text = format!("lost the run-once lock {name:?}: {why}; the command was stopped");
                 return Err(Failure::new(LOST, text));
             }
         }
@@ -280,8 +280,8 @@ impl Run {
             .map_err(|error| Failure::error(error.to_string()))??;
         match printed.len() > SHARED_MAX {
             true => Err(Failure::error(format!(
-                "the command printed more than 1 MiB, which cannot be kept, so {name:?} is not done: leave out --share, or \
-                 have it print less"
+                "the command's output exceeds the 1 MiB limit of --share, so {name:?} was not marked as done: omit --share or \
+                 reduce the output"
             ))),
             false => Ok(printed),
         }

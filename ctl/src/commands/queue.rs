@@ -279,7 +279,7 @@ impl Pop {
         let none = |why: String| Failure::new(NOT_OBTAINED, why);
         if self.only_try || self.options.never_waits() {
             let job = queue.try_pop().await?;
-            return job.ok_or_else(|| none(format!("the queue {:?} has no free job", self.name)));
+            return job.ok_or_else(|| none(format!("queue {:?} has no available job", self.name)));
         }
         let Some(limit) = self.options.timeout else {
             return Ok(queue.pop().await?);
@@ -287,7 +287,7 @@ impl Pop {
         match tokio::time::timeout(limit, queue.pop()).await {
             Ok(job) => Ok(job?),
             Err(_) => Err(none(format!(
-                "the queue {:?} had no free job within {}",
+                "queue {:?} had no available job within {}",
                 self.name,
                 go::duration(limit)
             ))),
@@ -315,7 +315,7 @@ impl Pop {
             quiet: self.options.quiet,
         };
         let id = job.id().to_string();
-        reporter.report(format_args!("took the job {id} with token {}", job.token()));
+        reporter.report(format_args!("claimed job {id} with token {}", job.token()));
         let task = Task {
             command: &self.command,
             environment: vec![
@@ -329,7 +329,7 @@ impl Pop {
             leave: self.options.leave,
             stdin: Some(piped(job.payload().clone())?),
             stdout: None,
-            what: format!("the job {id}"),
+            what: format!("job {id}"),
             kind: HoldKind::Job,
             requested: Box::pin(std::future::pending()),
         };
@@ -339,15 +339,15 @@ impl Pop {
                 let acked = tokio::time::timeout(context.flags.command_timeout, job.ack()).await;
                 let Ok(acked) = acked else {
                     return Err(Failure::error(format!(
-                        "the job {id} is done, and the server does not answer: it may be taken out, or come back"
+                        "job {id} completed, but the acknowledgement timed out: the job may be redelivered"
                     )));
                 };
                 acked.map_err(|error| {
                     let failure = Failure::from(error);
-                    let text = format!("the job {id} is done, and not taken out: {}", failure.text);
+                    let text = format!("job {id} completed, but the acknowledgement failed: {}", failure.text);
                     Failure::new(failure.code, text)
                 })?;
-                reporter.report(format_args!("the job {id} is done"));
+                reporter.report(format_args!("job {id} completed"));
                 Ok(())
             }
             Ok(Exit::Completed(code)) => {
@@ -369,7 +369,7 @@ impl Pop {
                     _ => release(context, job, reporter).await,
                 }
                 let text = format!(
-                    "lost the job {id}: {}; the command was stopped",
+                    "lost the claim on job {id}: {}; the command was stopped",
                     describe_loss(reason)
                 );
                 Err(Failure::new(LOST, text))
@@ -386,7 +386,7 @@ async fn release(context: &Context, job: Job, reporter: Reporter) {
     let id = job.id().to_string();
     let released = tokio::time::timeout(context.flags.command_timeout, job.release()).await;
     if matches!(released, Ok(Ok(()))) {
-        reporter.report(format_args!("the job {id} is back in its place"));
+        reporter.report(format_args!("job {id} was returned to its position in the queue"));
     }
 }
 
@@ -397,10 +397,10 @@ async fn fail(context: &Context, job: Job, reason: String, reporter: Reporter) {
     match failed {
         Ok(Ok(Failed::Dead)) => {
             reporter.report(format_args!(
-                "the job {id} failed, and is not tried any more"
+                "job {id} failed and was moved to the dead-letter queue"
             ));
         }
-        Ok(Ok(_)) => reporter.report(format_args!("the job {id} failed, and will be tried again")),
+        Ok(Ok(_)) => reporter.report(format_args!("job {id} failed and will be retried")),
         _ => {}
     }
 }

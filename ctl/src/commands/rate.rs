@@ -61,11 +61,11 @@ impl Rate {
             if !limiter.try_acquire().await? {
                 return Err(Failure::new(
                     NOT_OBTAINED,
-                    format!("{:?} has no permit now", self.name),
+                    format!("rate limiter {:?} has no permit available", self.name),
                 ));
             }
         } else {
-            let failed = format!("{:?} had no permit", self.name);
+            let failed = format!("rate limiter {:?} granted no permit", self.name);
             within(self.timeout, limiter.acquire_many(self.permits), &failed).await?;
         }
         let Some((program, arguments)) = self.command.split_first() else {

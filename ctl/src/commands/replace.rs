@@ -29,7 +29,7 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
     if let (false, Some(added), None) = (is_named, nameless.next(), nameless.next()) {
         let (id, urls) = (added.id, added.peer_ur_ls.join(","));
         print_stderr(format_args!(
-            "member {id:x} was added at {urls} before, and has not started"
+            "member {id:x} was already added at {urls} but has not started"
         ));
         return wait_for(context, name, id, &members, &[]).await;
     }
@@ -37,7 +37,7 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
     let responding = responding_member(context, &lost.client_ur_ls).await;
     if let Some((url, _)) = responding.filter(|(_, id)| *id == lost.id) {
         return Err(Failure::error(format!(
-            "member {name} answers at {url}, so it has not lost its data. Stop it first if it is to be replaced"
+            "member {name} is responding at {url}, so it has not lost its data. To replace it, stop it first"
         )));
     }
     check_others_have_started(&members, lost)?;
@@ -49,12 +49,12 @@ pub async fn replace(context: &Context, name: &str) -> Result<()> {
     let added = added.map_err(|error| {
         let learner = if lost.is_learner { " --learner" } else { "" };
         let next = format!(
-            "add its successor with: batonctl member add {name} --peer-urls={urls}{learner}"
+            "add the replacement with: batonctl member add {name} --peer-urls={urls}{learner}"
         );
         Failure::error(format!("{}\n{next}", Failure::from(error).text))
     })?;
     let new = added.member.unwrap_or_default().id;
-    print_stderr(format_args!("added member {new:x} in its place"));
+    print_stderr(format_args!("added replacement member {new:x}"));
     wait_for(context, name, new, &added.members, &lost.client_ur_ls).await
 }
 
@@ -73,8 +73,8 @@ fn check_others_have_started(members: &[pb::Member], lost: &pb::Member) -> Resul
         .iter()
         .map(|member| format!("{:x} at {}", member.id, member.peer_ur_ls.join(",")));
     Err(Failure::error(format!(
-        "the cluster still waits for members that were added before: {}. Start them first, or remove them with `batonctl member \
-         remove ID`; then run this command again. Nothing was changed",
+        "previously added members have not started: {}. Start them, or remove them with `batonctl member remove ID`, then run \
+         this command again. Nothing was changed",
         unstarted.collect::<Vec<_>>().join("; ")
     )))
 }
@@ -96,7 +96,7 @@ async fn add(
             return added;
         }
         if !std::mem::replace(&mut is_reported, true) {
-            print_stderr("waiting until the other members have been connected for a while");
+            print_stderr("waiting until the other members have been connected long enough for a membership change");
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -111,7 +111,7 @@ async fn wait_for(
     client_urls: &[String],
 ) -> Result<()> {
     print_stderr(format_args!(
-        "waiting for it: start {name} with an empty data directory and the flags it always had, but with\n  \
+        "waiting for the new member: start {name} with an empty data directory and its usual flags, but with\n  \
          --initial-cluster={}\n  --initial-cluster-state=existing",
         initial_cluster(members, name, new)
     ));
@@ -153,8 +153,8 @@ async fn warn_of_wrong_member(
         let responding = responding_member(context, client_urls).await;
         if let Some((url, other)) = responding.filter(|(_, id)| *id != new) {
             print_stderr(format_args!(
-                "{url} answers as member {other:x}, and not as {new:x}: {name} was started with other flags or with old data, \
-                 and what is written there is not in this cluster. Stop it, and start it as said above"
+                "{url} responds as member {other:x}, expected {new:x}: {name} was started with other flags or with old data, \
+                 and writes to it do not reach this cluster. Stop it and restart it as described above"
             ));
             return std::future::pending().await;
         }
@@ -172,13 +172,13 @@ async fn serves(
         let members = context.client.member_list(true).await.map_err(|error| {
             let why = Failure::from(error).text;
             Failure::error(format!(
-                "{why}\nTo go on waiting for {name}, run the same command again"
+                "{why}\nTo resume waiting for {name}, run the same command again"
             ))
         })?;
         let now = members.members.iter().find(|member| member.id == new);
         let Some(now) = now else {
             return Err(Failure::error(format!(
-                "member {new:x} was removed meanwhile"
+                "member {new:x} was removed before it became ready"
             )));
         };
         if !now.name.is_empty() {
@@ -198,13 +198,13 @@ fn find<'a>(members: &'a [pb::Member], name: &str) -> Result<&'a pb::Member> {
             let mut names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
             names.sort_unstable();
             Err(Failure::error(format!(
-                "there is no member {name}; the members are: {}. If it was removed, add it anew: batonctl member add {name} \
+                "member {name} not found; the members are: {}. If it was removed, add it again: batonctl member add {name} \
                  --peer-urls=URL",
                 names.join(", ")
             )))
         }
         _ => Err(Failure::error(format!(
-            "several members are called {name}: remove the lost one by its id, and add another"
+            "several members are named {name}: remove the failed one by its ID, then add a new member"
         ))),
     }
 }

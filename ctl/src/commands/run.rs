@@ -86,16 +86,17 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 impl Run {
     pub async fn run(self, context: &Context) -> Result<()> {
         if self.command.is_empty() {
-            return Err(Failure::arguments("run needs a command behind --"));
+            return Err(Failure::arguments("run requires a command after --"));
         }
         if !self.singleton {
             return Err(Failure::arguments(
-                "add --singleton: one of the machines runs the command each time. To run it on each of them, use their own cron",
+                "run requires --singleton, which runs the command on one machine at each scheduled time. To run it on every \
+                 machine, use the system's cron",
             ));
         }
         if self.options.timeout.is_some() {
             return Err(Failure::arguments(
-                "run waits for ever: leave out --timeout",
+                "run does not support --timeout: it waits indefinitely",
             ));
         }
         let schedule = match self.local {
@@ -116,7 +117,7 @@ impl Run {
                 return Err(ended);
             }
             let what = ended.text.lines().next().unwrap_or_default();
-            reporter.report(format_args!("{what}; waiting again"));
+            reporter.report(format_args!("{what}; retrying"));
             tokio::select! {
                 () = tokio::time::sleep(RETRY_DELAY) => {}
                 signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
@@ -185,7 +186,7 @@ impl Run {
         };
         let time = humantime::format_rfc3339_seconds(run.time()).to_string();
         reporter.report(format_args!(
-            "the run of {time} begins, with token {}",
+            "starting the run scheduled for {time} with token {}",
             run.token()
         ));
         let task = Task {
@@ -201,21 +202,21 @@ impl Run {
             leave: self.options.leave,
             stdin: None,
             stdout: None,
-            what: format!("the run of {time}"),
+            what: format!("the run scheduled for {time}"),
             kind: HoldKind::Run,
             requested: Box::pin(std::future::pending()),
         };
         let end = supervise::run(session, run.lost(), task, reporter, signals).await;
         let _ = tokio::time::timeout(context.flags.command_timeout, run.finish()).await;
         match end? {
-            Exit::Completed(0) => reporter.report(format_args!("the run of {time} is over")),
+            Exit::Completed(0) => reporter.report(format_args!("the run scheduled for {time} finished")),
             Exit::Completed(code) => {
                 reporter.report(format_args!(
-                    "the run of {time} failed with exit code {code}"
+                    "the run scheduled for {time} failed with exit code {code}"
                 ));
             }
             Exit::Stopped(reason) => reporter.report(format_args!(
-                "the run of {time} was stopped: {}",
+                "the run scheduled for {time} was stopped: {}",
                 describe_loss(reason)
             )),
         }

@@ -85,8 +85,8 @@ enum Action {
 
 const WORDING: Wording = Wording {
     what: "the semaphore",
-    acquired: "got permits of the semaphore",
-    released: "gave back the permits of the semaphore",
+    acquired: "acquired permits of the semaphore",
+    released: "released the permits of the semaphore",
     kind: HoldKind::Permits,
 };
 
@@ -123,7 +123,7 @@ impl Run {
         let words: Vec<OsString> = self.arguments.into_iter().chain(self.command).collect();
         let [name, command @ ..] = &words[..] else {
             return Err(Failure::arguments(
-                "semaphore takes the name of a semaphore and a command to execute",
+                "semaphore takes a semaphore name and a command to execute",
             ));
         };
         let name = text(name)?;

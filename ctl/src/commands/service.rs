@@ -99,7 +99,7 @@ pub struct Register {
 fn pair(text: &str) -> std::result::Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("give it as NAME=VALUE".to_owned()),
+        _ => Err("expected NAME=VALUE".to_owned()),
     }
 }
 
@@ -111,7 +111,7 @@ impl Service {
             Self::Pick { name } => {
                 let instances = Named::new(&context.client, &name)?.instances().await?;
                 let instance = instances.pick().ok_or_else(|| {
-                    Failure::new(NOT_OBTAINED, format!("no instance of {name:?} takes calls"))
+                    Failure::new(NOT_OBTAINED, format!("service {name:?} has no ready instance"))
                 })?;
                 output::print(format!("{}\n", instance.address))
             }
@@ -128,7 +128,7 @@ impl Service {
                 let service = Named::new(&context.client, &name)?;
                 if !service.set_status(&instance, status).await? {
                     return Err(Failure::error(format!(
-                        "{name:?} has no instance {instance:?}: batonctl service list {} shows them",
+                        "service {name:?} has no instance {instance:?}: list the instances with batonctl service list {}",
                         output::word(&name)
                     )));
                 }

@@ -59,7 +59,7 @@ impl Options {
         if session.ttl() > self.ttl {
             let reporter = Reporter { quiet: self.quiet };
             reporter.report(format_args!(
-                "the server has rounded --ttl={} up to {}",
+                "the server rounded --ttl={} up to {}",
                 go::duration(self.ttl),
                 go::duration(session.ttl())
             ));
@@ -79,7 +79,7 @@ impl Options {
         };
         if grace > safe / 2 {
             return Err(Failure::arguments(format!(
-                "--grace={} leaves too little of the TTL, of which {} can be used for it: raise --ttl",
+                "--grace={} exceeds the maximum of {} for this TTL: raise --ttl",
                 go::duration(grace),
                 go::duration(rounded(safe / 2))
             )));

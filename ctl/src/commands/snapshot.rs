@@ -229,7 +229,7 @@ async fn save_every(
         if let Err(failure) = save(context, &directory.join("snapshot.part"), &new).await {
             wait = RETRY.min(every);
             print_stderr(format_args!(
-                "Error: {}; trying again in {}",
+                "Error: {}; retrying in {}",
                 failure.text,
                 go::duration(wait)
             ));

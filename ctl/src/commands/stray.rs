@@ -22,25 +22,25 @@ pub fn name_of(pair: &KeyValue) -> Option<&str> {
 /// Describes why a foreign key blocks the queue of `name`, and how to fix that.
 pub async fn about(context: &Context, name: &str, stray: &Waiter) -> String {
     let blocks = format!(
-        "the key {:?} stands in line, and nobody behind it gets a turn",
+        "key {:?} blocks the wait queue",
         stray.key
     );
     let found = context.client.get(Get::key(&stray.key)).await;
     let found = found.ok().and_then(|mut found| found.kvs.pop());
     match found.as_ref().and_then(name_of) {
         Some(other) => format!(
-            "{blocks} until {other:?} is released, which is another lock or election. Rename one of the two, so that no \
-             other name begins with {:?}",
+            "{blocks} until {other:?}, another lock or election, is released. Rename one of the two so that no other name \
+             starts with {:?}",
             format!("{name}/")
         ),
         None if found.as_ref().is_some_and(|pair| pair.lease != 0) => format!(
-            "{blocks} for as long as its lease lives: a program keeps it, such as an instance of a service. Rename the \
-             lock or election, so that no other keys begin with {:?}",
+            "{blocks} until its lease ends: another program, such as a service instance, keeps it alive. Rename the lock or \
+             election so that no other keys start with {:?}",
             format!("{name}/")
         ),
         None => format!(
-            "{blocks} until it is deleted, for it belongs to no session. If it is data, copy it first; then delete it with: \
-             batonctl lock release {} --token={}",
+            "{blocks} until it is deleted, because it belongs to no session. If it contains data, copy it first; then delete it \
+             with: batonctl lock release {} --token={}",
             word(name),
             stray.token
         ),

@@ -89,7 +89,7 @@ fn read_list<T>(input: &mut impl BufRead, parse: impl Fn(&str) -> Result<T>) -> 
             return Err(Failure::new(INVALID_INPUT, "EOF"));
         }
         let line = String::from_utf8(line)
-            .map_err(|_| Failure::new(INVALID_INPUT, "a line is not UTF-8"))?;
+            .map_err(|_| Failure::new(INVALID_INPUT, "an input line is not valid UTF-8"))?;
         let line = line.trim();
         if line.is_empty() {
             return Ok(list);
@@ -124,7 +124,7 @@ fn compare(line: &str) -> Result<pb::Compare> {
         ">" => CompareResult::Greater,
         operator => {
             return Err(invalid(format!(
-                "malformed comparison: {line} (unknown operator {operator}: take =, !=, < or >)"
+                "malformed comparison: {line} (unknown operator {operator}: expected =, !=, < or >)"
             )));
         }
     };
@@ -216,7 +216,7 @@ fn operation(line: &str) -> Result<pb::RequestOp> {
         && fence.is_given()
     {
         return Err(invalid(format!(
-            "{line}: --fence has no place in a transaction, which says it as a condition: create(\"KEY\") = \"TOKEN\""
+            "{line}: --fence is not allowed in a transaction; use the comparison create(\"KEY\") = \"TOKEN\""
         )));
     }
     let request = match operation {

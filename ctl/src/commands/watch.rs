@@ -310,7 +310,7 @@ impl Stream {
             if !self.is_reported && broken.elapsed() >= OUTAGE_REPORT_DELAY {
                 self.is_reported = true;
                 print_stderr(format_args!(
-                    "batonctl: the watch broke off ({}), and no member of {} takes it up yet: it goes on when one does",
+                    "batonctl: the watch was interrupted ({}); it resumes when a member at {} becomes available",
                     why.message(),
                     endpoints.join(", ")
                 ));
@@ -356,7 +356,7 @@ impl Stream {
             }
             self.broken = None;
             if std::mem::take(&mut self.is_reported) {
-                print_stderr("batonctl: the watch goes on");
+                print_stderr("batonctl: the watch has resumed");
             }
             let revision = response.header.map_or(0, |header| header.revision);
             if response.created {

@@ -193,7 +193,7 @@ impl Tool {
         let attempts = async {
             loop {
                 let output = self.run(endpoint, line, "").await;
-                if !output.err.contains("no server has answered") {
+                if !output.err.contains("no server responded") {
                     return output;
                 }
             }

@@ -33,7 +33,7 @@ impl LastGood {
         match read.await {
             Ok(content) => Some(content),
             Err(error) => {
-                tracing::warn!(path = %self.path.display(), "no copy of the configuration: {error}");
+                tracing::warn!(path = %self.path.display(), "cannot load the last good configuration: {error}");
                 None
             }
         }
@@ -45,14 +45,14 @@ impl LastGood {
         let values = texts.clone();
         let written = blocking(move || replace(&path, &Content { revision, values }));
         if let Err(error) = written.await {
-            tracing::warn!(path = %self.path.display(), "the configuration was not copied: {error}");
+            tracing::warn!(path = %self.path.display(), "cannot save the last good configuration: {error}");
         }
     }
 }
 
 #[allow(
     clippy::disallowed_methods,
-    reason = "a file of the program that uses this, which nothing replays"
+    reason = "a local file of the application, outside any simulation"
 )]
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,

@@ -136,7 +136,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 };
                 tracing::warn!(
                     prefix = source.prefix,
-                    "beginning with the copy of the configuration: {fault}"
+                    "starting with the last good configuration: {fault}"
                 );
                 let fault = Some(fault);
                 let value = Arc::new(value);
@@ -239,7 +239,7 @@ impl<T: DeserializeOwned> Source<T> {
             .map(|pair| match setting(&self.prefix, pair) {
                 Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
                 None => Err(Error::Config(format!(
-                    "{}: this is no UTF-8 text",
+                    "{}: not valid UTF-8",
                     String::from_utf8_lossy(&pair.key)
                 ))),
             });
@@ -307,7 +307,7 @@ impl<T: DeserializeOwned> Source<T> {
                     tracing::info!(
                         prefix = self.prefix,
                         revision,
-                        "a new configuration is in use"
+                        "applied a new configuration"
                     );
                     state.send_replace(State {
                         value: Arc::new(value),
@@ -318,7 +318,7 @@ impl<T: DeserializeOwned> Source<T> {
                     used = texts;
                 }
                 Err(fault) => {
-                    tracing::warn!(revision, "the configuration stays as it was: {fault}");
+                    tracing::warn!(revision, "keeping the previous configuration: {fault}");
                     state.send_modify(|state| state.fault = Some(fault));
                 }
             }

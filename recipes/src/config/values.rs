@@ -75,7 +75,7 @@ fn insert<'de>(
     let error = |why: &str| Err(DecodeError::custom(why).within(key));
     if key.split('/').count() > DEPTH_MAX {
         return Err(DecodeError::custom(format!(
-            "a key has more than {DEPTH_MAX} parts"
+            "a key has more than {DEPTH_MAX} segments"
         )));
     }
     let (parents, name) = key.rsplit_once('/').map_or(("", key), |split| split);
@@ -85,12 +85,12 @@ fn insert<'de>(
             .or_insert_with(|| Node::Group(Group::new()));
         match node {
             Node::Group(inner) => group = inner,
-            Node::Text(_) => return error("there is a value at the beginning of this key, too"),
+            Node::Text(_) => return error("a parent of this key also has a value"),
         }
     }
     match group.insert(name, Node::Text(text)) {
         None => Ok(()),
-        Some(_) => error("there are keys that go on behind this one, too"),
+        Some(_) => error("this key has both a value and child keys"),
     }
 }
 
@@ -263,7 +263,7 @@ impl<'de> MapAccess<'de> for Members<'de> {
         seed: V,
     ) -> Result<V::Value, DecodeError> {
         let Some((name, node)) = self.value.take() else {
-            return Err(DecodeError::custom("a value was asked for before its key"));
+            return Err(DecodeError::custom("a value was requested before its key"));
         };
         seed.deserialize(node).map_err(|error| error.within(name))
     }
@@ -348,7 +348,7 @@ mod tests {
         assert!(error(&[("hosts", "a, b")]).starts_with("hosts: \"a, b\": "));
         assert!(error(&[]).contains("missing field `workers`"));
         assert!(error(&[("workers", "1"), ("wrokers", "2")]).starts_with("wrokers: unknown field"));
-        assert!(error(&[("a", "1"), ("a/b", "2")]).starts_with("a/b: there is a value"));
-        assert!(error(&[(&"/".repeat(1_000_000), "")]).ends_with("more than 32 parts"));
+        assert!(error(&[("a", "1"), ("a/b", "2")]).starts_with("a/b: a parent of this key"));
+        assert!(error(&[(&"/".repeat(1_000_000), "")]).ends_with("more than 32 segments"));
     }
 }

@@ -217,7 +217,7 @@ async fn run_latch(
             Err(Error::Lost(LossReason::Removed)) => continue,
             Err(Error::Lost(_) | Error::Invalid(_)) => return,
             Err(error) => {
-                tracing::warn!(name = %election.name, "campaigning, once more: {error}");
+                tracing::warn!(name = %election.name, "retrying campaign: {error}");
                 backoff.pause().await;
                 continue;
             }
@@ -240,7 +240,7 @@ async fn run_latch(
 /// The guard of a leadership. Dropping it resigns in the background; [`resign`](Self::resign) also waits for that. It
 /// dereferences to [`Grant`].
 #[derive(Debug)]
-#[must_use = "dropped, it is resigned at once"]
+#[must_use = "the leader resigns immediately when this is dropped"]
 pub struct Leadership {
     hold: Hold,
 }

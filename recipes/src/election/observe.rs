@@ -121,7 +121,7 @@ impl Observer {
                     return Ok(LeaderEvent::Resynced);
                 }
                 Err(error) => {
-                    tracing::debug!(name = %self.name, "observing, once more: {error}");
+                    tracing::debug!(name = %self.name, "retrying election observation: {error}");
                     self.seen = None;
                     backoff.pause().await;
                 }

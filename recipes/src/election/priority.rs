@@ -84,7 +84,7 @@ impl Election {
                 Ok(true) => backoff = Backoff::new(),
                 Ok(false) => backoff.pause().await,
                 Err(error) if is_transient_watch(&error) => {
-                    tracing::debug!(name = %self.name(), "looking again who leads: {error}");
+                    tracing::debug!(name = %self.name(), "reading the leader again: {error}");
                     backoff.pause().await;
                 }
                 Err(error) => return Err(watch_failure(error).into()),

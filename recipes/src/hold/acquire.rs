@@ -22,7 +22,7 @@ use crate::{Error, LossReason, Name, Session};
 /// has its own fencing token.
 ///
 /// Cancel safe: dropping it, for example on a timeout, leaves no key behind. The cleanup runs in the background.
-#[must_use = "it does nothing until it is awaited"]
+#[must_use = "does nothing unless awaited"]
 pub struct Acquire<G> {
     session: Session,
     /// Sorted, without duplicates.

@@ -108,7 +108,7 @@ impl Attempt {
                 () = reply.closed() => None,
                 reason = &mut lost => Some(Err(Error::Lost(reason))),
                 waited = waiter.wait(&mut progress) => Some(waited),
-                _ = warnings => unreachable!("it never ends"),
+                _ = warnings => unreachable!("the future never completes"),
             };
             if !matches!(waited, Some(Ok(()))) {
                 if let Some(Err(error)) = waited {
@@ -215,7 +215,7 @@ async fn serve_hold(
 
 /// Runs the transaction of [`Command::EndBy`]. Returns `None` if the hold continues.
 async fn end_by(shared: &Shared, txn: Txn, token: Token) -> Result<Option<i64>, Error> {
-    let response = shared.retry_txn("to hand over", &txn).await?;
+    let response = shared.retry_txn("hand over", &txn).await?;
     let at = revision(response.header.as_ref());
     if response.succeeded {
         return Ok(Some(at));

@@ -26,8 +26,8 @@ pub(super) async fn warn_while_blocking(client: &Client, name: &Name) -> Infalli
             tracing::warn!(
                 %name,
                 key = %String::from_utf8_lossy(&first.key),
-                "nobody can get this lock until this key is deleted. Every key under a lock's name waits in line: \
-                 keep data, and locks with longer names, elsewhere"
+                "a foreign key blocks this lock until the key is deleted. Every key under a lock's name is part of its wait \
+                 queue: keep data and other locks outside this prefix"
             );
         }
     }

@@ -178,7 +178,7 @@ impl Grant {
                 Ok(inner)
             }
             _ => Err(baton_client::Error::Malformed(
-                "no answer to a transaction within a transaction".to_owned(),
+                "the response to a nested transaction is missing".to_owned(),
             )
             .into()),
         }

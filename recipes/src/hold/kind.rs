@@ -63,14 +63,14 @@ impl Kind {
         match self {
             Self::Queue | Self::Once => Ok(()),
             Self::Permits(semaphore::Request { wanted: 0, .. }) => Err(Error::Invalid(
-                "no permits were asked for: ask for one or more".to_owned(),
+                "the number of permits must be at least 1, got 0".to_owned(),
             )),
             Self::Permits(_) => Ok(()),
             Self::MultiLock if names.is_empty() => Err(Error::Invalid(
-                "no lock was named: name one or more".to_owned(),
+                "at least one lock name is required".to_owned(),
             )),
             Self::MultiLock if names.len() > MULTI_LOCK_MAX => Err(Error::Invalid(format!(
-                "{} locks are more than can be held together: name {MULTI_LOCK_MAX} at most",
+                "cannot acquire {} locks together: the maximum is {MULTI_LOCK_MAX}",
                 names.len()
             ))),
             _ => names.iter().try_for_each(Name::check),

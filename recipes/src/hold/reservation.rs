@@ -27,7 +27,7 @@ impl Reservation {
         for name in names {
             if kind.is_exclusive() {
                 let Ok(turn) = shared.turns(&kind.turn(name)).acquire_owned().await else {
-                    unreachable!("turns are never closed");
+                    unreachable!("the semaphore is never closed");
                 };
                 reservation.add_exclusive(shared, kind, name, turn);
             }

@@ -96,7 +96,7 @@ pub(super) fn if_free(position: &Position) -> Option<Compare> {
 pub(crate) fn limit_of(stored: &KeyValue) -> Result<u32, Error> {
     semaphore::parse_limit(&stored.value).ok_or_else(|| {
         Error::Invalid(format!(
-            "the limit of a semaphore is no number but {:?}: set it anew, or delete the key {:?}",
+            "semaphore limit {:?} is not a valid number: set the limit again, or delete the key {:?}",
             String::from_utf8_lossy(&stored.value),
             String::from_utf8_lossy(&stored.key)
         ))

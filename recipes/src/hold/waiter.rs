@@ -178,7 +178,7 @@ impl Waiter {
                 }
                 Err(error) => match error.outcome() {
                     Outcome::Unknown => {
-                        tracing::debug!(key = self.key(), "a create has no answer: {error}");
+                        tracing::debug!(key = self.key(), "no response to the enqueue request: {error}");
                         self.has_unknown_create = true;
                     }
                     Outcome::NotDone => {
@@ -189,7 +189,7 @@ impl Waiter {
                         if *entry != Entry::Wait || !is_transient(&error) {
                             return Err(Error::from(error).into());
                         }
-                        tracing::debug!(key = self.key(), "a create was not done: {error}");
+                        tracing::debug!(key = self.key(), "the enqueue request failed: {error}");
                     }
                 },
             }
@@ -261,7 +261,7 @@ impl Waiter {
     fn entered(&mut self, response: pb::TxnResponse) -> Result<Progress, Error> {
         let seen = revision(response.header.as_ref());
         let token = Token::from_revision(seen).ok_or_else(|| {
-            baton_client::Error::Malformed("a transaction that put has no revision".to_owned())
+            baton_client::Error::Malformed("the response to a write transaction has no revision".to_owned())
         })?;
         let step = self.decide(&mut reads(response))?;
         Ok(Progress {
@@ -293,7 +293,7 @@ impl Waiter {
     ) -> Result<Progress, Error> {
         let created = own.first().map_or(0, |own| own.create_revision);
         let token = Token::from_revision(created).ok_or_else(|| {
-            baton_client::Error::Malformed("a key was created at no revision".to_owned())
+            baton_client::Error::Malformed("a key has no create revision".to_owned())
         })?;
         let mut progress = Progress {
             token,
@@ -314,7 +314,7 @@ impl Waiter {
                     .when(Compare::created_at(key, token.revision()))
                     .then(Put::new(key, value).lease(self.shared.id.lease()));
             }
-            self.shared.retry_txn("to set a value", &txn).await?;
+            self.shared.retry_txn("set value", &txn).await?;
         }
         self.refresh(&mut progress, None).await?;
         Ok(progress)
@@ -342,7 +342,7 @@ impl Waiter {
                 .client
                 .txn(self.refresh_txn(progress.token, false))
         };
-        let response = self.shared.retry("to look", request).await?;
+        let response = self.shared.retry("read wait queue", request).await?;
         self.apply_refresh(progress, response)
     }
 
@@ -391,7 +391,7 @@ impl Waiter {
                 .max_create_revision(progress.token.revision() - 1)
                 .keys_only();
             let request = || self.shared.client.get(read.clone());
-            let response = self.shared.retry("to count", request).await?;
+            let response = self.shared.retry("count waiters", request).await?;
             let others: BTreeSet<_> = response
                 .kvs
                 .iter()
@@ -426,7 +426,7 @@ impl Waiter {
                 }
                 // The position is not lost: it depends only on the key.
                 Err(error) => {
-                    tracing::debug!(key = self.key(), "watching, once more: {error}");
+                    tracing::debug!(key = self.key(), "retrying watch: {error}");
                     self.own.clear();
                     if !matches!(error, WatchError::Compacted { .. }) {
                         backoff.pause().await;
@@ -468,11 +468,11 @@ impl Waiter {
     async fn wake_successor(&self, progress: &Progress) {
         let request = put_again(&self.positions[0].key, progress.token.revision());
         let txn = Txn { request };
-        let notified = self.shared.retry_txn("to tell the next", &txn);
+        let notified = self.shared.retry_txn("notify next waiter", &txn);
         if let Err(error) = notified.await {
             tracing::debug!(
                 key = self.key(),
-                "the next hears of it when this is released: {error}"
+                "cannot notify the next waiter; the release will wake it: {error}"
             );
         }
     }
@@ -498,7 +498,7 @@ impl Waiter {
                     Ok(notified) if is_change(&notified) => return,
                     Ok(_) => {}
                     Err(error) => {
-                        tracing::debug!(key = self.key(), "watching, once more: {error}");
+                        tracing::debug!(key = self.key(), "retrying watch: {error}");
                         self.own.clear();
                         if !matches!(error, WatchError::Compacted { .. }) {
                             backoff.pause().await;
@@ -526,7 +526,7 @@ impl Waiter {
     /// Finds out whether the key was deleted alone or with its lease.
     async fn removal_error(&self) -> Error {
         let renewal = || self.shared.client.renew(self.shared.id.lease());
-        match self.shared.retry("to ask for the lease", renewal).await {
+        match self.shared.retry("check lease", renewal).await {
             Ok(Some(_)) => Error::Lost(LossReason::Removed),
             Ok(None) => {
                 self.shared.check_now();
@@ -579,7 +579,7 @@ impl Waiter {
             tracing::debug!(
                 key = self.key(),
                 after = ?BootInstant::now().since(started),
-                "removal left to the end of the lease: {error}"
+                "cannot delete the key; it expires with the lease: {error}"
             );
         }
         result

@@ -41,7 +41,7 @@ impl Queue {
     #[doc(alias = "claim")]
     pub async fn pop(&self) -> Result<Job, Error> {
         let job = self.pop_many(1).await?.pop();
-        job.ok_or_else(|| malformed("a job was taken and is not there"))
+        job.ok_or_else(|| malformed("a claimed job is missing"))
     }
 
     /// Waits until a job is available, then claims up to `most` jobs (maximum 60) in one request.
@@ -70,7 +70,7 @@ impl Queue {
                     if reason != LossReason::Removed {
                         return Err(Error::Lost(reason));
                     }
-                    tracing::info!(queue = self.name(), "somebody removed this worker from the line: back to its end");
+                    tracing::info!(queue = self.name(), "this worker was removed from the wait queue; rejoining at the back");
                 }
             }
         }
@@ -139,7 +139,7 @@ impl Queue {
             match woken {
                 Ok(()) => backoff = Backoff::new(),
                 Err(error) if is_transient_watch(&error) => {
-                    tracing::debug!(queue = self.name(), "looking again: {error}");
+                    tracing::debug!(queue = self.name(), "scanning the queue again: {error}");
                     backoff.pause().await;
                 }
                 Err(WatchError::Failed(error)) => return Err(error.into()),
@@ -180,7 +180,7 @@ impl Queue {
             false => claims.iter().flatten().count(),
         });
         let token = Token::from_revision(revision);
-        let token = token.ok_or_else(|| malformed("a claim was made at no revision"))?;
+        let token = token.ok_or_else(|| malformed("a claim has no revision"))?;
         let mut jobs = Vec::new();
         for (id, claimed) in ids.into_iter().zip(claims) {
             let Some(claimed) = claimed else { continue };
@@ -193,7 +193,7 @@ impl Queue {
                 .finish_one(claimed.job, Disposition::Dead(dead))
                 .await?
             {
-                tracing::warn!(queue = self.name(), job = %id, "given up after {attempts} attempts: {reason}");
+                tracing::warn!(queue = self.name(), job = %id, "job dead-lettered after {attempts} attempts: {reason}");
             }
         }
         Ok(jobs)
@@ -227,7 +227,7 @@ impl Queue {
             .run_with_response(inner.session(), txn, true)
             .await?;
         let TxnOutcome::Done(revision @ 1..) = outcome else {
-            return Err(malformed("a claim without conditions was not done"));
+            return Err(malformed("an unconditional claim transaction failed"));
         };
         let Some(response) = response else {
             return Ok((revision, self.recover_claims(candidates, revision).await?));

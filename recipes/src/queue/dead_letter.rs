@@ -105,7 +105,7 @@ impl Queue {
             for id in ids {
                 let key = inner.keys.path(Dir::Dead, id.as_str());
                 let get = || inner.session.client().get(Get::key(&key));
-                let found = session.retry("to look for a dead job", get).await?;
+                let found = session.retry("read dead-lettered job", get).await?;
                 if let Some(entry) = found.kvs.first() {
                     let request = transition(&inner.keys, id.as_str(), entry);
                     let outcome = inner.lanes.run(session, Txn { request }, false).await?;

@@ -64,7 +64,7 @@ impl Inner {
         }
         let response = self
             .session()
-            .retry_txn("to look for the next of a group", &txn)
+            .retry_txn("find next job in group", &txn)
             .await?;
         let revision = revision(response.header.as_ref());
         for (index, job) in grouped.into_iter().enumerate() {

@@ -76,7 +76,7 @@ impl Session {
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn queue(&self, name: impl Into<String>) -> Result<Queue, Error> {
         let name = name.into();
-        check_segment("queue's name", &name)?;
+        check_segment("queue name", &name)?;
         Ok(Queue {
             inner: Arc::new(Inner {
                 session: self.clone(),
@@ -159,7 +159,7 @@ impl Inner {
     /// The error for a key that does not follow the layout.
     pub(super) fn foreign_key(&self, key: &[u8]) -> Error {
         malformed(&format!(
-            "the key {} is no job of the queue {}: remove it",
+            "key {} is not a valid job of queue {}: delete it",
             String::from_utf8_lossy(key),
             self.keys.name()
         ))

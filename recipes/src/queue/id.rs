@@ -50,7 +50,7 @@ impl FromStr for JobId {
     fn from_str(text: &str) -> Result<Self, Error> {
         Self::parse(text).ok_or_else(|| {
             Error::Invalid(format!(
-                "{text:?} is no job: give its id as in \"01000/694d7b1c\""
+                "invalid job ID {text:?}: expected an ID such as \"01000/694d7b1c\""
             ))
         })
     }

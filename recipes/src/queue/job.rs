@@ -26,7 +26,7 @@ use crate::{Error, Fence, LossReason, Lost, Token};
 ///
 /// Dropping the job returns it to its old position, in the background. Like a lock, the claim has a fencing token and is only
 /// guaranteed until the session's deadline.
-#[must_use = "a job that is dropped goes back into its queue"]
+#[must_use = "the job returns to its queue when this is dropped"]
 pub struct Job {
     queue: Queue,
     id: JobId,
@@ -266,7 +266,7 @@ impl Drop for Job {
         let (queue, held, fence) = (self.queue.clone(), self.held.clone(), self.fence.clone());
         self.queue.inner.session().spawn(async move {
             if let Err(error) = queue.inner.release(&held).await {
-                tracing::debug!("{fence} goes back with its session: {error}");
+                tracing::debug!("cannot release {fence}; the job is requeued when its session ends: {error}");
             }
         });
     }
@@ -297,7 +297,7 @@ impl Queue {
         let mut jobs: Vec<Ack> = jobs.into_iter().map(with_results).collect();
         if let Some((job, _)) = jobs.iter().find(|(job, _)| job.queue.name() != self.name()) {
             return Err(Error::Invalid(format!(
-                "the job {} is one of the queue {:?}: acknowledge it there",
+                "job {} belongs to queue {:?}: acknowledge it there",
                 job.id(),
                 job.queue.name()
             )));

@@ -71,12 +71,12 @@ impl NewJob {
         let group = self.0.metadata.group.as_deref().unwrap_or_default();
         match self.0.validate() {
             Err(InvalidJob::DelayInGroup) => Err(Error::Invalid(format!(
-                "a job of the group {group:?} cannot have a time of its own: it begins when the one before it is done. \
-                 Leave out the group or the time"
+                "a job in group {group:?} cannot be delayed: it starts when the previous job of the group completes. Omit the \
+                 group or the start time"
             ))),
-            Err(_) => check_segment("group's name", group),
+            Err(_) => check_segment("group name", group),
             Ok(()) if self.0.metadata.key.as_deref() == Some("") => Err(Error::Invalid(
-                "a job's key cannot be empty: leave it out if there may be several such jobs"
+                "job key must not be empty: omit it to allow duplicate jobs"
                     .to_owned(),
             )),
             Ok(()) => Ok(()),
@@ -107,7 +107,7 @@ impl Queue {
     /// a retry.
     pub async fn push(&self, job: impl Into<NewJob>) -> Result<JobId, Error> {
         let pushed = self.push_all([job]).await?.pop();
-        let pushed = pushed.ok_or_else(|| malformed("a push has no outcome"))?;
+        let pushed = pushed.ok_or_else(|| malformed("the push response has no outcome"))?;
         Ok(pushed.id)
     }
 
@@ -188,7 +188,7 @@ impl Inner {
             .run_with_response(self.session(), txn, false)
             .await?;
         if let TxnOutcome::NotDone(_) = outcome {
-            return Err(malformed("a push without conditions was not done"));
+            return Err(malformed("an unconditional push transaction failed"));
         }
         let owners = match response {
             Some(response) => (0..jobs.len())
@@ -220,7 +220,7 @@ impl Inner {
         }
         let response = self
             .session()
-            .retry_txn("to look for a job's key", &txn)
+            .retry_txn("look up job key", &txn)
             .await?;
         let mut indexes = 0..;
         let owners = keys.map(|key| {
@@ -249,8 +249,8 @@ mod tests {
     fn invalid_options_are_rejected_with_a_remedy() {
         let error = |job: NewJob| job.validate().unwrap_err().to_string();
         let both = NewJob::new("x").group("a").delay(Duration::from_secs(1));
-        assert!(error(both).contains("Leave out the group or the time"));
+        assert!(error(both).contains("Omit the group or the start time"));
         assert!(error(NewJob::new("x").group("a/b")).contains("use \"-\" or \".\""));
-        assert!(error(NewJob::new("x").key("")).contains("leave it out"));
+        assert!(error(NewJob::new("x").key("")).contains("omit it"));
     }
 }

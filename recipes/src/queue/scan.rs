@@ -127,7 +127,7 @@ impl Inner {
             .then(first(Dir::Item))
             .then(oldest(0))
             .then(oldest(1));
-        let response = self.session().retry_txn("to look for a job", &txn).await?;
+        let response = self.session().retry_txn("scan for jobs", &txn).await?;
         let claims = Claims::new(keys, pairs(&response, 0));
         let waiting = usize::try_from(count(&response, 1)).unwrap_or(usize::MAX);
         hints.claims.store(claims.0.len() + waiting, Relaxed);
@@ -187,7 +187,7 @@ impl Inner {
                 .then(keys_only(keys.all(Dir::Claim)))
                 .then(keys_only(keys.first(Dir::Job, limit)))
                 .then(keys_only(keys.first(Dir::Item, limit)));
-            let response = self.session().retry_txn("to look for a job", &txn).await?;
+            let response = self.session().retry_txn("scan for jobs", &txn).await?;
             let claims = Claims::new(keys, pairs(&response, 0));
             let entries = [
                 (Dir::Job, pairs(&response, 1)),
@@ -221,7 +221,7 @@ impl Inner {
             let request = self.keys.first(Dir::Later, BATCH_MAX);
             self.session.client().get(Get { request })
         };
-        let entries = session.retry("to look for delayed jobs", first).await?;
+        let entries = session.retry("scan for delayed jobs", first).await?;
         let (mut txn, now) = (Txn::new(), now());
         for entry in &entries.kvs {
             let (due, id) = self.delayed_job(&entry.key)?;
@@ -232,7 +232,7 @@ impl Inner {
             txn = txn.then(Op { op });
         }
         if !txn.request.success.is_empty() {
-            session.retry_txn("to free delayed jobs", &txn).await?;
+            session.retry_txn("promote delayed jobs", &txn).await?;
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ impl Session {
     /// [`Error::Invalid`] if the name is empty or contains a `/`, or the limit is 0.
     pub fn semaphore(&self, name: impl Into<String>, limit: u32) -> Result<Semaphore, Error> {
         let name = name.into();
-        check_segment("semaphore's name", &name)?;
+        check_segment("semaphore name", &name)?;
         check_limit(limit)?;
         Ok(Semaphore {
             session: self.clone(),
@@ -50,7 +50,7 @@ impl Session {
 
 fn check_limit(limit: u32) -> Result<(), Error> {
     if limit == 0 {
-        let reason = "a semaphore without permits would let nobody in: give it one or more";
+        let reason = "semaphore limit must be at least 1, got 0";
         return Err(Error::Invalid(reason.to_owned()));
     }
     Ok(())
@@ -184,7 +184,7 @@ pub struct PermitInfo {
 impl PermitInfo {
     fn of(pair: KeyValue, labels: &Labels) -> Result<Self, Error> {
         let token = Token::from_revision(pair.create_revision).ok_or_else(|| {
-            baton_client::Error::Malformed("a permit was taken at no revision".to_owned())
+            baton_client::Error::Malformed("a permit has no create revision".to_owned())
         })?;
         Ok(Self {
             permits: client_permits_of(&pair.key),
@@ -198,7 +198,7 @@ impl PermitInfo {
 /// The guard of one or more permits. Dropping it releases them in the background; [`release`](Self::release) also waits for that.
 /// It dereferences to [`Grant`].
 #[derive(Debug)]
-#[must_use = "dropped, it is given back at once"]
+#[must_use = "the permit is released immediately when this is dropped"]
 pub struct Permit {
     hold: Hold,
     slots: OnceCell<Vec<u32>>,
@@ -253,7 +253,7 @@ impl Permit {
         let key = semaphore::slots_key(semaphore, token.revision());
         loop {
             let read = || session.client.get(Get::prefix(&all));
-            let response = session.retry("to look for slots", read).await?;
+            let response = session.retry("read slots", read).await?;
             let next = revision(response.header.as_ref()) + 1;
             let mut taken = BTreeSet::new();
             for pair in response.kvs {
@@ -274,7 +274,7 @@ impl Permit {
                 .when(is_unchanged.over(prefix_end(&all)))
                 .then(Put::new(&key, text.join(" ")).lease(session.id.lease()))
                 .or_else(Get::key(own).keys_only());
-            let response = session.retry_txn("to take slots", &txn).await?;
+            let response = session.retry_txn("claim slots", &txn).await?;
             if response.succeeded {
                 return Ok(slots);
             }

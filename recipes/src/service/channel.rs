@@ -91,7 +91,7 @@ async fn connect(
                 Err(error) => {
                     tracing::warn!(
                         address = instance.address,
-                        "an instance cannot be called: {error}"
+                        "skipping an instance with an invalid address: {error}"
                     );
                 }
             }

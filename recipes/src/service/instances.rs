@@ -105,7 +105,7 @@ impl Registry {
             let instance = now.and_then(|pair| Instance::decode(&id, &pair.value));
             if let (Some(pair), None) = (now, &instance) {
                 let key = String::from_utf8_lossy(&pair.key);
-                tracing::warn!(%key, "this is no instance of a service, and passed over");
+                tracing::warn!(%key, "skipping a key that is not a valid service instance");
             }
             match instance {
                 Some(instance) => self.instances.insert(id, instance),

@@ -38,7 +38,7 @@ impl Service {
     /// [`Error::Invalid`] if the name is empty, ends with a `/`, or is `baton.recipes` or under `baton.recipes/`.
     pub fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
         let name = name.into();
-        check_path("service", &name)?;
+        check_path("service name", &name)?;
         Ok(Self {
             client: client.clone(),
             name,
@@ -73,7 +73,7 @@ impl Service {
     /// keeps waiting while no server is reachable; for a timeout, use `tokio::time::timeout`.
     pub async fn register(&self, instance: impl Into<Instance>) -> Result<Registration, Error> {
         let instance = instance.into();
-        check_segment("service's instance", &instance.id)?;
+        check_segment("instance ID", &instance.id)?;
         let value = instance.encode()?;
         let key = discovery::key(&self.name, &instance.id);
         let presence = Presence::begin(&self.client, key, value, self.ttl).await?;
@@ -93,7 +93,7 @@ impl Service {
     /// # Errors
     /// [`Error::Invalid`] if the ID is empty or contains a `/`, [`Error::Client`] if a request fails.
     pub async fn set_status(&self, id: &str, status: Status) -> Result<bool, Error> {
-        check_segment("service's instance", id)?;
+        check_segment("instance ID", id)?;
         let key = discovery::key(&self.name, id);
         loop {
             let found = self.client.get(&*key).await?.kvs.pop();
@@ -125,7 +125,7 @@ impl Service {
 }
 
 /// The guard of a registered instance. Dropping it deregisters the instance in the background.
-#[must_use = "dropped, the instance is deregistered at once"]
+#[must_use = "the instance is deregistered immediately when this is dropped"]
 pub struct Registration {
     presence: Presence,
     instance: Lock<Instance>,

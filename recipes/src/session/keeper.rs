@@ -87,7 +87,7 @@ impl Keeper {
                 tracing::warn!(
                     session = %self.shared.id,
                     remaining = ?until.remaining(),
-                    "session in jeopardy: a renewal has no answer"
+                    "session in jeopardy: lease renewal is overdue"
                 );
             }
             SessionState::Jeopardy { .. } if is_safe => {
@@ -142,7 +142,7 @@ impl Keeper {
                     Ok(None) => return LossReason::Revoked,
                     Err(error) => {
                         let error: baton_client::Error = error;
-                        tracing::debug!(session = %shared.id, "a renewal failed: {error}");
+                        tracing::debug!(session = %shared.id, "lease renewal failed: {error}");
                         self.publish(false);
                         let retry_at = BootInstant::now().plus(self.interval().min(BACKOFF_MAX) / 4);
                         next = next.min(retry_at);
@@ -193,7 +193,7 @@ pub(crate) async fn revoke(
             Err(error) => error,
         };
         if expired_at.remaining().is_zero() {
-            tracing::warn!(session = %SessionId(id), "the lease was not revoked: {error}");
+            tracing::warn!(session = %SessionId(id), "cannot revoke the lease: {error}");
             return Err(error);
         }
         backoff.pause().await;

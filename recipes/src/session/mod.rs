@@ -37,7 +37,7 @@ impl FromStr for SessionId {
     fn from_str(text: &str) -> Result<Self, Error> {
         i64::from_str_radix(text, 16)
             .map(Self)
-            .map_err(|_| Error::Invalid(format!("{text:?} is no session: give its id in hex")))
+            .map_err(|_| Error::Invalid(format!("invalid session ID {text:?}: expected a hexadecimal number")))
     }
 }
 
@@ -81,13 +81,13 @@ impl SessionBuilder {
     pub async fn open(self) -> Result<Session, Error> {
         if self.ttl.is_zero() {
             return Err(Error::Invalid(
-                "a session without time to live would end at once: give it a second or more"
+                "session TTL must not be zero: use one second or more"
                     .to_owned(),
             ));
         }
         if self.ttl > TTL_MAX {
             return Err(Error::Invalid(format!(
-                "a time to live of {:?} is more than a server takes: give it {TTL_MAX:?} at most",
+                "session TTL {:?} exceeds the server's maximum of {TTL_MAX:?}",
                 self.ttl
             )));
         }
@@ -180,12 +180,12 @@ fn margin_of(ttl: Duration, margin: Option<Duration>) -> Result<Duration, Error>
     let margin = margin.unwrap_or(least);
     if margin < least {
         return Err(Error::Invalid(format!(
-            "a margin of {margin:?} is too little for a time to live of {ttl:?}: give it {least:?} or more"
+            "margin {margin:?} is too small for a TTL of {ttl:?}: must be at least {least:?}"
         )));
     }
     if margin > ttl / 2 {
         return Err(Error::Invalid(format!(
-            "a margin of {margin:?} leaves too little of a time to live of {ttl:?}: give it half of that at most"
+            "margin {margin:?} is too large for a TTL of {ttl:?}: must be at most half the TTL"
         )));
     }
     Ok(margin)
@@ -362,6 +362,6 @@ mod tests {
             assert_eq!(text.parse::<SessionId>().unwrap(), id);
         }
         let error = "0x37".parse::<SessionId>().unwrap_err();
-        assert!(error.to_string().contains("in hex"), "{error}");
+        assert!(error.to_string().contains("hexadecimal"), "{error}");
     }
 }

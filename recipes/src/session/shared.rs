@@ -174,7 +174,7 @@ impl Shared {
                 result = request() => match result {
                     Ok(response) => return Ok(response),
                     Err(error) if !is_transient(&error) => return Err(error.into()),
-                    Err(error) => tracing::debug!(session = %self.id, "{what}, once more: {error}"),
+                    Err(error) => tracing::debug!(session = %self.id, "{what} failed; retrying: {error}"),
                 }
             }
             tokio::select! {
@@ -213,7 +213,7 @@ impl Shared {
                         if refusal.is_some_and(Refusal::is_permission_denied) && denied.is_none() {
                             denied = Some(Overdue::new(self));
                         }
-                        tracing::debug!(session = %self.id, "to settle a key, once more: {error}");
+                        tracing::debug!(session = %self.id, "retrying a request with an unknown outcome: {error}");
                     }
                 }
                 backoff.pause().await;
@@ -229,7 +229,7 @@ impl Shared {
             // Checked first: the keys of a detached session must not be deleted.
             reason = &mut lost => Err(Error::Lost(reason)),
             response = settled => Ok(response),
-            () = late => unreachable!("it waits to be dropped"),
+            () = late => unreachable!("the future stays pending until it is dropped"),
         }
     }
 }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 #[non_exhaustive]
 pub enum LossReason {
     /// No renewal succeeded in time. The lease has expired or is about to.
-    #[error("the session's deadline passed without an answered renewal")]
+    #[error("the session's deadline passed without a successful lease renewal")]
     DeadlinePassed,
     /// The lease no longer exists on the server: a client revoked it.
     #[error("the session's lease was revoked")]
@@ -25,13 +25,13 @@ pub enum LossReason {
     #[error("the session was detached")]
     Detached,
     /// Another client deleted the key. The session is still alive.
-    #[error("the key was removed by somebody else: it was forced to be released")]
+    #[error("the key was removed by another client (forced release)")]
     Removed,
     /// The owner released it.
-    #[error("it was released")]
+    #[error("the hold was released")]
     Released,
     /// A job's visibility timeout passed without a heartbeat. The session is still alive.
-    #[error("its time limit passed without a heartbeat")]
+    #[error("the visibility timeout expired without a heartbeat")]
     TimeLimit,
 }
 

@@ -83,6 +83,6 @@ async fn an_empty_barrier_name_is_rejected() {
     let error = Barrier::new(&client, "").unwrap_err();
     assert_eq!(
         error.to_string(),
-        "a barrier needs a name: give it one of at least one character"
+        "barrier name must not be empty"
     );
 }

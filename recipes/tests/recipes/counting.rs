@@ -34,7 +34,7 @@ on_both! {
         latch.arrive("a").await.unwrap();
         assert_eq!(latch.missing().await.unwrap(), 1);
         let error = CountdownLatch::new(&server.client, "l", 3).unwrap().missing().await.unwrap_err();
-        assert!(error.to_string().contains("counts to 2, not to 3"), "{error}");
+        assert!(error.to_string().contains("has count 2, not 3"), "{error}");
     }
 
     async fn additions_are_deduplicated_when_responses_are_lost(server: Server) {

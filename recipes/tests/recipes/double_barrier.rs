@@ -323,7 +323,7 @@ on_both! {
         let error = two.enter().await.unwrap_err();
         assert_eq!(
             error.to_string(),
-            "this member waits for 2 members, but the others wait for 3: give all the same number"
+            "this member expects 2 members, but the others expect 3: all members must use the same size"
         );
         assert!(!waiting.is_finished());
         server.wait_for_count(MEMBERS, 1).await;
@@ -334,7 +334,7 @@ on_both! {
         let inside = inside(&server, &sessions).await;
         let session = server.session().await;
         let error = session.double_barrier("stage", 3, "d").unwrap().enter().await.unwrap_err();
-        assert!(error.to_string().starts_with("all 3 places are taken, by a, b, c"), "{error}");
+        assert!(error.to_string().starts_with("the barrier is full with 3 members (a, b, c)"), "{error}");
         drop(inside);
     }
 
@@ -386,15 +386,15 @@ on_both! {
         let refused = |name: &str, members: &[&str], me: &str| {
             session.double_barrier(name, members, me).unwrap_err().to_string()
         };
-        assert!(refused("", &["a"], "a").contains("double barrier's name cannot be empty"));
+        assert!(refused("", &["a"], "a").contains("double barrier name must not be empty"));
         assert!(refused("x/y", &["a"], "a").contains("use \"-\" or \".\""));
-        assert!(refused("x", &["a"], "").contains("member's name cannot be empty"));
+        assert!(refused("x", &["a"], "").contains("member name must not be empty"));
         assert!(refused("x", &["a/b"], "a/b").contains("use \"-\" or \".\""));
-        assert!(refused("x", &[], "a").contains("say how many there are"));
-        assert!(refused("x", &["a", "a"], "a").contains("named twice"));
+        assert!(refused("x", &[], "a").contains("needs at least one member"));
+        assert!(refused("x", &["a", "a"], "a").contains("duplicate member name"));
         assert!(refused("x", &["a", "b"], "c").contains("not one of the members a, b"));
         let none = session.double_barrier("x", 0, "a").unwrap_err().to_string();
-        assert!(none.contains("say how many there are"));
+        assert!(none.contains("needs at least one member"));
     }
 
     async fn a_session_that_cannot_delete_its_member_key_is_not_renewed(server: Server) {

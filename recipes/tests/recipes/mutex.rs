@@ -488,7 +488,7 @@ on_both! {
         let info = session.mutex("m").inspect().await.unwrap();
         assert_eq!(info.holder.unwrap().session, None);
         let error = session.mutex("m").request_release("").await.unwrap_err();
-        assert!(error.to_string().contains("remove the key"), "{error}");
+        assert!(error.to_string().contains("delete the key"), "{error}");
         server.client.delete(Delete::key("m/x")).await.unwrap();
         drop(waiter.await.unwrap().unwrap());
     }

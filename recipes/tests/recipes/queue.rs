@@ -274,13 +274,13 @@ on_both! {
         let queue = mail(&server).await;
         server.client.put(Put::new(format!("{JOBS}hello"), "")).await.unwrap();
         let error = queue.pop().await.unwrap_err();
-        assert!(error.to_string().contains("/job/hello is no job of the queue mail: remove it"), "{error}");
+        assert!(error.to_string().contains("/job/hello is not a valid job of queue mail: delete it"), "{error}");
     }
 
     async fn invalid_queue_names_are_rejected(server: Server) {
         let session = server.session().await;
         let error = session.queue("").unwrap_err().to_string();
-        assert_eq!(error, "a queue's name cannot be empty: give it at least one character");
+        assert_eq!(error, "queue name must not be empty");
         let error = session.queue("a/job").unwrap_err().to_string();
         assert!(error.contains("use \"-\" or \".\""), "{error}");
     }

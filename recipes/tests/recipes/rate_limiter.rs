@@ -35,6 +35,6 @@ on_both! {
         assert!(limiter.try_acquire().await.unwrap());
         assert!(limiter.try_acquire().await.unwrap());
         assert!(!limiter.try_acquire().await.unwrap());
-        assert!(limiter.acquire_many(3).await.unwrap_err().to_string().contains("never there at once"));
+        assert!(limiter.acquire_many(3).await.unwrap_err().to_string().contains("permits at once: the burst is"));
     }
 }

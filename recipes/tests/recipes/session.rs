@@ -140,8 +140,8 @@ on_both! {
     async fn an_unknown_session_cannot_be_resumed(server: Server) {
         let id = SessionId::from_lease(0x1234);
         let error = Session::builder(&server.client).resume(id).await.unwrap_err();
-        assert!(error.to_string().contains("no session 1234"), "{error}");
-        assert!(error.to_string().contains("open a new one"), "{error}");
+        assert!(error.to_string().contains("session 1234 not found"), "{error}");
+        assert!(error.to_string().contains("open a new session"), "{error}");
     }
 
     async fn invalid_ttls_and_margins_are_rejected(server: Server) {
@@ -156,10 +156,10 @@ on_both! {
             }
         };
         let second = Duration::from_secs(1);
-        assert!(refused(Duration::ZERO, None).await.contains("give it a second or more"));
-        assert!(refused(Duration::MAX, None).await.contains("at most"));
-        assert!(refused(10 * second, Some(second / 10)).await.contains("give it 1s or more"));
-        assert!(refused(10 * second, Some(6 * second)).await.contains("half of that at most"));
+        assert!(refused(Duration::ZERO, None).await.contains("use one second or more"));
+        assert!(refused(Duration::MAX, None).await.contains("exceeds the server's maximum"));
+        assert!(refused(10 * second, Some(second / 10)).await.contains("must be at least 1s"));
+        assert!(refused(10 * second, Some(6 * second)).await.contains("at most half the TTL"));
     }
 
     async fn resuming_cancels_the_previous_owners_delayed_create(server: Server) {

@@ -56,7 +56,7 @@ impl Holding<'_> {
     ) -> Result<Held> {
         let mut state = self.session.state();
         let mut in_jeopardy = false;
-        let subject = format!("the place in line for {} {:?}", self.words.what, self.name);
+        let subject = format!("the wait queue position for {} {:?}", self.words.what, self.name);
         let mut acquiring = std::pin::pin!(acquiring);
         let mut is_enqueued = false;
         let mut reported = String::new();
@@ -69,14 +69,14 @@ impl Holding<'_> {
                         let blockers = self.blockers().await.unwrap_or_default();
                         self.close().await;
                         Err(Failure::new(NOT_OBTAINED, format!(
-                            "{} {:?} was not obtained within {}{}",
+                            "{} {:?} was not acquired within {}{}",
                             self.words.what, self.name, go::duration(waited), blockers.text
                         )))
                     }
                     Err(Error::Lost(reason)) => {
                         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.close()).await;
                         Err(Failure::new(NOT_OBTAINED, format!(
-                            "{} {:?} was not obtained, and the place in line is lost: {reason}",
+                            "{} {:?} was not acquired, and the wait queue position was lost: {reason}",
                             self.words.what, self.name
                         ))
                         .transient())
@@ -87,9 +87,8 @@ impl Holding<'_> {
                         if is_denied && is_enqueued {
                             // Closing the session would be denied too, because the key is attached to its lease.
                             failure.text.push_str(&format!(
-                                ": the permission for {:?} was revoked, so the place in line stays until its TTL of {} is \
-                                 over. To let others pass it now, somebody with the permission can remove it: see batonctl \
-                                 lock show {}",
+                                ": the permission for {:?} was revoked, so this waiter stays queued until its TTL of {} \
+                                 expires. A user with the permission can remove it sooner: see batonctl lock show {}",
                                 self.name,
                                 go::duration(self.session.ttl()),
                                 word(self.name)
@@ -134,7 +133,7 @@ impl Holding<'_> {
         Err(Failure::new(
             NOT_OBTAINED,
             format!(
-                "{} {:?} is not free{}",
+                "{} {:?} is not available{}",
                 self.words.what, self.name, blockers.text
             ),
         ))

@@ -43,7 +43,7 @@ impl Holding<'_> {
                 count => format!(" and {} more", count - 1),
             };
             let text = format!(
-                ": {taken} of {} permits are taken by {who}{others}",
+                ": {taken} of {} permits are held by {who}{others}",
                 queue.limit
             );
             return Some(Blockers {
@@ -61,8 +61,8 @@ impl Holding<'_> {
         if holder.session.is_some() {
             let between = match between.len() {
                 0 => String::new(),
-                1 => ", 1 other ahead of us".to_owned(),
-                count => format!(", {count} others ahead of us"),
+                1 => ", 1 other waiter ahead".to_owned(),
+                count => format!(", {count} other waiters ahead"),
             };
             parts.push(format!(
                 "held by {} (token {}){between}",

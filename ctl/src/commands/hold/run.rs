@@ -149,7 +149,7 @@ impl Holding<'_> {
                     true => String::new(),
                     false => format!(": {request}"),
                 };
-                reporter.report(format_args!("somebody asks for {what}{suffix}"));
+                reporter.report(format_args!("another client requested the release of {what}{suffix}"));
                 if yields {
                     return Request::Release;
                 }
@@ -170,7 +170,7 @@ impl Holding<'_> {
             }
         }
         self.release(held).await;
-        format!("gave up {what}, since somebody asked for it")
+        format!("released {what} at another client's request")
     }
 }
 

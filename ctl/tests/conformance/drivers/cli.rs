@@ -47,9 +47,9 @@ fn reply(output: &Output) -> Reply {
         Some(76) if log.contains("removed") => Error::Removed,
         Some(128) => Error::Invalid,
         // Only the barrier commands exit with 1 for an invalid name.
-        Some(1) if log.contains("needs a name") || log.contains("baton.recipes") => Error::Invalid,
-        Some(1) if log.contains("look again") => Error::NoSuchHold,
-        Some(1) if log.contains("can never be had at once") => Error::TooManyPermits,
+        Some(1) if log.contains("barrier name") || log.contains("baton.recipes") => Error::Invalid,
+        Some(1) if log.contains("has no holder or waiter") => Error::NoSuchHold,
+        Some(1) if log.contains("the semaphore's limit is") => Error::TooManyPermits,
         Some(1) if log.contains("is full") => Error::QueueFull,
         code => Error::Other(format!("exit code {code:?}: {log}")),
     })
@@ -136,8 +136,8 @@ impl Driver for Cli {
         let output = child.wait_with_output().await.unwrap();
         match text(&output.stderr) {
             _ if output.status.code() != Some(exit_code.into()) => reply(&output),
-            log if log.contains("will be tried again") => Ok("retry".into()),
-            log if log.contains("is not tried any more") => Ok("dead".into()),
+            log if log.contains("will be retried") => Ok("retry".into()),
+            log if log.contains("dead-letter queue") => Ok("dead".into()),
             _ => Ok(String::new()),
         }
     }
