@@ -14,12 +14,12 @@ use chaos_tests::verdict::Outcome;
 use clap::Parser;
 use command::Command;
 
-/// The exit code of a command line that cannot be understood: none of a verdict's.
+/// Exit code for usage errors, distinct from those of the verdicts.
 const USAGE: u8 = 64;
 
-/// Runs clusters under load and faults, and judges what clients saw.
+/// Runs clusters under load and injected faults, and checks the histories that clients observed.
 ///
-/// Exits with 0 only if the verdict is VALID; with 1 for INVALID, 2 for INCONCLUSIVE and 3 for HARNESS ERROR.
+/// Exit codes: 0 for VALID, 1 for INVALID, 2 for INCONCLUSIVE and 3 for HARNESS ERROR.
 #[derive(Parser)]
 #[command(name = "chaos", version)]
 struct Arguments {
@@ -29,7 +29,7 @@ struct Arguments {
 
 fn main() -> ExitCode {
     if cfg!(panic = "abort") {
-        // Nothing of the harness survives a panic in such a build, not even the verdict that says so.
+        // In such a build a panic aborts the harness before it can write a verdict.
         let tell = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             tell(panic);
@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     let arguments = match Arguments::try_parse() {
         Ok(arguments) => arguments,
         Err(error) => {
-            // Nothing is left to say it to if even that fails.
+            // A failure to print cannot be reported anywhere.
             let _ = error.print();
             let code = if error.use_stderr() { USAGE } else { 0 };
             return ExitCode::from(code);

@@ -10,7 +10,7 @@ use chaos_tests::real::sandbox;
 const CHAOS: &str = env!("CARGO_BIN_EXE_chaos");
 
 #[test]
-fn a_leader_that_is_killed_is_missed_on_both_products() {
+fn leader_kill_causes_downtime_on_both_products() {
     let baton = Path::new(CHAOS).with_file_name("batond");
     let lacking = match baton.is_file() {
         true => program("etcd").err().or_else(sandbox::missing),

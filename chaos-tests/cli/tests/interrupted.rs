@@ -58,7 +58,7 @@ fn send(process: &Child, signal: Signal) {
 }
 
 #[test]
-fn a_run_that_is_to_end_early_is_judged_by_what_was_seen() {
+fn interrupted_run_is_checked_on_its_partial_history() {
     let home = tempfile::tempdir().unwrap();
     let Some((mut chaos, mut said)) = begin(home.path()) else {
         return;
@@ -72,7 +72,7 @@ fn a_run_that_is_to_end_early_is_judged_by_what_was_seen() {
 }
 
 #[test]
-fn nothing_is_left_of_a_run_that_is_killed() {
+fn killed_run_leaves_no_processes() {
     let home = tempfile::tempdir().unwrap();
     let Some((mut chaos, mut said)) = begin(home.path()) else {
         return;

@@ -63,7 +63,7 @@ fn make_invalid(run: &Path) {
 }
 
 #[test]
-fn a_simulated_run_is_replayed_to_the_last_record_and_shrunk() {
+fn simulated_run_replays_identically_and_shrinks() {
     let home = tempfile::tempdir().unwrap();
     let run = home.path().join("run");
     make_invalid(&run);

@@ -12,14 +12,14 @@ use Fault::{
 };
 use Target::{All, Follower, Leader, Majority};
 
-/// A row of the table: one fault, or several at the same time.
+/// A row of the table: one fault, or several concurrent ones.
 #[derive(Debug, Clone, Copy)]
 pub struct Row {
-    /// Its name.
+    /// The row's name.
     pub name: &'static str,
-    /// What happens, for the documentation.
+    /// Description for the documentation.
     pub what: &'static str,
-    /// From when on outages count.
+    /// When the downtime measurement starts.
     pub since: Since,
     /// How long the fault lasts.
     pub seconds: u64,
@@ -27,7 +27,7 @@ pub struct Row {
     pub heartbeat_ms: u64,
     /// `--election-timeout`, in milliseconds.
     pub election_ms: u64,
-    /// How large the cluster is.
+    /// Cluster size.
     pub members: u64,
     open_files: Option<u64>,
     faults: &'static [Fault],
@@ -48,28 +48,28 @@ const fn row(name: &'static str, faults: &'static [Fault], what: &'static str) -
 }
 
 impl Row {
-    /// With other timers than the defaults.
+    /// Overrides the default Raft timers.
     const fn timers(mut self, heartbeat_ms: u64, election_ms: u64) -> Self {
         self.heartbeat_ms = heartbeat_ms;
         self.election_ms = election_ms;
         self
     }
 
-    /// The same fault for another time.
+    /// Overrides the fault's duration.
     #[must_use]
     pub const fn lasting(mut self, seconds: u64) -> Self {
         self.seconds = seconds;
         self
     }
 
-    /// The same fault in a cluster of another size.
+    /// Overrides the cluster size.
     #[must_use]
     pub const fn of(mut self, members: u64) -> Self {
         self.members = members;
         self
     }
 
-    /// No majority can serve before the fault is over.
+    /// Marks a fault that leaves the cluster without a quorum until it is healed.
     const fn stops_everything(mut self) -> Self {
         self.since = Since::End;
         self
@@ -81,7 +81,7 @@ impl Row {
     }
 }
 
-/// Rows by what they are about.
+/// The rows, grouped by topic.
 #[rustfmt::skip]
 pub const GROUPS: &[(&str, &[Row])] = &[
     ("Processes", &[
@@ -90,53 +90,53 @@ pub const GROUPS: &[(&str, &[Row])] = &[
         row("leader-killed-election-5000", &[Kill { target: Leader }], "The same with a long one").timers(500, 5000).lasting(12),
         row("leader-killed-of-five", &[Kill { target: Leader }], "The same in a cluster of five").of(5),
         row("leader-stopped", &[Terminate { target: Leader }], "The leader is stopped with SIGTERM"),
-        row("leader-paused", &[Pause { target: Leader }], "The leader's process stands still (SIGSTOP), then goes on"),
-        row("leaders-killed", &[KillLoop { target: Leader, period_ms: 3000 }], "Whoever leads is killed and restarted, every 3 s").lasting(9),
+        row("leader-paused", &[Pause { target: Leader }], "The leader is paused (SIGSTOP), then resumed"),
+        row("leaders-killed", &[KillLoop { target: Leader, period_ms: 3000 }], "The current leader is killed and restarted every 3 s").lasting(9),
         row("follower-killed", &[Kill { target: Follower }], "A follower is killed"),
         row("follower-crash-loop", &[KillInStartUp { target: Follower }], "A follower crashes whenever it starts"),
-        row("follower-paused", &[Pause { target: Follower }], "A follower's process stands still"),
+        row("follower-paused", &[Pause { target: Follower }], "A follower is paused"),
         row("rolling-restart", &[RollingRestart], "The members are restarted one after another"),
         row("majority-killed", &[Kill { target: Majority }], "Two of three members are killed, then restarted").lasting(2).stops_everything(),
         row("power-cut", &[PowerCut { target: All }], "All members lose power, then get it back").lasting(2).stops_everything(),
-        row("leader-loses-state", &[LoseState { target: Leader }], "The leader dies and loses its applied state, but not its log"),
+        row("leader-loses-state", &[LoseState { target: Leader }], "The leader crashes and loses its state store, but not its Raft log"),
     ]),
     ("Network", &[
-        row("leader-isolated", &[Isolate { target: Leader }], "The leader is cut off from the other members"),
-        row("follower-isolated", &[Isolate { target: Follower }], "A follower is cut off from the other members"),
+        row("leader-isolated", &[Isolate { target: Leader }], "The leader is partitioned from its peers"),
+        row("follower-isolated", &[Isolate { target: Follower }], "A follower is partitioned from its peers"),
         row("leader-hears-nothing", &[OneWay { target: Leader, inbound: true }], "No packet from another member reaches the leader"),
         row("leader-not-heard", &[OneWay { target: Leader, inbound: false }], "No packet from the leader reaches another member"),
         row("follower-hears-nothing", &[OneWay { target: Follower, inbound: true }], "No packet from another member reaches a follower"),
         row("follower-not-heard", &[OneWay { target: Follower, inbound: false }], "No packet from a follower reaches another member"),
-        row("leader-address-dead", &[AnswersNobody { target: Leader }], "The leader's peer address answers nobody, while the leader still reaches the others: a firewall rule, a broken NAT").lasting(8),
+        row("leader-address-dead", &[AnswersNobody { target: Leader }], "The leader's peer address is unreachable, but its outbound connections work (firewall rule, broken NAT)").lasting(8),
         row("follower-address-dead", &[AnswersNobody { target: Follower }], "The same with a follower's peer address").lasting(8),
         row("leader-link-cut", &[CutLink { target: Leader }], "The leader and one follower can't reach each other; the third member reaches both").lasting(8),
-        row("leader-flaps", &[Flap { target: Leader, period_ms: 500 }], "The leader is cut off for half of every second").lasting(8),
-        row("follower-flaps", &[Flap { target: Follower, period_ms: 500 }], "A follower is cut off for half of every second").lasting(8),
-        row("members-isolated-in-turn", &[Swizzle], "The members are cut off one by one, then joined again one by one").stops_everything(),
+        row("leader-flaps", &[Flap { target: Leader, period_ms: 500 }], "The leader is partitioned for half of every second").lasting(8),
+        row("follower-flaps", &[Flap { target: Follower, period_ms: 500 }], "A follower is partitioned for half of every second").lasting(8),
+        row("members-isolated-in-turn", &[Swizzle], "The members are partitioned one by one, then reconnected one by one").stops_everything(),
         row("two-halves-one-bridge", &[Bridge], "Two pairs of members reach each other only through the fifth").of(5),
         row("ring", &[Ring], "Each of five members reaches only two others, and no two the same").of(5),
         row("leader-without-clients", &[CutClients { target: Leader }], "Clients can't reach the leader; members can"),
         row("leader-connections-reset", &[Reset { target: Leader }], "All connections of the leader are reset").lasting(2),
     ]),
-    ("Slow and bad links between members", &[
+    ("Slow and lossy links between members", &[
         row("delay-50", &[Delay { ms: 50, jitter_ms: 5 }], "Packets take 50 ms, so a round trip takes 100 ms"),
         row("delay-150", &[Delay { ms: 150, jitter_ms: 15 }], "Packets take 150 ms").lasting(8),
         row("delay-300", &[Delay { ms: 300, jitter_ms: 30 }], "Packets take 300 ms").lasting(8),
-        row("delay-300-election-5000", &[Delay { ms: 300, jitter_ms: 30 }], "The same with timers for it").timers(500, 5000).lasting(8),
-        row("jitter-100", &[Delay { ms: 100, jitter_ms: 100 }], "Packets take up to 200 ms, and overtake each other").lasting(8),
+        row("delay-300-election-5000", &[Delay { ms: 300, jitter_ms: 30 }], "The same with timers tuned for that latency").timers(500, 5000).lasting(8),
+        row("jitter-100", &[Delay { ms: 100, jitter_ms: 100 }], "Packets take up to 200 ms and are reordered").lasting(8),
         row("delay-100-leader-killed", &[Delay { ms: 100, jitter_ms: 10 }, Kill { target: Leader }], "Packets take 100 ms, and the leader is killed").lasting(8),
-        row("packets-reordered", &[Reorder { ms: 100 }], "Packets overtake each other within 100 ms"),
-        row("packets-lost", &[Loss { percent: 20 }], "One packet of five is lost"),
-        row("packets-duplicated", &[Duplicate { percent: 50 }], "Every other packet comes twice"),
+        row("packets-reordered", &[Reorder { ms: 100 }], "Packets are reordered within 100 ms"),
+        row("packets-lost", &[Loss { percent: 20 }], "One packet in five is lost"),
+        row("packets-duplicated", &[Duplicate { percent: 50 }], "Every other packet is duplicated"),
         row("leader-link-slow", &[SlowLink { target: Leader, kbit: 256 }], "The leader's link carries 256 kbit/s"),
     ]),
-    ("Processor, memory, connections, clocks", &[
-        row("leader-tenth-of-a-cpu", &[Cpu { target: Leader, percent: 10 }], "The leader gets a tenth of a processor").lasting(8),
-        row("follower-tenth-of-a-cpu", &[Cpu { target: Follower, percent: 10 }], "A follower gets a tenth of a processor").lasting(8),
+    ("CPU, memory, connections, clocks", &[
+        row("leader-tenth-of-a-cpu", &[Cpu { target: Leader, percent: 10 }], "The leader is limited to a tenth of a CPU").lasting(8),
+        row("follower-tenth-of-a-cpu", &[Cpu { target: Follower, percent: 10 }], "A follower is limited to a tenth of a CPU").lasting(8),
         row("leader-low-memory", &[Memory { target: Leader, spare_mib: 8 }], "The leader gets 8 MiB more memory than it uses"),
-        row("leader-leaked-connections", &[LeakConnections { target: Leader, count: 700 }], "Clients leave 700 connections to the leader open, which may have 512 files open").open_files(512),
+        row("leader-leaked-connections", &[LeakConnections { target: Leader, count: 700 }], "Clients keep 700 connections open to the leader, whose file descriptor limit is 512").open_files(512),
         row("follower-leaked-connections", &[LeakConnections { target: Follower, count: 700 }], "The same with a follower").open_files(512),
-        row("leader-out-of-files", &[Descriptors { target: Leader, spare: 4 }], "The leader can open no more files and take no more connections"),
+        row("leader-out-of-files", &[Descriptors { target: Leader, spare: 4 }], "The leader runs out of file descriptors"),
         row("leader-clock-jumps", &[ClockJump { target: Leader, seconds: 3600 }], "The leader's clock jumps ahead by an hour"),
         row("leader-clock-strobes", &[ClockStrobe { target: Leader, ms: 4000, period_ms: 100 }], "The leader's clock jumps by 4 s, back and forth"),
         row("leader-clock-fast", &[ClockRate { target: Leader, percent: 300 }], "The leader's clock runs three times too fast"),
@@ -156,16 +156,16 @@ pub const GROUPS: &[(&str, &[Row])] = &[
         row("all-syncs-500-leader-killed", &[KillAmidSlowSyncs { target: Leader, ms: 500 }], "… 500 ms longer").lasting(15),
         row("leader-disk-full", &[DiskFull { target: Leader }], "The leader's disk is full"),
         row("follower-disk-full", &[DiskFull { target: Follower }], "A follower's disk is full"),
-        row("leader-disk-hangs", &[DiskHang { target: Leader }], "The leader's disk does not answer"),
-        row("follower-disk-hangs", &[DiskHang { target: Follower }], "A follower's disk does not answer"),
-        row("leader-sync-fails", &[SyncError { target: Leader, when: 1 }], "A sync of the leader fails"),
-        row("leader-write-fails", &[WriteError { target: Leader, when: 1 }], "A write of the leader to its disk fails"),
-        row("leader-reads-fail", &[ReadError { target: Leader }], "All reads of the leader from its disk fail"),
+        row("leader-disk-hangs", &[DiskHang { target: Leader }], "The leader's disk hangs"),
+        row("follower-disk-hangs", &[DiskHang { target: Follower }], "A follower's disk hangs"),
+        row("leader-sync-fails", &[SyncError { target: Leader, when: 1 }], "An fsync fails on the leader"),
+        row("leader-write-fails", &[WriteError { target: Leader, when: 1 }], "A disk write fails on the leader"),
+        row("leader-reads-fail", &[ReadError { target: Leader }], "All disk reads fail on the leader"),
         row("leader-disk-read-only", &[DiskReadOnly { target: Leader }], "The leader's disk turns read-only"),
     ]),
     ("Maintenance", &[
         row("leader-moved", &[MoveLeader], "Leadership is moved to another member").lasting(2),
-        row("leader-moved-to-dead", &[MoveLeaderToDead], "Leadership is to be moved to a member that has just died"),
+        row("leader-moved-to-dead", &[MoveLeaderToDead], "Leadership is transferred to a member that has just crashed"),
         row("compaction", &[Compact { behind: 10 }], "History is compacted").lasting(2),
         row("leader-defragmented", &[Defragment { target: Leader }], "The leader's store is defragmented").lasting(2),
     ]),
@@ -176,17 +176,17 @@ pub fn rows() -> impl Iterator<Item = &'static Row> {
     GROUPS.iter().flat_map(|(_, rows)| *rows)
 }
 
-/// When the first fault comes: what the load is like without it has to be seen.
+/// Delay before the first fault, to measure the baseline.
 const CALM_MS: u64 = 1000;
 
-/// When the next comes after the one before.
+/// Delay between consecutive faults.
 const APART_MS: u64 = 1000;
 
-/// Between two calls of the same kind at the same member.
+/// Interval between calls of the same kind to the same member.
 const PACE_MS: u64 = 100;
 
 impl Row {
-    /// The plan of a run of it. Load and faults end together.
+    /// Returns the plan for one run of this row. The load and the faults end together.
     pub fn plan(&self, run: &str) -> Plan {
         let end_ms = CALM_MS + (self.seconds * 1000).max(APART_MS * self.faults.len() as u64);
         let begins = (0..).map(|number| CALM_MS + number * APART_MS);
@@ -203,7 +203,7 @@ impl Row {
             server: Server {
                 heartbeat_ms: self.heartbeat_ms,
                 election_ms: self.election_ms,
-                // More than there are entries in a run.
+                // More than a run's number of Raft log entries.
                 snapshot_count: 10_000,
                 disk: DiskKind::Ext4,
                 open_files: self.open_files,
@@ -228,11 +228,11 @@ mod tests {
     use super::*;
     use crate::generate::fault_names;
 
-    /// The harness keeps a member with such damage cut off, which is `follower-isolated` for clients.
+    /// The harness isolates a member with such corruption, so clients see the same as in `follower-isolated`.
     const DAMAGE: [&str; 4] = ["flip_bits", "truncate", "swap_files", "roll_back"];
 
     #[test]
-    fn there_is_a_row_for_every_fault() {
+    fn every_fault_has_a_row() {
         let faults = rows().flat_map(|row| row.faults);
         let mut known: BTreeSet<String> = faults.map(Fault::kind).collect();
         known.extend(DAMAGE.map(str::to_owned));
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_rows_have_the_same_name() {
+    fn row_names_are_unique() {
         let names: BTreeSet<&str> = rows().map(|row| row.name).collect();
         assert_eq!(names.len(), rows().count());
     }

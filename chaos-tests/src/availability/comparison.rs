@@ -4,12 +4,12 @@ use super::outage::{Measurements, Outage};
 use crate::history::Nanos;
 use crate::workload::pulse::Service;
 
-/// What else than a service can be worse.
+/// Names of the compared measurements other than the services.
 pub const AFFECTED: &str = "affected member";
 /// See [`AFFECTED`].
 pub const LEADERS: &str = "leader changes";
 
-/// The middle of each figure of some rounds, of two the better; nothing if there were none.
+/// Returns the median of each measurement (the better of two middle values), or `None` if there are no rounds.
 pub fn middle(rounds: &[Measurements]) -> Option<Measurements> {
     let others = Service::ALL.into_iter().filter_map(|service| {
         let outages = rounds.iter().filter_map(|round| round.others.get(&service));
@@ -22,20 +22,20 @@ pub fn middle(rounds: &[Measurements]) -> Option<Measurements> {
     })
 }
 
-/// The value in the middle; of two, the smaller.
+/// Returns the lower median.
 fn median<T: Ord + Copy>(values: impl Iterator<Item = T>) -> Option<T> {
     let mut values: Vec<T> = values.collect();
     values.sort_unstable();
     values.get(values.len().saturating_sub(1) / 2).copied()
 }
 
-/// By how much a product may be out of service for longer than another for this long without being worse: an election begins
-/// after one to two timeouts, as chance has it.
+/// Returns how much longer than `outage` a product may be down without counting as worse. Election timeouts are randomized
+/// between one and two times the configured value.
 fn allowance(outage: Nanos, election_ms: u64) -> Nanos {
     (election_ms * 1_000_000 / 2).max(outage / 4)
 }
 
-/// In what the first product is worse than the second, beyond what chance explains.
+/// Returns the measurements in which the first product is worse than the second by more than noise.
 pub fn worse(one: &Measurements, other: &Measurements, election_ms: u64) -> Vec<&'static str> {
     let is_longer = |one: Option<&Outage>, other: Option<&Outage>| {
         let [one, other] = [one, other].map(|outage| outage.map_or(0, |outage| outage.nanos));
@@ -73,14 +73,14 @@ mod tests {
     }
 
     #[test]
-    fn the_middle_of_the_rounds_counts() {
+    fn rounds_are_combined_by_median() {
         let rounds = [9000, 1100, 1300].map(|ms| figures(ms, None));
         assert_eq!(middle(&rounds), Some(figures(1300, None)));
         assert_eq!(middle(&[]), None);
     }
 
     #[test]
-    fn a_little_longer_is_not_worse() {
+    fn small_difference_is_not_worse() {
         let etcd = figures(1500, Some(8000));
         assert_eq!(worse(&figures(2000, Some(10_000)), &etcd, 1000), [""; 0]);
         let slow = figures(2001, Some(10_001));
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn more_leaders_than_a_second_election_makes_are_worse() {
+    fn leader_changes_beyond_one_extra_election_are_worse() {
         let with = |leader_changes| Measurements {
             leader_changes,
             ..figures(0, None)

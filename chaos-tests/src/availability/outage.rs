@@ -7,60 +7,60 @@ use crate::check::leaders;
 use crate::history::{History, Member, Nanos, Phase};
 use crate::workload::pulse::Service;
 
-/// The shortest outage of which it is told how it ended.
+/// Shortest outage for which the kind of recovery is reported.
 const REPORTED_OUTAGE_MIN: Nanos = 1_000_000_000;
 
-/// The longest time that clients went without a success.
+/// The longest interval without a successful request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Outage {
-    /// How long it was, beyond the usual time between two successes.
+    /// Duration in excess of the usual interval between successes.
     pub nanos: Nanos,
-    /// When it ended.
+    /// When service recovered.
     pub end: Recovery,
 }
 
 /// When an outage ended.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Recovery {
-    /// While the fault lasted, or it was not worth telling.
+    /// During the fault, or the outage was too short to report.
     #[default]
     Meanwhile,
-    /// Only when the fault was taken back.
+    /// Only after the fault was healed.
     Afterwards,
-    /// Not before the run did.
+    /// Not before the end of the run.
     Never,
 }
 
-/// What came of a fault.
+/// The measured impact of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Measurements {
-    /// The worst outage of each service at members that the fault does not affect; at all of them if it affects all.
+    /// The worst outage of each service at unaffected members, or at all members if the fault affects all.
     pub others: BTreeMap<Service, Outage>,
-    /// The worst of any service at those that it affects.
+    /// The worst outage of any service at the affected members.
     pub affected: Option<Outage>,
-    /// How often somebody else came to lead.
+    /// Number of leader changes.
     pub leader_changes: u64,
 }
 
-/// From when on outages count.
+/// When the downtime measurement starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Since {
-    /// From the beginning of the fault: a majority can serve through it.
+    /// At injection, because a quorum remains available during the fault.
     Beginning,
-    /// From the beginning of its end: nobody can serve before.
+    /// When healing starts, because no member can serve earlier.
     End,
 }
 
-/// Why a run has no figures.
+/// Why a run has no measurements.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Missing {
-    /// This host cannot make the fault, or there is no occasion for it.
+    /// This host cannot inject the fault, or the fault is not applicable.
     Skipped(String),
-    /// It is not clear what was seen.
+    /// The observations are inconclusive.
     Unclear(String),
 }
 
-/// What clients of a run with a pulse had to go without because of its faults.
+/// Computes the downtime that the faults caused for the clients of the pulse workload.
 pub fn figures(history: &History, members: u64, since: Since) -> Result<Measurements, Missing> {
     for step in &history.faults {
         match &step.phase {
@@ -75,7 +75,7 @@ pub fn figures(history: &History, members: u64, since: Since) -> Result<Measurem
     let began = faults.iter().map(|fault| fault.from).min();
     let healing = faults.iter().filter_map(|fault| fault.healing).max();
     let (Some(began), Some(healing)) = (began, healing) else {
-        return Err(Missing::Unclear("no fault came to its end".into()));
+        return Err(Missing::Unclear("no fault completed".into()));
     };
     let from = match since {
         Since::Beginning => began,
@@ -105,7 +105,7 @@ pub fn figures(history: &History, members: u64, since: Since) -> Result<Measurem
             let until = calls.map(|op| op.called).max().max(last);
             let until = until.unwrap_or_default();
             let Some(pace) = pace(&had, began) else {
-                let why = format!("m{member} gave no {} before the fault", service.name());
+                let why = format!("m{member} served no {} before the fault", service.name());
                 return Err(Missing::Unclear(why));
             };
             let (start, end) = longest(&had, from, until);
@@ -128,7 +128,7 @@ pub fn figures(history: &History, members: u64, since: Since) -> Result<Measurem
     Ok(figures)
 }
 
-/// The usual time between two successes before `end`; none if there were no two.
+/// Returns the usual interval between successes before `end`, or `None` if there were fewer than two.
 fn pace(successes: &[Nanos], end: Nanos) -> Option<Nanos> {
     let calm = successes.iter().take_while(|at| **at < end);
     let calm: Vec<Nanos> = calm.copied().collect();
@@ -137,7 +137,7 @@ fn pace(successes: &[Nanos], end: Nanos) -> Option<Nanos> {
     between.get(between.len() / 2).copied()
 }
 
-/// When the longest time without a success began and ended, of those from `from` to `until`.
+/// Returns the start and end of the longest gap between successes from `from` to `until`.
 fn longest(successes: &[Nanos], from: Nanos, until: Nanos) -> (Nanos, Nanos) {
     let within = successes.iter().filter(|at| (from..until).contains(*at));
     let mut last = from;
@@ -160,7 +160,7 @@ mod tests {
     const SECOND: Nanos = 1_000_000_000;
 
     #[test]
-    fn the_longest_gap_is_looked_for_within_its_bounds() {
+    fn longest_gap_is_clamped_to_the_bounds() {
         let successes = [1, 2, 9, 10, 14, 30];
         assert_eq!(longest(&successes, 9, 16), (10, 14));
         assert_eq!(longest(&successes, 3, 16), (3, 9), "before the first");
@@ -170,13 +170,13 @@ mod tests {
     }
 
     #[test]
-    fn the_pace_is_that_of_before() {
+    fn pace_is_measured_before_the_fault() {
         assert_eq!(pace(&[0, 10, 20, 60, 70, 500], 100), Some(10));
         assert_eq!(pace(&[0, 10, 20], 5), None);
     }
 
-    /// A run of ten seconds with a success of each kind at every member in every tenth, but for the times that `is_out`
-    /// names. A fault is about these members from second 2 to second 6.
+    /// Builds a ten-second history with a success of each kind at every member every 100 ms, except where `is_out` holds. A fault
+    /// affects the members `hit` from second 2 to second 6.
     fn run(hit: &[Member], is_out: impl Fn(Member, Nanos) -> bool) -> History {
         let mut records = Vec::new();
         for tenth in 0..100 {
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn affected_members_and_others_are_told_apart() {
+    fn affected_members_are_reported_separately() {
         let seen = run(&[1], |member, at| {
             let back = if member == 1 { 8 } else { 2 + member };
             (2 * SECOND..back * SECOND).contains(&at)
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn what_affects_all_members_is_told_of_all() {
+    fn fault_on_all_members_is_reported_for_all() {
         let seen = run(&[1, 2, 3], |member, at| member == 2 && at > 5 * SECOND);
         let figures = figures(&seen, 3, Since::Beginning).unwrap();
         assert_eq!(figures.affected, None);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_last_success_ends_an_outage() {
+    fn final_success_ends_an_outage() {
         let last = 99 * SECOND / 10;
         let seen = run(&[1, 2, 3], |_, at| (5 * SECOND..last).contains(&at));
         let figures = figures(&seen, 3, Since::Beginning).unwrap();
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nobody_can_serve_it_counts_how_soon_service_is_back() {
+    fn quorum_loss_measures_recovery_time() {
         let seen = run(&[1, 2, 3], |_, at| (2 * SECOND..8 * SECOND).contains(&at));
         let figures = figures(&seen, 3, Since::End).unwrap();
         let back = figures.others[&Service::Writes];
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_without_its_fault_says_nothing() {
+    fn run_without_its_fault_has_no_measurements() {
         let mut seen = run(&[1], |_, _| false);
         seen.faults[1].phase = Phase::Skipped("no strace".into());
         let said = figures(&seen, 3, Since::Beginning);

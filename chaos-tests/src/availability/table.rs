@@ -8,16 +8,16 @@ use super::outage::{Measurements, Missing, Outage, Recovery, Since};
 use crate::history::Nanos;
 use crate::workload::pulse::Service;
 
-/// What came of a row.
+/// The results of one row.
 #[derive(Debug, Clone)]
 pub struct RowResult {
-    /// Which row.
+    /// The row.
     pub row: Row,
-    /// What came of each product, by its name.
+    /// The result of each product, by name.
     pub products: Vec<(&'static str, Result<Measurements, Missing>)>,
 }
 
-/// The heads of the columns of figures.
+/// Headers of the measurement columns.
 const HEADS: [&str; 6] = [
     "writes",
     "reads",
@@ -27,15 +27,15 @@ const HEADS: [&str; 6] = [
     "leaders",
 ];
 
-/// The width of the column of names on the terminal.
+/// Width of the name column on the terminal.
 const NAMES: usize = 29;
 
-/// The width of the others.
+/// Width of the other columns.
 const CELLS: usize = 14;
 
-/// The head of the table on the terminal.
+/// Returns the table header for the terminal.
 pub fn head() -> String {
-    line("seconds without service", &HEADS.map(str::to_owned))
+    line("downtime in seconds", &HEADS.map(str::to_owned))
 }
 
 fn line(name: &str, cells: &[String]) -> String {
@@ -47,7 +47,7 @@ fn line(name: &str, cells: &[String]) -> String {
 }
 
 impl RowResult {
-    /// The figures of the first product and of the second, if there are both.
+    /// Returns the measurements of both products, if both have some.
     pub fn both(&self) -> Option<(&Measurements, &Measurements)> {
         match &self.products[..] {
             [(_, Ok(one)), (_, Ok(other))] => Some((one, other)),
@@ -55,7 +55,7 @@ impl RowResult {
         }
     }
 
-    /// In what the first product is worse than the second.
+    /// Returns the measurements in which the first product is worse than the second.
     pub fn worse(&self) -> Vec<&'static str> {
         let both = self.both();
         both.map_or_else(Vec::new, |(one, other)| {
@@ -63,19 +63,19 @@ impl RowResult {
         })
     }
 
-    /// Whether the first product is better than the second in something, and worse in nothing.
+    /// Returns whether the first product is better in some measurement and worse in none.
     pub fn is_better(&self) -> bool {
         let better = |(one, other)| !worse(other, one, self.row.election_ms).is_empty();
         self.worse().is_empty() && self.both().is_some_and(better)
     }
 
-    /// Whether it is not known how a product did.
+    /// Returns whether the result of a product is unclear.
     pub fn is_unclear(&self) -> bool {
         let mut products = self.products.iter();
         products.any(|(_, seen)| matches!(seen, Err(Missing::Unclear(_))))
     }
 
-    /// A line for the terminal.
+    /// Formats the row for the terminal.
     pub fn line(&self) -> String {
         let mut line = line(self.row.name, &self.cells());
         let worse = self.worse();
@@ -88,7 +88,7 @@ impl RowResult {
         line
     }
 
-    /// Which products have no figures, and why.
+    /// Lists the products without measurements, with the reasons.
     fn missing(&self) -> Vec<String> {
         let missing = self.products.iter().filter_map(|(name, seen)| match seen {
             Ok(_) => None,
@@ -121,7 +121,7 @@ impl RowResult {
     }
 }
 
-/// Stands for no figure.
+/// Placeholder for a missing measurement.
 const NONE: &str = "–";
 
 fn outage(outage: Option<&Outage>) -> String {
@@ -136,13 +136,13 @@ fn outage(outage: Option<&Outage>) -> String {
     }
 }
 
-/// In seconds.
+/// Formats a duration as seconds with one decimal.
 fn tenths(nanos: Nanos) -> String {
     let tenths = (nanos + 50_000_000) / 100_000_000;
     format!("{}.{}", tenths / 10, tenths % 10)
 }
 
-/// The table in Markdown, after a line that says what it was made with.
+/// Formats the table as Markdown, preceded by the line `made_with`.
 pub fn markdown(made_with: &str, rows: &[RowResult]) -> String {
     let mut page = format!(
         "{made_with}\n\n| What happens | Lasts | {} |\n",
@@ -175,7 +175,7 @@ pub fn markdown(made_with: &str, rows: &[RowResult]) -> String {
     page
 }
 
-/// What happens in a row, and what is special about its cluster and its figures.
+/// Describes a row's fault, and any non-default timers or measurement start.
 fn what(row: &Row) -> String {
     let mut what = row.what.to_owned();
     if (row.heartbeat_ms, row.election_ms) != (100, 1000) {
@@ -191,10 +191,10 @@ fn what(row: &Row) -> String {
     what
 }
 
-/// The lines of a page between which the table stands.
+/// The markers that delimit the table in a page.
 pub const PLACE: [&str; 2] = ["<!-- table -->\n", "<!-- end of table -->"];
 
-/// A page with another table in its place; nothing if it has no place for one.
+/// Returns the page with its table replaced, or `None` if it lacks the markers.
 pub fn put(page: &str, table: &str) -> Option<String> {
     let (before, rest) = page.split_once(PLACE[0])?;
     let (_, after) = rest.split_once(PLACE[1])?;
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_product_that_is_worse_is_named_with_what_is_worse() {
+    fn worse_row_names_the_worse_columns() {
         let worse = played(
             figures(8, Recovery::Never),
             figures(5, Recovery::Afterwards),
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_product_without_figures_is_not_compared_and_says_why() {
+    fn unmeasured_product_is_not_compared_and_shows_why() {
         let why = Missing::Skipped("no strace".into());
         let one = played(figures(8, Recovery::Never), Err(why));
         assert!(one.line().contains(">8.0 / –"), "{}", one.line());
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_table_takes_the_place_of_the_old_one() {
+    fn new_table_replaces_the_old_one() {
         let page = "Before\n\n<!-- table -->\nold\n<!-- end of table -->\n\nafter\n";
         let new = put(page, "new").unwrap();
         let expected = "Before\n\n<!-- table -->\n\nnew\n\n<!-- end of table -->\n\nafter\n";

@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use crate::history::{History, Nanos};
 use crate::verdict::{Verdict, Violation};
 
-/// The most violations that are shown with their evidence.
+/// Maximum number of violations shown with their evidence.
 const SHOWN_MAX: usize = 40;
-/// Where the page says how many more there are.
+/// Anchor of the note that counts the omitted violations.
 pub const MORE: &str = "more";
 
-/// The places, among all violations, of those that are shown: of every checker about as many.
+/// Returns the indexes of the violations to show, spread evenly over the checkers.
 pub fn chosen(verdict: &Verdict) -> BTreeSet<usize> {
     let mut first = 0;
     let mut turns = Vec::new();
@@ -24,7 +24,7 @@ pub fn chosen(verdict: &Verdict) -> BTreeSet<usize> {
     turns.into_iter().map(|(_, place)| place).collect()
 }
 
-/// Where on the page the violation at this place stands.
+/// Returns the page anchor of the violation at this index.
 pub fn anchor(chosen: &BTreeSet<usize>, place: usize) -> String {
     match chosen.contains(&place) {
         true => format!("v{}", place + 1),
@@ -32,7 +32,7 @@ pub fn anchor(chosen: &BTreeSet<usize>, place: usize) -> String {
     }
 }
 
-/// When a violation showed: as the checker says, or when the last of its operations returned.
+/// Returns the time of a violation: the checker's, or else when its last operation returned.
 pub fn moment(violation: &Violation, history: &History) -> Option<Nanos> {
     let returned = |id: &u64| {
         let place = history

@@ -162,7 +162,7 @@ pub fn text(campaign: &Campaign) -> String {
     row(
         "processes",
         format!(
-            "{} started, {} ended unexplained",
+            "{} started, {} exited unexpectedly",
             totals.starts, totals.unexpected_ends
         ),
     );
@@ -171,7 +171,7 @@ pub fn text(campaign: &Campaign) -> String {
         ("faults proved", &totals.proved),
         ("faults not proved", &totals.unproved),
         ("faults skipped", &totals.skipped),
-        ("faults without occasion", &totals.idle),
+        ("faults not applicable", &totals.idle),
         ("faults failed", &totals.broken),
     ] {
         if !kinds.is_empty() {
@@ -193,7 +193,7 @@ pub fn text(campaign: &Campaign) -> String {
             .map(|growth| of(&growth.last))
             .collect();
         if let (Some(usual), Some(most)) = (percentile(&mut used, 50), used.last()) {
-            let told = format!("{usual}{unit} in the end of a run, at most {most}{unit}");
+            let told = format!("{usual}{unit} at the end of a run, at most {most}{unit}");
             row(name, told);
         }
     }
@@ -249,7 +249,7 @@ mod tests {
     use crate::verdict::Verdict;
 
     #[test]
-    fn a_campaign_adds_up_and_names_what_was_not_valid() {
+    fn campaign_sums_totals_and_lists_failed_runs() {
         let (plan, history) = example::run();
         let took = |mib: u64| Usage {
             memory_kib: mib * 1024,
@@ -283,7 +283,7 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.contains("90 MiB in the end of a run, at most 90 MiB"),
+            text.contains("90 MiB at the end of a run, at most 90 MiB"),
             "{text}"
         );
         assert!(
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_campaign_of_nothing_proves_nothing() {
+    fn empty_campaign_is_inconclusive() {
         assert_eq!(Campaign::default().outcome(), Outcome::Inconclusive);
     }
 }

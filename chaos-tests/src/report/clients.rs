@@ -10,14 +10,14 @@ use crate::report::describe;
 use crate::report::scale::{LEFT, PLOT, Part, Scale, px};
 use crate::report::timeline::Group;
 
-/// The most rows of a workload; more clients are laid over each other.
+/// Maximum rows per workload. Further clients are overlaid.
 const ROWS_MAX: usize = 24;
-/// The height of a row, and from row to row.
+/// Row height and row pitch.
 const ROW: (f64, f64) = (4.0, 5.0);
-/// The width of time in whole pixels.
+/// Width of the time axis in whole pixels.
 const PIXELS: usize = 1070;
 
-/// How an outcome is drawn.
+/// Returns the drawing class of an outcome.
 pub fn class(outcome: &Outcome) -> &'static str {
     match outcome {
         Outcome::Ok(_) => "ok",
@@ -26,7 +26,7 @@ pub fn class(outcome: &Outcome) -> &'static str {
     }
 }
 
-/// The rows of a workload. Where several operations share a pixel, what is rarer shows.
+/// Draws the rows of a workload. When operations share a pixel, the rarer outcome wins.
 pub fn group(group: &Group<'_>, scale: Scale, shown: &BTreeSet<u64>) -> Part {
     let count = group.rows.len().min(ROWS_MAX);
     let mut rows = vec![vec![0_u8; PIXELS]; count];
@@ -70,12 +70,12 @@ pub fn group(group: &Group<'_>, scale: Scale, shown: &BTreeSet<u64>) -> Part {
     (markup, height.max(14.0) + 10.0)
 }
 
-/// The pixel of a moment.
+/// Maps a time to a pixel.
 fn pixel(scale: Scale, at: Nanos) -> usize {
     ((scale.x(at) - LEFT) as usize).min(PIXELS - 1)
 }
 
-/// One path for all stretches of one outcome.
+/// Builds one SVG path for all segments with the same outcome.
 fn runs(rows: &[Vec<u8>], weight: u8) -> String {
     let mut path = String::new();
     for (row, cells) in rows.iter().enumerate() {

@@ -9,10 +9,10 @@ use crate::report::describe;
 use crate::report::scale::{LEFT, PLOT, Part, Scale, px};
 use crate::report::totals::{latency as took, percentile};
 
-/// How many points a curve has.
+/// Points per curve.
 const POINTS: usize = 134;
 
-/// The median and the ninety-ninth of a hundred, on a scale of powers of ten.
+/// Plots p50 and p99 latency on a logarithmic scale.
 pub fn latency(history: &History, scale: Scale) -> Part {
     const HEIGHT: f64 = 84.0;
     let mut bins = vec![Vec::new(); POINTS];
@@ -47,7 +47,7 @@ pub fn latency(history: &History, scale: Scale) -> Part {
     (markup, HEIGHT + 18.0)
 }
 
-/// Operations done in a second.
+/// Plots successful operations per second.
 pub fn throughput(history: &History, scale: Scale) -> Part {
     const HEIGHT: f64 = 46.0;
     let mut bins = vec![0_u32; POINTS];
@@ -83,7 +83,7 @@ fn bin(scale: Scale, at: Nanos) -> usize {
     usize::try_from(place).unwrap_or(usize::MAX).min(POINTS - 1)
 }
 
-/// The middle of a bin.
+/// Returns the x coordinate of a bin's center.
 fn x(place: usize) -> f64 {
     LEFT + (place as f64 + 0.5) * PLOT / POINTS as f64
 }
@@ -92,7 +92,7 @@ fn log(value: u64, low: u64, high: u64) -> f64 {
     ((value as f64 / low as f64).ln() / (high as f64 / low as f64).ln()).clamp(0.0, 1.0)
 }
 
-/// A line that breaks where there is no value; a value alone is a dash.
+/// Draws a line with gaps at missing values. An isolated value becomes a dash.
 fn line(values: &[Option<f64>]) -> String {
     let mut path = String::new();
     let mut before = false;

@@ -14,12 +14,12 @@ use tonic::Code;
 use crate::history::{Answer, Error, Nanos, Outcome, Request, WatchEvent};
 use crate::plan::{DiskKind, Fault, Plan};
 
-/// The longest key or value that is shown whole, in characters.
+/// Length in characters above which a key or value is truncated.
 const TEXT_MAX: usize = 64;
-/// The most keys of one answer that are shown.
+/// Maximum number of keys shown per response.
 const KEYS_MAX: usize = 6;
 
-/// Bytes as text: what is no printable text is shown as `\xNN`, and long ones end in how long they are.
+/// Formats bytes as text. Unprintable bytes are escaped as `\xNN`; long values are truncated and followed by their length.
 pub fn text(bytes: &[u8]) -> String {
     let mut text = String::new();
     for chunk in bytes.utf8_chunks() {
@@ -41,13 +41,13 @@ pub fn text(bytes: &[u8]) -> String {
     text
 }
 
-/// A time of the run, in seconds.
+/// Formats a time in the run as seconds.
 pub fn seconds(at: Nanos) -> String {
     let ms = at / 1_000_000;
     format!("{}.{:03} s", ms / 1000, ms % 1000)
 }
 
-/// How long something took.
+/// Formats a duration.
 pub fn duration(nanos: Nanos) -> String {
     match nanos {
         0..1_000_000 => format!("{} µs", nanos / 1000),
@@ -61,7 +61,7 @@ pub fn duration(nanos: Nanos) -> String {
     }
 }
 
-/// Milliseconds as seconds, to the tenth.
+/// Formats milliseconds as seconds with at most one decimal.
 fn brief(ms: u64) -> String {
     match (ms / 1000, ms % 1000 / 100) {
         (seconds, 0) => format!("{seconds} s"),
@@ -69,7 +69,7 @@ fn brief(ms: u64) -> String {
     }
 }
 
-/// A number with its thousands apart.
+/// Formats a number with thousands separators.
 pub fn number(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::new();
@@ -82,7 +82,7 @@ pub fn number(number: u64) -> String {
     out
 }
 
-/// A name of the code as words.
+/// Converts an identifier to space-separated words.
 pub fn spaced(name: &str) -> String {
     name.replace('_', " ")
 }
@@ -124,8 +124,8 @@ pub fn fault(fault: &Fault) -> String {
 
 fn parameter(name: &str, value: &str) -> String {
     match name {
-        "inbound" if value == "true" => "hears nothing".into(),
-        "inbound" => "is not heard".into(),
+        "inbound" if value == "true" => "inbound blocked".into(),
+        "inbound" => "outbound blocked".into(),
         "percent" => format!("{value} %"),
         "ms" => format!("{value} ms"),
         "seconds" => format!("{value} s"),
@@ -151,7 +151,7 @@ fn plain(value: &serde_json::Value) -> String {
     }
 }
 
-/// A plan in a sentence.
+/// Describes a plan in one sentence.
 pub fn plan(plan: &Plan) -> String {
     let members = match plan.members {
         1 => "One member".to_owned(),
@@ -161,8 +161,8 @@ pub fn plan(plan: &Plan) -> String {
     };
     let disk = match plan.server.disk {
         DiskKind::Directory => "",
-        DiskKind::Ext4 => ", each on an ext4 of its own,",
-        DiskKind::Xfs => ", each on an XFS of its own,",
+        DiskKind::Ext4 => ", each on its own ext4 file system,",
+        DiskKind::Xfs => ", each on its own XFS file system,",
     };
     let loads: Vec<String> = plan
         .workloads
@@ -201,11 +201,11 @@ pub fn plan(plan: &Plan) -> String {
         }
     };
     let mutant = match &plan.server.mutant {
-        Some(mutant) => format!(" The server has a planted bug, {mutant}."),
+        Some(mutant) => format!(" The mutant {mutant} is enabled."),
         None => String::new(),
     };
     let tls = match plan.server.tls {
-        true => " Members and clients speak TLS.",
+        true => " Members and clients use TLS.",
         false => "",
     };
     let length = brief(plan.duration_ms);
@@ -219,7 +219,7 @@ fn name_of(value: &impl serde::Serialize) -> String {
     }
 }
 
-/// What was asked, in a line.
+/// Describes a request in one line.
 pub fn request(request: &Request) -> String {
     match request {
         Request::Range(r) => range(r),
@@ -263,15 +263,15 @@ pub fn request(request: &Request) -> String {
         }
         Request::MemberRemove(r) => format!("remove member {:x}", r.id),
         Request::MemberUpdate(r) => {
-            format!("reach member {:x} at {}", r.id, r.peer_ur_ls.join(" and "))
+            format!("update member {:x} to {}", r.id, r.peer_ur_ls.join(" and "))
         }
-        Request::MemberPromote(r) => format!("give learner {:x} its vote", r.id),
-        Request::AuthEnable(_) => "have clients say who they are".into(),
+        Request::MemberPromote(r) => format!("promote learner {:x}", r.id),
+        Request::AuthEnable(_) => "enable authentication".into(),
         Request::UserAdd(r) => format!("add user {}", r.name),
         Request::UserDelete(r) => format!("remove user {}", r.name),
-        Request::UserChangePassword(r) => format!("give {} another password", r.name),
-        Request::UserGrantRole(r) => format!("give role {} to {}", r.role, r.user),
-        Request::UserRevokeRole(r) => format!("take role {} from {}", r.role, r.name),
+        Request::UserChangePassword(r) => format!("change the password of {}", r.name),
+        Request::UserGrantRole(r) => format!("grant role {} to {}", r.role, r.user),
+        Request::UserRevokeRole(r) => format!("revoke role {} from {}", r.role, r.name),
         Request::RoleAdd(r) => format!("add role {}", r.name),
         Request::RoleDelete(r) => format!("remove role {}", r.role),
         Request::RoleGrantPermission(r) => {
@@ -282,16 +282,16 @@ pub fn request(request: &Request) -> String {
                 Type::Readwrite => "read and write",
             };
             let keys = keys(&right.key, &right.range_end);
-            format!("let role {} {what} {keys}", r.name)
+            format!("allow role {} to {what} {keys}", r.name)
         }
         Request::RoleRevokePermission(r) => {
             let keys = keys(&r.key, &r.range_end);
-            format!("let role {} do nothing with {keys} any more", r.role)
+            format!("revoke the permission of role {} on {keys}", r.role)
         }
     }
 }
 
-/// What came of it, in a line.
+/// Describes an outcome in one line.
 pub fn outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Ok(answer) => self::answer(answer),
@@ -300,7 +300,7 @@ pub fn outcome(outcome: &Outcome) -> String {
     }
 }
 
-/// An error with the name of its code.
+/// Formats an error with the name of its status code.
 pub fn error(error: &Error) -> String {
     format!("{:?}, {}", Code::from_i32(error.code), error.message)
 }
@@ -336,11 +336,11 @@ fn answer(answer: &Answer) -> String {
         Answer::MemberList(a) => ids(&a.members),
         Answer::MemberAdd(a) => {
             let id = a.member.as_ref().map_or(0, |member| member.id);
-            format!("member {id:x}; there are {}", ids(&a.members))
+            format!("member {id:x}; members: {}", ids(&a.members))
         }
-        Answer::MemberRemove(a) => format!("done; there are {}", ids(&a.members)),
-        Answer::MemberUpdate(a) => format!("done; there are {}", ids(&a.members)),
-        Answer::MemberPromote(a) => format!("done; there are {}", ids(&a.members)),
+        Answer::MemberRemove(a) => format!("done; members: {}", ids(&a.members)),
+        Answer::MemberUpdate(a) => format!("done; members: {}", ids(&a.members)),
+        Answer::MemberPromote(a) => format!("done; members: {}", ids(&a.members)),
         Answer::Compact(_)
         | Answer::LeaseRevoke(_)
         | Answer::Unlock(_)
@@ -369,15 +369,15 @@ fn ids(members: &[pb::Member]) -> String {
     ids.collect::<Vec<_>>().join(", ")
 }
 
-/// A step of a watch, in a line.
+/// Describes a watch event in one line.
 pub fn watch(event: &WatchEvent) -> String {
     match event {
         WatchEvent::Asked(r) => format!(
-            "asked for {} from revision {}",
+            "requested {} from revision {}",
             keys(&r.key, &r.range_end),
             r.start_revision
         ),
-        WatchEvent::ProgressAsked => "asked for progress".into(),
+        WatchEvent::ProgressAsked => "requested progress".into(),
         WatchEvent::Cancelled => "cancelled by the client".into(),
         WatchEvent::Broken(error) => format!("stream broke: {}", self::error(error)),
         WatchEvent::Received(r) => {
@@ -591,7 +591,7 @@ fn keys(key: &[u8], end: &[u8]) -> String {
     }
 }
 
-/// The first key after all that begin with `prefix`.
+/// Returns the exclusive range end for `prefix`.
 fn prefix_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let keep = prefix.iter().rposition(|byte| *byte < 0xff)?;
     let mut end = prefix[..=keep].to_vec();
@@ -605,14 +605,14 @@ mod tests {
     use crate::plan::{Load, PlannedFault, Target, Workload};
 
     #[test]
-    fn bytes_that_are_no_text_are_shown_as_numbers_and_long_ones_are_cut() {
+    fn binary_bytes_are_escaped_and_long_values_truncated() {
         assert_eq!(text(b"a\xff\n\\"), "a\\xff\\n\\\\");
         let long = text(&[b'x'; 1000]);
         assert!(long.ends_with("x… (1000 bytes)"), "{long}");
     }
 
     #[test]
-    fn a_request_is_told_with_its_keys_and_values() {
+    fn request_description_has_keys_and_values() {
         let put = pb::PutRequest {
             key: "k".into(),
             value: "v".into(),
@@ -645,7 +645,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_is_told_in_a_sentence() {
+    fn plan_description_is_one_sentence() {
         let told = plan(&Plan {
             name: "one".into(),
             seed: 1,
@@ -673,7 +673,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_told_with_its_target_and_parameters() {
+    fn fault_description_has_target_and_parameters() {
         let told = fault(&Fault::Delay {
             ms: 100,
             jitter_ms: 50,

@@ -13,13 +13,13 @@ use crate::report::{clients, describe, svg};
 use crate::run::Run;
 use crate::verdict::{Judgement, Verdict, Violation};
 
-/// The most operations of a violation that are listed.
+/// Maximum number of operations listed per violation.
 const OPERATIONS_MAX: usize = 40;
-/// The most operations that are drawn by their own scale of time.
+/// Maximum number of operations in the close-up timeline.
 const DRAWN_MAX: usize = 12;
-/// The most violations that are shown with logs.
+/// Maximum number of violations shown with logs.
 const LOGS_MAX: usize = 10;
-/// The most steps of a watcher around a violation.
+/// Maximum number of watch events shown per violation.
 const STEPS_MAX: usize = 12;
 
 /// An article for each violation, in the order of the verdict.
@@ -57,7 +57,7 @@ pub fn violations(run: &Run, verdict: &Verdict) -> Markup {
                 shown = writers(&run.history, violation.revision);
             }
             let at = moment(violation, &run.history);
-            // Once, above the first of many.
+            // Quote the guarantee only above the checker's first violation.
             let promise = if quoted == judgement.checker { "" } else { judgement.promise.as_str() };
             quoted = &judgement.checker;
             html! {
@@ -90,7 +90,7 @@ pub fn violations(run: &Run, verdict: &Verdict) -> Markup {
     }
 }
 
-/// The operations that were answered to have made a revision: what a violation is about that names none.
+/// Returns the operations whose responses claim to have written a revision. Used for violations that name no operation.
 fn writers(history: &History, revision: Option<i64>) -> Vec<&Operation> {
     let writes = |operation: &Operation| {
         effects::kind(operation) == Some(Kind::Write)
@@ -105,7 +105,7 @@ fn writers(history: &History, revision: Option<i64>) -> Vec<&Operation> {
         .collect()
 }
 
-/// What was the matter at that time: who led, and which faults were in force or had just gone.
+/// Describes the cluster at the time: its leader, and the faults that were active or had just healed.
 fn then(timeline: &Timeline<'_>, at: Nanos) -> String {
     const JUST: Nanos = 2_000_000_000;
     let leads = |lane: &&MemberLane| {
@@ -126,7 +126,7 @@ fn then(timeline: &Timeline<'_>, at: Nanos) -> String {
         if skipped || at < band.from || at > band.until + JUST {
             continue;
         }
-        let gone = if at > band.until { " just gone" } else { "" };
+        let gone = if at > band.until { " just healed" } else { "" };
         told.push(format!("{}{gone}", band.label()));
     }
     told.join(" · ")
@@ -157,7 +157,7 @@ fn table(operations: &[&Operation], anchored: &mut BTreeSet<u64>) -> Markup {
     }
 }
 
-/// An operation. Only its first row can be linked to.
+/// Renders an operation. Only its first row gets an anchor.
 fn row(operation: &Operation, anchored: &mut BTreeSet<u64>) -> Markup {
     let id = anchored
         .insert(operation.id)
@@ -181,7 +181,7 @@ fn row(operation: &Operation, anchored: &mut BTreeSet<u64>) -> Markup {
     }
 }
 
-/// The steps of a watcher around a violation: those about its revision, or nearest to its time.
+/// Renders a watcher's events around a violation: those for its revision, or else the nearest in time.
 fn watch(run: &Run, watcher: u32, violation: &Violation, open: bool) -> Markup {
     let steps: Vec<&WatchStep> = run
         .history

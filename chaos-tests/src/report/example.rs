@@ -19,11 +19,11 @@ use crate::verdict::{Judgement, Verdict, Violation};
 const MS: Nanos = 1_000_000;
 const SECOND: Nanos = 1000 * MS;
 
-/// A value that would do harm in a page that shows it as it is.
+/// A value that injects a script unless it is escaped.
 pub const HARMFUL: &str = "<script>alert('&')</script>";
 
-/// A plan of 24 seconds and what was seen: an isolated leader, a delay that nothing shows, a killed leader, a power cut that
-/// could not be made, and a stale read.
+/// Returns a 24-second plan and its history: an isolated leader, an unproved delay, a killed leader, a skipped power cut and a
+/// stale read.
 pub fn run() -> (Plan, History) {
     let plan = plan();
     let mut records = Vec::new();
@@ -34,7 +34,7 @@ pub fn run() -> (Plan, History) {
     (plan, History::of(records))
 }
 
-/// The same, as it lies on a disk.
+/// Writes the example run to a directory.
 pub fn on_disk(directory: &std::path::Path) -> Run {
     let (plan, history) = run();
     let made = RunMode::Real {
@@ -63,7 +63,7 @@ pub fn on_disk(directory: &std::path::Path) -> Run {
     }
 }
 
-/// A verdict on it: a stale read, a gate that was missed.
+/// Returns a verdict with a stale read and a missed gate.
 pub fn verdict(plan: &Plan, history: &History) -> Verdict {
     let mut order = Judgement::new(
         "revision_order",
@@ -211,7 +211,7 @@ fn faults(records: &mut Vec<Record>) {
     step(4, "pause", &[3], 18_510, healed("state S"));
 }
 
-/// Who leads, by the seconds of the run.
+/// Returns the leader at a given time.
 fn leader(at: Nanos) -> (Member, u64) {
     match at / MS {
         0..5200 => (1, 2),

@@ -6,30 +6,30 @@ use std::time::UNIX_EPOCH;
 use crate::history::{Member, Nanos};
 use crate::run::{Run, RunMode};
 
-/// How far around a moment lines are shown.
+/// Lines within this distance of the given time are shown.
 const AROUND: Nanos = 2_000_000_000;
-/// The most lines around one moment; those nearest to it are kept.
+/// Maximum number of lines shown. The nearest in time are kept.
 const LINES_MAX: usize = 300;
 
-/// A line of a log.
+/// A log line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogLine {
-    /// When it was written, by the clock of the run.
+    /// Timestamp on the run's clock.
     pub at: Nanos,
-    /// By whom.
+    /// The member that wrote the line.
     pub member: Member,
     /// The line.
     pub text: String,
 }
 
-/// The logs of all members, by time.
+/// The logs of all members, sorted by time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Logs {
     lines: Vec<LogLine>,
 }
 
 impl Logs {
-    /// Reads the logs that there are. A line without a time belongs to the one before it.
+    /// Reads the available logs. A line without a timestamp inherits that of the previous line.
     pub fn of(run: &Run) -> Self {
         let RunMode::Real { began_unix_us, .. } = run.made else {
             return Self::default();
@@ -53,7 +53,7 @@ impl Logs {
         Self { lines }
     }
 
-    /// Lines within two seconds of a moment.
+    /// Returns the lines within two seconds of `at`.
     pub fn around(&self, at: Nanos) -> &[LogLine] {
         let from = self
             .lines
@@ -70,7 +70,7 @@ impl Logs {
     }
 }
 
-/// The time in a line, in microseconds since 1970: the first that looks like `2026-01-02T03:04:05.678Z`.
+/// Parses the line's first timestamp of the form `2026-01-02T03:04:05.678Z` into microseconds since the Unix epoch.
 fn stamp(line: &str) -> Option<u64> {
     const SHAPE: &[u8] = b"dddd-dd-ddTdd:dd:dd";
     let fits = |window: &[u8]| {
@@ -104,7 +104,7 @@ mod tests {
     use crate::report::example;
 
     #[test]
-    fn times_are_found_in_the_logs_of_baton_and_of_etcd() {
+    fn parses_baton_and_etcd_log_timestamps() {
         let expected = Some(1_767_323_045_000_006);
         assert_eq!(
             stamp(r#"{"level":"info","ts":"2026-01-02T03:04:05.000006Z","msg":"x"}"#),
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn lines_of_all_members_within_two_seconds_are_found() {
+    fn selects_lines_of_all_members_within_two_seconds() {
         let directory = tempfile::tempdir().unwrap();
         let logs = Logs::of(&example::on_disk(directory.path()));
         let at = 10_000_000_000;

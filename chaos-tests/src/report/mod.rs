@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_leaves_everything_that_is_promised_and_can_be_read_again() {
+    fn run_writes_all_artifacts_and_can_be_reloaded() {
         let directory = tempfile::tempdir().unwrap();
         let run = example::on_disk(directory.path());
         let verdict = example::verdict(&run.plan, &run.history);

@@ -35,8 +35,8 @@ pub fn page(run: &Run, verdict: &Verdict, totals: &Totals) -> String {
                     (svg::timeline(&run.plan, &run.history, verdict))
                     (legend(&Timeline::of(&run.plan, &run.history).bands))
                 }
-                @if any { h2 { "What was broken" } (evidence::violations(run, verdict)) }
-                h2 { "What was examined" }
+                @if any { h2 { "Violations" } (evidence::violations(run, verdict)) }
+                h2 { "Checks" }
                 @for judgement in &verdict.judgements { (checker(judgement)) }
                 (gates(&run.plan, verdict))
                 (faults(run))
@@ -154,7 +154,7 @@ fn legend(bands: &[Band]) -> Markup {
             span { svg viewBox="0 0 18 10" { path.end d="M5 1l8 8m0 -8l-8 8" {} } "ended" }
             span { svg viewBox="0 0 18 10" { polyline.applied points="0,8 10,3 18,2" {} } "applied index" }
             (swatch("role leader", "leader"))
-            (swatch("role follower", "follower")) (swatch("role silent", "not heard of"))
+            (swatch("role follower", "follower")) (swatch("role silent", "unresponsive"))
             (swatch("ok", "ok")) (swatch("failed", "failed")) (swatch("unknown", "unknown"))
         }
     }
@@ -204,7 +204,7 @@ fn gates(plan: &Plan, verdict: &Verdict) -> Markup {
         }
     }
     html! {
-        h2 id="gates" { "What had to be seen" }
+        h2 id="gates" { "Coverage gates" }
         table {
             thead { tr { th { "fact" } th.n { "wanted" } th.n { "seen" } th { "" } } }
             tbody {
@@ -236,7 +236,7 @@ fn faults(run: &Run) -> Markup {
         h2 { "Faults" }
         div.scroll {
             table {
-                thead { tr { th { "fault" } th { "members" } th { "from" } th { "to" } th { "state" } th { "what shows it" } } }
+                thead { tr { th { "fault" } th { "members" } th { "from" } th { "to" } th { "state" } th { "evidence" } } }
                 tbody {
                     @for (place, planned) in run.plan.faults.iter().enumerate() {
                         @let band = bands.iter().find(|band| band.fault == place);
@@ -253,13 +253,13 @@ fn faults(run: &Run) -> Markup {
 
 fn outcome(band: Option<&Band>) -> Markup {
     let Some(band) = band else {
-        return html! { td {} td {} td {} td.tight { span.state.is-inconclusive { "not made" } } td {} };
+        return html! { td {} td {} td {} td.tight { span.state.is-inconclusive { "not injected" } } td {} };
     };
     let (class, state, why) = match &band.effect {
         Effect::Proved(proof) => ("is-valid", "proved", proof.as_str()),
         Effect::Unproved(why) => ("is-inconclusive", "not proved", why.as_str()),
         Effect::Skipped(why) => ("soft", "skipped", why.as_str()),
-        Effect::Idle(why) => ("soft", "no occasion", why.as_str()),
+        Effect::Idle(why) => ("soft", "not applicable", why.as_str()),
         Effect::Failed(why) => ("is-harness_error", "failed", why.as_str()),
         Effect::None => ("is-inconclusive", "not proved", ""),
     };
@@ -280,13 +280,14 @@ fn outcome(band: Option<&Band>) -> Markup {
 fn again(run: &Run) -> Markup {
     let plan = serde_json::to_string_pretty(&run.plan).unwrap_or_default();
     html! {
-        h2 { "Make it again" }
+        h2 { "Reproduce" }
         p { "In the directory of this run:" }
         pre { "chaos " (repro::replay(&run.made)) "\nchaos shrink .\nchaos check ." }
         p.soft {
             @match run.made {
-                RunMode::Real { .. } => "The plan is made again as it is. What real processes make of it differs from run to run.",
-                RunMode::Simulated => "The same plan makes the same run.",
+                RunMode::Real { .. } => "The same plan is replayed, but real processes are not deterministic, so results \
+                 vary between runs.",
+                RunMode::Simulated => "Simulation is deterministic: the same plan reproduces the same run.",
             }
         }
         details { summary { "The plan" } pre { (plan) } }
@@ -307,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn a_violation_is_marked_and_linked_with_its_operations_and_logs() {
+    fn violation_links_to_its_operations_and_logs() {
         let (verdict, page) = example_page();
         assert!(page.contains("<a class=\"violation\" href=\"#v1\">"));
         assert!(page.contains("<article id=\"v1\">"));
@@ -325,14 +326,14 @@ mod tests {
     }
 
     #[test]
-    fn keys_values_and_logs_cannot_put_markup_into_the_page() {
+    fn keys_values_and_logs_are_html_escaped() {
         let (_, page) = example_page();
         assert!(!page.contains(example::HARMFUL));
         assert!(page.contains("&lt;script&gt;alert('&amp;')&lt;/script&gt;"));
     }
 
     #[test]
-    fn a_fault_is_hatched_until_it_is_proved_and_throughout_if_it_never_is() {
+    fn fault_is_hatched_while_unproved() {
         let (_, page) = example_page();
         let drawing = drawing(&page);
         let document = roxmltree::Document::parse(drawing).expect("not XML");
@@ -357,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn the_page_asks_nothing_of_a_network() {
+    fn page_loads_no_network_resources() {
         let (_, page) = example_page();
         for way in ["src=", "@import", "url(http", "href=\"http", "fetch("] {
             assert!(!page.contains(way), "{way}");
@@ -365,7 +366,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_run_makes_no_larger_a_drawing() {
+    fn drawing_size_is_bounded_for_long_runs() {
         let (plan, mut history) = example::run();
         let verdict = Verdict::of(Vec::new(), &[]);
         let size = |history: &crate::history::History| {

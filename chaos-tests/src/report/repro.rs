@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::run::{Run, RunMode};
 
-/// What `chaos` is asked for to make a run again, from the directory that holds it.
+/// Returns the `chaos` arguments that replay a run from its directory.
 pub fn replay(made: &RunMode) -> String {
     match made {
         RunMode::Real { server, .. } => format!("replay --bin {} plan.json", quoted(server)),
@@ -17,20 +17,20 @@ pub fn script(run: &Run) -> String {
     let what = run.plan.name.replace(char::is_control, " ");
     let how = match &run.made {
         RunMode::Real { version, .. } => format!(
-            "# The server said of itself: {}\n\
-             # Real processes do not do the same twice: the plan is the same, the interleaving is not. Try it some times.\n",
+            "# Server version: {}\n\
+             # Real processes are not deterministic: the plan is the same, the interleaving is not. Try several times.\n",
             version.replace(char::is_control, " ")
         ),
-        RunMode::Simulated => "# In simulation the same plan makes the same run.\n".into(),
+        RunMode::Simulated => "# Simulation is deterministic: the same plan reproduces the same run.\n".into(),
     };
     let chaos = std::env::current_exe().ok();
     let chaos = chaos.filter(|program| program.ends_with("chaos"));
     let chaos = chaos.map_or("chaos".to_owned(), |program| quoted(&program));
     format!(
         "#!/bin/sh\n\
-         # Makes this run again: {what} (seed {seed}).\n\
+         # Reproduces this run: {what} (seed {seed}).\n\
          {how}\
-         # CHAOS names another program. To judge again what is here: chaos check .\n\
+         # Set CHAOS to use another executable. To recheck this run: chaos check .\n\
          set -eu\n\
          cd \"$(dirname \"$0\")\"\n\
          [ -n \"${{CHAOS:-}}\" ] || CHAOS={chaos}\n\
@@ -40,7 +40,7 @@ pub fn script(run: &Run) -> String {
     )
 }
 
-/// A path as one word of the shell.
+/// Quotes a path as a single shell word.
 fn quoted(path: &Path) -> String {
     format!("'{}'", path.display().to_string().replace('\'', r"'\''"))
 }
@@ -51,7 +51,7 @@ mod tests {
     use crate::report::example;
 
     #[test]
-    fn the_script_replays_the_plan_with_the_server_that_was_judged() {
+    fn script_replays_the_plan_with_the_original_server() {
         let mut run = example::on_disk(tempfile::tempdir().unwrap().path());
         run.plan.name = "two\nlines".into();
         let script = script(&run);
@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_stays_one_word() {
+    fn paths_are_shell_quoted() {
         assert_eq!(quoted(Path::new("a b/it's")), r"'a b/it'\''s'");
     }
 }

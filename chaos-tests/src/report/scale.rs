@@ -6,12 +6,12 @@ use crate::history::Nanos;
 
 /// The drawing's width.
 pub const WIDTH: f64 = 1200.0;
-/// Where time begins; labels stand left of it.
+/// Left edge of the time axis. Labels are to its left.
 pub const LEFT: f64 = 118.0;
-/// The width of time.
+/// Width of the time axis.
 pub const PLOT: f64 = 1070.0;
 
-/// Time as a place from left to right.
+/// Maps times to x coordinates.
 #[derive(Debug, Clone, Copy)]
 pub struct Scale {
     /// Time at the right edge of the axis.
@@ -19,13 +19,13 @@ pub struct Scale {
 }
 
 impl Scale {
-    /// Where a moment is.
+    /// Returns the x coordinate of a time.
     pub fn x(self, at: Nanos) -> f64 {
         LEFT + at.min(self.end) as f64 / self.end as f64 * PLOT
     }
 }
 
-/// A number as few digits as a drawing needs.
+/// Formats a coordinate with no more precision than the drawing needs.
 pub fn px(value: f64) -> String {
     let rounded = format!("{value:.1}");
     rounded
@@ -33,5 +33,5 @@ pub fn px(value: f64) -> String {
         .map_or(rounded.clone(), ToOwned::to_owned)
 }
 
-/// Part of a drawing and how high it is.
+/// A fragment of the drawing and its height.
 pub type Part = (Markup, f64);

@@ -13,12 +13,12 @@ use crate::report::timeline::{Band, Effect, MemberLane, Role, Timeline};
 use crate::report::{clients, curves, describe};
 use crate::verdict::{Verdict, Violation};
 
-/// A letter of a label, at most.
+/// Maximum width of a label character.
 const LETTER: f64 = 6.3;
-/// Marks of violations that would cover each other are drawn as one.
+/// Violation markers closer than this are merged.
 const FLAG: f64 = 40.0;
 
-/// The whole timeline. Violations link to `#v1`, `#v2`, …, operations that show them to `#op-` and their id.
+/// Draws the timeline. Violations link to `#v1`, `#v2`, …, and their operations to `#op-` plus the operation ID.
 pub fn timeline(plan: &Plan, history: &History, verdict: &Verdict) -> Markup {
     let timeline = Timeline::of(plan, history);
     let scale = Scale { end: timeline.end };
@@ -87,7 +87,7 @@ fn axis(timeline: &Timeline<'_>, scale: Scale, top: f64, bottom: f64) -> Markup 
         }
         text.note x=(px(scale.x(from))) y=(px(top - 6.0)) { "load" }
         @if scale.x(timeline.end) - scale.x(to) > 110.0 {
-            text.note x=(px(scale.x(to))) y=(px(top - 6.0)) { "healing and last looks" }
+            text.note x=(px(scale.x(to))) y=(px(top - 6.0)) { "healing and final reads" }
         }
         @for at in (0..=timeline.end).step_by(usize::try_from(step).unwrap_or(usize::MAX)) {
             @let x = px(scale.x(at));
@@ -97,7 +97,7 @@ fn axis(timeline: &Timeline<'_>, scale: Scale, top: f64, bottom: f64) -> Markup 
     }
 }
 
-/// Bands in as few rows as their labels allow.
+/// Packs the fault bands into as few rows as their labels allow.
 fn faults(bands: &[Band], scale: Scale) -> Part {
     const ROW: f64 = 19.0;
     let mut rows: Vec<f64> = Vec::new();
@@ -106,7 +106,7 @@ fn faults(bands: &[Band], scale: Scale) -> Part {
         let (from, until) = (scale.x(band.from), scale.x(band.until));
         let label = match band.effect {
             Effect::Skipped(_) => format!("{}, skipped", band.label()),
-            Effect::Idle(_) => format!("{}, no occasion", band.label()),
+            Effect::Idle(_) => format!("{}, not applicable", band.label()),
             Effect::Failed(_) => format!("{}, failed", band.label()),
             Effect::Unproved(_) | Effect::None => format!("{}, not proved", band.label()),
             Effect::Proved(_) => band.label(),
@@ -151,7 +151,7 @@ fn faults(bands: &[Band], scale: Scale) -> Part {
     (markup, height + 10.0)
 }
 
-/// A band: hatched until it is proved, full while in force, faint while it heals.
+/// Draws a fault band: hatched until proved, solid while active, pale while healing.
 fn fault(band: &Band, scale: Scale, y: f64) -> Markup {
     let part = |class: &str, from: Nanos, until: Nanos| {
         let (from, until) = (scale.x(from), scale.x(until));
@@ -177,13 +177,13 @@ fn fault(band: &Band, scale: Scale, y: f64) -> Markup {
     }
 }
 
-/// What a hover over a fault tells.
+/// Returns a fault's tooltip.
 fn tale(band: &Band) -> String {
     let shown = match &band.effect {
         Effect::Proved(proof) => format!("proved: {proof}"),
         Effect::Unproved(why) => format!("not proved: {why}"),
         Effect::Skipped(why) => format!("skipped: {why}"),
-        Effect::Idle(why) => format!("no occasion: {why}"),
+        Effect::Idle(why) => format!("not applicable: {why}"),
         Effect::Failed(why) => format!("failed: {why}"),
         Effect::None => "never proved".into(),
     };
@@ -196,7 +196,7 @@ fn tale(band: &Band) -> String {
     format!("{}, {from} to {until}\n{shown}{healed}", band.label())
 }
 
-/// A member: which faults are about it, its role and term, and how far it has applied.
+/// Draws a member's lane: its faults, role, term and applied index.
 fn member(lane: &MemberLane, timeline: &Timeline<'_>, scale: Scale) -> Part {
     let most = timeline
         .lanes
@@ -280,7 +280,7 @@ fn role(role: Role) -> &'static str {
 }
 
 fn points(lane: &MemberLane, scale: Scale, most: u64) -> String {
-    // A point for each pixel at most: statuses come more often than that in long runs.
+    // At most one point per pixel: long runs have more status reports than pixels.
     let mut last = f64::MIN;
     let mut points = Vec::new();
     for (at, index) in &lane.applied {
@@ -297,7 +297,7 @@ fn points(lane: &MemberLane, scale: Scale, most: u64) -> String {
     points.join(" ")
 }
 
-/// Red marks where promises were broken, those at one place as one.
+/// Draws red violation markers, merging those that overlap.
 fn flags(
     violations: &[&Violation],
     chosen: &BTreeSet<usize>,
@@ -338,7 +338,7 @@ fn flags(
     }
 }
 
-/// A few operations by their own scale of time: which came before which, and which overlapped.
+/// Draws a few operations on their own time axis, to show their order and overlap.
 pub fn close_up(operations: &[&Operation]) -> Markup {
     const ROW: f64 = 22.0;
     let from = operations
@@ -359,7 +359,7 @@ pub fn close_up(operations: &[&Operation]) -> Markup {
     let height = ROW * operations.len() as f64 + 22.0;
     html! {
         svg.close-up viewBox=(format!("0 0 {} {}", px(WIDTH), px(height))) role="img"
-            aria-label="The operations in time" {
+            aria-label="Timeline of the operations" {
             @for (row, operation) in operations.iter().enumerate() {
                 @let y = ROW * row as f64;
                 @let (x, to) = (scale.x(operation.called.saturating_sub(from)), scale.x(operation.returned.saturating_sub(from)));
@@ -377,7 +377,7 @@ pub fn close_up(operations: &[&Operation]) -> Markup {
     }
 }
 
-/// Where a bar's label has room: after it, before it, or in it.
+/// Places a bar's label where it fits: after, before or inside the bar.
 fn beside(from: f64, to: f64, label: &str) -> (f64, &'static str) {
     let width = label.chars().count() as f64 * LETTER;
     let to = to.max(from + 3.0);

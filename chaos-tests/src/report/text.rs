@@ -12,31 +12,31 @@ use crate::report::timeline::{Band, Effect, Role, Timeline};
 use crate::report::totals::Totals;
 use crate::verdict::Verdict;
 
-/// A column of the timeline.
+/// Time per timeline column.
 const COLUMN: Nanos = 500_000_000;
-/// The most columns of a line; a longer run goes on below.
+/// Maximum columns per line. Longer runs wrap.
 const COLUMNS_MAX: usize = 100;
-/// The most operations that are named of a violation.
+/// Maximum number of operations listed per violation.
 const OPERATIONS_MAX: usize = 10;
-/// The most violations of a checker that are told.
+/// Maximum number of violations printed per checker.
 const VIOLATIONS_MAX: usize = 10;
 
-/// What a verdict means.
+/// Explains a verdict in words.
 pub fn meaning(verdict: &Verdict) -> &'static str {
     use crate::verdict::Outcome as Verdict;
     match verdict.outcome {
-        Verdict::Valid => "Every promise held, and enough was seen to say so.",
-        Verdict::Invalid => "A promise was broken.",
+        Verdict::Valid => "No violation was found, and coverage was sufficient.",
+        Verdict::Invalid => "A guarantee was violated.",
         Verdict::Inconclusive => {
-            "Nothing was seen to be broken, but too little was seen to say that all is well."
+            "No violation was found, but coverage was insufficient."
         }
         Verdict::HarnessError => {
-            "The harness failed or contradicts itself. Nothing it says of the server counts until that is explained."
+            "The harness failed or is inconsistent. Its results for the server are unreliable until the cause is found."
         }
     }
 }
 
-/// The verdict: a line for each checker with its facts, then what was broken, then what was not seen often enough.
+/// Formats the verdict: a line of facts per checker, then the violations, then the missed gates.
 pub fn verdict(plan: &Plan, history: &History, verdict: &Verdict) -> String {
     let totals = Totals::of(history);
     let mut out = String::new();
@@ -121,13 +121,13 @@ pub fn verdict(plan: &Plan, history: &History, verdict: &Verdict) -> String {
     out
 }
 
-/// Faults that were not made, by what is said of them, kind and reason, and how often.
+/// Counts the faults that were not injected, by status, kind and reason.
 fn not_made(plan: &Plan, history: &History) -> BTreeMap<(&'static str, String, String), usize> {
     let mut not_made = BTreeMap::new();
     for band in Timeline::of(plan, history).bands {
         let (word, why) = match band.effect {
             Effect::Skipped(why) => ("SKIPPED", why),
-            Effect::Idle(why) => ("NO OCCASION", why),
+            Effect::Idle(why) => ("NOT APPLICABLE", why),
             _ => continue,
         };
         let told = (word, describe::spaced(&band.kind), why);
@@ -136,7 +136,7 @@ fn not_made(plan: &Plan, history: &History) -> BTreeMap<(&'static str, String, S
     not_made
 }
 
-/// The timeline: a column for each half second; faults, who leads, and how the clients of each member fared.
+/// Formats the timeline with a column per half second: faults, the leader, and the client latency at each member.
 pub fn timeline(plan: &Plan, history: &History, verdict: &Verdict) -> String {
     let timeline = Timeline::of(plan, history);
     let columns = column(timeline.end) + 1;
@@ -183,7 +183,7 @@ pub fn timeline(plan: &Plan, history: &History, verdict: &Verdict) -> String {
         .unwrap_or_default()
         .max(8);
     let mut out = String::from(
-        "one column is 0.5 s; calls: . under 50 ms, o under 300 ms, O slower, x some without answer, X all\n\
+        "one column is 0.5 s; calls: . under 50 ms, o under 300 ms, O slower, x some unanswered, X all\n\
          faults: ? not proved, = in force, ~ healing; leader: its number, * two of them, _ none\n",
     );
     for from in (0..columns).step_by(COLUMNS_MAX) {
@@ -203,7 +203,7 @@ fn column(at: Nanos) -> usize {
     usize::try_from(at / COLUMN).unwrap_or(usize::MAX)
 }
 
-/// The span of a column.
+/// Returns the time span of a column.
 fn span(column: usize) -> (Nanos, Nanos) {
     let from = u64::try_from(column).unwrap_or(u64::MAX) * COLUMN;
     (from, from + COLUMN)
@@ -273,7 +273,8 @@ fn calls_cell(calls: &[&Operation]) -> char {
     }
 }
 
-/// Whether the member did answer, if only to refuse: what is refused for what the state is shows a member at work.
+/// Returns whether the member responded. A rejection based on the store's state counts, because it shows that the member is
+/// serving.
 fn answered(outcome: &Outcome) -> bool {
     match outcome {
         Outcome::Ok(_) => true,
@@ -297,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_doubtful_until_it_is_proved_and_then_in_force_until_it_heals() {
+    fn fault_is_shown_as_unproved_then_active_then_healing() {
         let (plan, history) = example::run();
         let text = timeline(&plan, &history, &example::verdict(&plan, &history));
         let isolate = rows(&text, "isolate m1");
@@ -313,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_of_a_member_that_is_cut_off_get_no_answer_while_it_lasts() {
+    fn clients_of_a_partitioned_member_get_no_responses() {
         let (plan, history) = example::run();
         let text = timeline(&plan, &history, &example::verdict(&plan, &history));
         let member = rows(&text, "m1 ");
@@ -323,7 +324,7 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_tells_facts_then_violations_then_gates_that_were_missed() {
+    fn verdict_lists_facts_then_violations_then_missed_gates() {
         let (plan, history) = example::run();
         let text = verdict(&plan, &history, &example::verdict(&plan, &history));
         let place = |part: &str| {
@@ -333,6 +334,6 @@ mod tests {
         assert!(place("real-time edges 44 120") < place("BROKEN real_time at"));
         assert!(place("BROKEN real_time at") < place("MISSED leaders/changes: 2, wanted 3"));
         assert!(place("MISSED") < place("SKIPPED 1 × power cut: no loop devices on this host"));
-        assert!(place("SKIPPED") < place("INVALID  A promise was broken."));
+        assert!(place("SKIPPED") < place("INVALID  A guarantee was violated."));
     }
 }

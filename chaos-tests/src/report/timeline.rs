@@ -7,53 +7,53 @@ pub use crate::fault::Family;
 use crate::history::{FaultStep, History, Member, MemberEvent, Nanos, Operation, Phase};
 use crate::plan::Plan;
 
-/// A process of which nothing was heard for this long is shown as silent.
+/// A process without a status report for this long is shown as silent.
 const SILENT_AFTER: Nanos = 1_500_000_000;
 
-/// What is known of a fault.
+/// The observed effect of a fault.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Effect {
-    /// It took hold, as this shows.
+    /// The fault took effect, with this evidence.
     Proved(String),
-    /// Nothing shows that it took hold.
+    /// There is no evidence that the fault took effect.
     Unproved(String),
-    /// It could not be made here.
+    /// This host cannot inject the fault.
     Skipped(String),
-    /// The run gave no occasion for it.
+    /// The fault was not applicable in this run.
     Idle(String),
-    /// The harness failed at it.
+    /// The harness failed to inject the fault.
     Failed(String),
-    /// The run never came to it, or ended before it took hold.
+    /// The run never reached the fault, or ended before it took effect.
     None,
 }
 
-/// A fault from its making to its end.
+/// A fault from injection to healing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Band {
-    /// Which fault of the plan, counted from 0.
+    /// Zero-based index of the fault in the plan.
     pub fault: usize,
-    /// Its kind.
+    /// The fault's kind.
     pub kind: String,
-    /// Its family; that of upkeep if the plan does not know it.
+    /// The fault's family, or upkeep if the fault is not in the plan.
     pub family: Family,
-    /// The members it was about.
+    /// The targeted members.
     pub members: Vec<Member>,
-    /// When it was begun.
+    /// When injection started.
     pub from: Nanos,
-    /// When it had taken hold.
+    /// When the fault was proved to be in effect.
     pub proved: Option<Nanos>,
-    /// When it was to end.
+    /// When healing started.
     pub healing: Option<Nanos>,
-    /// When it was gone, or the run ended.
+    /// When the fault was healed, or the run ended.
     pub until: Nanos,
-    /// What is known of it.
+    /// The observed effect.
     pub effect: Effect,
-    /// What shows that it is gone.
+    /// Evidence that the fault was healed.
     pub healed: Option<String>,
 }
 
 impl Band {
-    /// Its kind and its members, for labels.
+    /// Returns a label with the fault's kind and members.
     pub fn label(&self) -> String {
         let kind = self.kind.replace('_', " ");
         if self.members.is_empty() {
@@ -64,27 +64,27 @@ impl Band {
     }
 }
 
-/// What a member is at a time.
+/// A member's state at a point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Its process runs and has said nothing of itself yet.
+    /// Running, but has not reported its status yet.
     Starting,
-    /// It follows, or looks for a leader.
+    /// A follower or candidate.
     Follower,
-    /// It believes that it leads.
+    /// Considers itself the leader.
     Leader,
-    /// Its process runs, and nothing is heard of it.
+    /// Running, but not reporting its status.
     Silent,
-    /// There is no process.
+    /// Not running.
     Down,
 }
 
-/// A time in which a member's role and term were the same.
+/// An interval in which a member's role and term did not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stretch {
-    /// From when.
+    /// Start of the interval.
     pub from: Nanos,
-    /// Until when.
+    /// End of the interval.
     pub until: Nanos,
     /// The role.
     pub role: Role,
@@ -92,49 +92,49 @@ pub struct Stretch {
     pub term: Option<u64>,
 }
 
-/// A member through the run.
+/// One member's timeline.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberLane {
-    /// Which.
+    /// The member.
     pub member: Member,
-    /// What it was, without gaps from its first step on.
+    /// Contiguous role intervals, starting at the member's first event.
     pub stretches: Vec<Stretch>,
-    /// When its process was started.
+    /// Process start times.
     pub starts: Vec<Nanos>,
-    /// When its process ended, how, and whether a fault explains it.
+    /// Process exits: the time, the exit status, and whether a fault explains the exit.
     pub ends: Vec<(Nanos, String, bool)>,
-    /// The last index it said it has applied.
+    /// The applied indexes that the member reported.
     pub applied: Vec<(Nanos, u64)>,
-    /// Lines of its log that no fault explains.
+    /// Alarming log lines that no fault explains.
     pub alarming: Vec<(Nanos, String)>,
 }
 
-/// The client processes of a workload, each row one process after another.
+/// The clients of a workload. Each row holds a sequence of client processes.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Group<'a> {
     /// The workload.
     pub workload: &'a str,
-    /// Operations by row, in the order of calls.
+    /// Operations by row, in invocation order.
     pub rows: Vec<Vec<&'a Operation>>,
 }
 
-/// Everything that is drawn.
+/// All data that a timeline shows.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Timeline<'a> {
-    /// Its length.
+    /// Length of the run.
     pub end: Nanos,
-    /// When load began and was to end.
+    /// Start and planned end of the load.
     pub load: (Nanos, Nanos),
-    /// Faults by when they were begun.
+    /// Faults by start time.
     pub bands: Vec<Band>,
     /// Members by number.
     pub lanes: Vec<MemberLane>,
-    /// Workloads in the order of the plan; those that it does not name, such as final reads, after them.
+    /// Workloads in plan order, followed by those not in the plan, such as the final reads.
     pub groups: Vec<Group<'a>>,
 }
 
 impl<'a> Timeline<'a> {
-    /// Sorts a history into what is shown.
+    /// Builds the timeline of a history.
     pub fn of(plan: &Plan, history: &'a History) -> Self {
         let end = fault_spans::end(history).max(1);
         let began = history
@@ -283,7 +283,7 @@ impl MemberLane {
         });
     }
 
-    /// What it was at a time.
+    /// Returns the member's role at a given time.
     pub fn role(&self, at: Nanos) -> Option<Stretch> {
         let after = self.stretches.partition_point(|stretch| stretch.from <= at);
         self.stretches.get(after.checked_sub(1)?).copied()
@@ -316,7 +316,8 @@ fn groups<'a>(plan: &Plan, history: &'a History) -> Vec<Group<'a>> {
         .collect()
 }
 
-/// A client goes on under a new number after an unknown outcome: a row takes the next process that begins after its last.
+/// Assigns clients to rows. A client gets a new process number after an unknown outcome, so each row continues with the next
+/// process that starts after its last one ended.
 fn rows(clients: BTreeMap<u32, Vec<&Operation>>) -> Vec<Vec<&Operation>> {
     let mut clients: Vec<Vec<&Operation>> = clients.into_values().collect();
     clients.sort_by_key(|operations| operations.first().map(|first| (first.called, first.client)));
@@ -343,7 +344,7 @@ mod tests {
     use crate::report::example;
 
     #[test]
-    fn a_client_that_goes_on_under_a_new_number_stays_in_its_row() {
+    fn renumbered_client_stays_in_its_row() {
         let (plan, history) = example::run();
         let timeline = Timeline::of(&plan, &history);
         let register = &timeline.groups[0];
@@ -368,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_of_which_nothing_is_heard_is_silent_until_it_is_heard_again() {
+    fn member_is_silent_between_distant_status_reports() {
         let status = |at: Nanos| {
             Record::Member(MemberStep {
                 member: 1,
@@ -392,7 +393,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_runs_from_its_making_to_its_healing_and_keeps_what_shows_it() {
+    fn fault_band_spans_injection_to_healing_and_keeps_evidence() {
         let (plan, history) = example::run();
         let bands = Timeline::of(&plan, &history).bands;
         let isolate = &bands[0];

@@ -7,43 +7,43 @@ use serde::{Deserialize, Serialize};
 use crate::check::fault_spans;
 use crate::history::{History, MemberEvent, Nanos, Operation, Outcome, Phase, Request};
 
-/// The numbers of a run. Those of many runs can be added.
+/// The totals of a run. Totals of several runs can be summed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Totals {
-    /// From its beginning to the last record, in milliseconds.
+    /// Time from the start to the last record, in milliseconds.
     pub duration_ms: u64,
-    /// Operations that were done.
+    /// Operations that succeeded.
     pub ok: u64,
-    /// Operations that were certainly not done.
+    /// Operations that definitely did not take effect.
     pub failed: u64,
-    /// Operations that may have been done.
+    /// Operations that may have taken effect.
     pub unknown: u64,
     /// Events that watchers received.
     pub watch_events: u64,
-    /// Faults that took hold, with proof, by kind.
+    /// Faults that provably took effect, by kind.
     pub proved: BTreeMap<String, u64>,
-    /// Faults that were made without a sign that they took hold, by kind.
+    /// Faults that were injected without evidence of an effect, by kind.
     pub unproved: BTreeMap<String, u64>,
-    /// Faults that could not be made here, by kind.
+    /// Faults that this host could not inject, by kind.
     pub skipped: BTreeMap<String, u64>,
-    /// Faults that the run gave no occasion for, by kind.
+    /// Faults that were not applicable in the run, by kind.
     #[serde(default)]
     pub idle: BTreeMap<String, u64>,
     /// Faults that failed in the harness, by kind.
     pub broken: BTreeMap<String, u64>,
-    /// Times another member or another term was seen to lead.
+    /// Observed changes of the leader or its term.
     pub leader_changes: u64,
     /// Processes that were started.
     pub starts: u64,
-    /// Processes that a fault ended, by how they ended.
+    /// Processes that a fault terminated, by exit status.
     #[serde(default)]
     pub ended: BTreeMap<String, u64>,
-    /// Processes that ended without a fault that explains it.
+    /// Process exits that no fault explains.
     pub unexpected_ends: u64,
 }
 
 impl Totals {
-    /// Counts.
+    /// Computes the totals of a history.
     pub fn of(history: &History) -> Self {
         let mut totals = Self {
             duration_ms: fault_spans::end(history) / 1_000_000,
@@ -82,7 +82,7 @@ impl Totals {
                 MemberEvent::Ended { status, .. } => {
                     *totals.ended.entry(status.clone()).or_default() += 1;
                 }
-                // A member that was cut off goes on to believe for a while; only a later term counts as a change.
+                // A partitioned leader still claims leadership for a while, so only a later term counts as a change.
                 MemberEvent::Status {
                     leads: true, term, ..
                 } => match leading {
@@ -98,17 +98,17 @@ impl Totals {
         totals
     }
 
-    /// All operations.
+    /// Returns the number of operations.
     pub fn operations(&self) -> u64 {
         self.ok + self.failed + self.unknown
     }
 
-    /// All faults that took hold.
+    /// Returns the number of proved faults.
     pub fn faults(&self) -> u64 {
         self.proved.values().sum()
     }
 
-    /// Adds those of another run.
+    /// Adds the totals of another run.
     pub fn add(&mut self, other: &Self) {
         self.duration_ms += other.duration_ms;
         self.ok += other.ok;
@@ -133,14 +133,14 @@ impl Totals {
     }
 }
 
-/// How long an answer took, of a call that was answered and does not wait for somebody by design.
+/// Returns the latency of a call that got a response and does not block by design.
 pub fn latency(operation: &Operation) -> Option<Nanos> {
     let waits = matches!(operation.request, Request::Lock(_) | Request::Campaign(_));
     let answered = matches!(operation.outcome, Outcome::Ok(_));
     (answered && !waits).then(|| operation.returned.saturating_sub(operation.called))
 }
 
-/// The value at or below which `percent` of a hundred lie; sorts.
+/// Sorts `values` and returns the given percentile.
 pub fn percentile(values: &mut [Nanos], percent: usize) -> Option<Nanos> {
     values.sort_unstable();
     let rank = (values.len() * percent).div_ceil(100).max(1);
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_was_cut_off_and_still_believes_is_no_change() {
+    fn stale_partitioned_leader_is_not_a_leader_change() {
         let history = History::of([
             leads(1, 1, 2),
             leads(2, 2, 3),
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_percentile_is_a_value_that_was_seen() {
+    fn percentile_is_an_observed_value() {
         let mut values: Vec<Nanos> = (1..=200).rev().collect();
         assert_eq!(percentile(&mut values, 50), Some(100));
         assert_eq!(percentile(&mut values, 99), Some(198));

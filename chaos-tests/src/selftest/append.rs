@@ -25,7 +25,7 @@ mutations! {
     }
 }
 
-/// Lets `change` have the lists that operations read, until it says that it changed one.
+/// Applies `change` to the lists that operations read, until it reports a change.
 fn change_list(
     history: &mut History,
     rng: &mut SmallRng,
@@ -42,7 +42,7 @@ fn change_list(
     })
 }
 
-/// The lists in an answer, with their keys.
+/// Returns the lists in a response, with their keys.
 fn lists(answer: &mut Answer) -> impl Iterator<Item = (&Bytes, &mut Bytes)> {
     let responses = match answer {
         Answer::Txn(answer) => &mut answer.responses[..],
@@ -111,7 +111,7 @@ fn appended(operation: &Operation) -> Vec<(Bytes, String)> {
     .collect()
 }
 
-/// Every element that somebody read.
+/// Returns every element that any client read.
 fn read(history: &History) -> Vec<String> {
     let mut elements = Vec::new();
     for (_, answer) in history.answered() {
@@ -161,7 +161,7 @@ fn read_old(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-/// Of a read of two lists that both end with what one transaction appended, one is as before it.
+/// Read skew: in a read of two lists that both end with the appends of one transaction, reverts one list to its earlier state.
 fn skew(history: &mut History, rng: &mut SmallRng) -> bool {
     let pairs: Vec<Vec<(Bytes, String)>> = history
         .operations

@@ -41,7 +41,7 @@ fn any_member(rng: &mut SmallRng) -> Member {
     rng.random_range(1..=3)
 }
 
-/// Who follows the leader of a term says that it leads, too, for as long as it applies more.
+/// Makes a follower also claim leadership of its term, for as long as it keeps applying entries.
 fn two_leaders(history: &mut History, rng: &mut SmallRng) -> bool {
     let mut told: BTreeMap<(u64, bool, Member), BTreeSet<u64>> = BTreeMap::new();
     for step in &history.members {
@@ -81,7 +81,7 @@ fn two_leaders(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Changes the term and the applied index that a member tells which had told some since it was started.
+/// Changes the term and applied index reported by a member that has already reported some since it started.
 fn go_back(
     history: &mut History,
     rng: &mut SmallRng,
@@ -118,7 +118,7 @@ fn applied_back(history: &mut History, rng: &mut SmallRng) -> bool {
     go_back(history, rng, |_, applied| *applied = 0)
 }
 
-/// Draws what the state of a member was after an entry of which another one tells as well.
+/// Picks a member's state hash at an index for which another member also reported one.
 fn compared_hash(history: &History, rng: &mut SmallRng) -> Option<(MemberStep, u64)> {
     let mut told: BTreeMap<u64, BTreeSet<Member>> = BTreeMap::new();
     let mut hashes = Vec::new();
@@ -162,7 +162,7 @@ fn applied_otherwise(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Changes an answer that a drawn member gave in the end.
+/// Changes a final response of a random member.
 fn change_final(
     history: &mut History,
     rng: &mut SmallRng,

@@ -87,9 +87,9 @@ mutations! {
     }
 }
 
-// Finding things.
+// Helpers.
 
-/// Draws a lease that ended by itself, with so many keys or more, and the revision at which it did.
+/// Picks an expired lease with at least the given number of keys, and the revision of its expiry.
 fn expired(history: &History, rng: &mut SmallRng, keys: usize) -> Option<(i64, i64)> {
     let (accounts, deleters) = (accounts(history), Deleters::of(history));
     let (model, timing) = (model(history), Timing::of(history));
@@ -110,7 +110,7 @@ fn expired(history: &History, rng: &mut SmallRng, keys: usize) -> Option<(i64, i
     ends.map(|(end, _)| end).choose(rng)
 }
 
-/// Draws a place of a line of locks that had to wait and came to be first.
+/// Picks a lock waiter that had to wait and reached the head of the queue.
 fn waited(
     history: &History,
     rng: &mut SmallRng,
@@ -122,7 +122,7 @@ fn waited(
     waited.filter(|place| wanted(place)).choose(rng).cloned()
 }
 
-/// Draws a wait that was given up before its turn, and the place that its key had.
+/// Picks a wait that was abandoned before its turn, and its entry in the wait queue.
 fn given_up(
     history: &History,
     rng: &mut SmallRng,
@@ -156,7 +156,7 @@ fn given_up(
     waits.choose(rng)
 }
 
-/// The event of the witnesses at a revision whose key begins with `prefix`.
+/// Changes the witnesses' event at a revision whose key begins with `prefix`.
 fn change_event(
     history: &mut History,
     revision: i64,
@@ -175,7 +175,7 @@ fn change_event(
     });
 }
 
-/// Draws an event of the witnesses.
+/// Picks a random event of the witnesses.
 fn draw_event(
     history: &History,
     rng: &mut SmallRng,
@@ -187,10 +187,10 @@ fn draw_event(
     wanted.choose(rng).and_then(|event| event.kv.clone())
 }
 
-/// Longer than any run, so that nothing that went wrong in it excuses what comes so late.
+/// Longer than any run, so that no fault in the run excuses such a delay.
 const LONG: Duration = Duration::from_secs(60);
 
-/// Everything from `from` on happens much later.
+/// Shifts everything from `from` onwards to much later.
 fn delay(history: &mut History, from: Nanos) {
     let later = |at: &mut Nanos| {
         if *at >= from {
@@ -223,7 +223,7 @@ fn delay(history: &mut History, from: Nanos) {
         .for_each(|step| later(&mut step.at));
 }
 
-/// A revision, and everything after it, comes much later; just before it a read finds that it has not come yet.
+/// Delays a revision and all later ones, and adds a read just before it that does not see it yet.
 fn delay_revision(history: &mut History, revision: i64) {
     let known = Timing::of(history).known(revision);
     delay(history, known);
@@ -248,7 +248,7 @@ fn delay_revision(history: &mut History, revision: i64) {
     });
 }
 
-/// The same operation once more.
+/// Duplicates an operation.
 fn repeat(history: &mut History, at: usize) {
     let mut again = history.operations[at].clone();
     again.id = history.operations.len() as u64 + 1000;
@@ -351,7 +351,7 @@ fn say_gone(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-/// Changes what a member says is left of a lease that certainly has a second or more.
+/// Changes the remaining TTL that a member reports for a lease with at least one second left.
 fn change_left(
     history: &mut History,
     rng: &mut SmallRng,
@@ -437,7 +437,7 @@ fn put_under_ended(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Whoever waits is told that its lease ended, which lives on.
+/// Reports to a waiter that its lease has expired, although the lease is alive.
 fn take_place(history: &mut History, rng: &mut SmallRng) -> bool {
     let (accounts, timing) = (accounts(history), Timing::of(history));
     let wanted = |op: &Operation, place: &Waiter| {
@@ -458,7 +458,7 @@ fn take_place(history: &mut History, rng: &mut SmallRng) -> bool {
 
 // Locks.
 
-/// A hold and the next one of the same, by their places in the history.
+/// Returns the history indexes of two consecutive holds of the same lock.
 fn successive_holds(history: &History, rng: &mut SmallRng) -> Option<(usize, usize)> {
     let holds = &history.holds;
     let counts = |at: &usize| holds[*at].from < holds[*at].until;
@@ -621,7 +621,7 @@ fn hold_nothing(history: &mut History, rng: &mut SmallRng) -> bool {
 fn forget_waiter(history: &mut History, rng: &mut SmallRng) -> bool {
     let timing = Timing::of(history);
     let first = |place: &Waiter| timing.known(place.first.unwrap_or_default());
-    // Its key is certainly still there when others are served after that.
+    // The waiter's key must still exist when others are served afterwards.
     let is_told = |place: &Waiter| {
         let first = first(place);
         let stays = |end| timing.not_before(end) > first;
@@ -722,7 +722,7 @@ fn lose_proclamation(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Draws what an observer was told after one leader and before another.
+/// Picks an observer's notification between two other leaders.
 fn told_between(history: &History, rng: &mut SmallRng) -> Option<usize> {
     let observed = &history.observed;
     let inner = (0..observed.len()).filter(|at| {
@@ -792,7 +792,7 @@ fn say_other_leads(history: &mut History, rng: &mut SmallRng) -> bool {
 
 // Queues.
 
-/// A claim that ended with its worker's lease stays, and the job is claimed again all the same.
+/// Keeps a claim that ended with its worker's lease, so that the job is claimed twice.
 fn claim_twice(history: &mut History, rng: &mut SmallRng) -> bool {
     let prefix = workload::queue::CLAIMS;
     let gathered = event_log::gather(history);
@@ -832,7 +832,7 @@ fn lose_job(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Draws what was written to a key below a prefix.
+/// Picks a put of a key under a prefix.
 fn draw_put(history: &History, rng: &mut SmallRng, prefix: &str) -> Option<KeyValue> {
     draw_event(history, rng, |event, kv| {
         event.r#type == 0 && kv.key.starts_with(prefix.as_bytes())
@@ -885,7 +885,7 @@ fn do_twice(history: &mut History, rng: &mut SmallRng) -> bool {
     }
 }
 
-/// Two claims of a queue change places, of jobs that both were there at the first.
+/// Swaps two claims of a queue whose jobs were both available at the first claim.
 fn claim_worse(history: &mut History, rng: &mut SmallRng) -> bool {
     let (jobs, claims) = (workload::queue::JOBS, workload::queue::CLAIMS);
     let Some(first) = draw_put(history, rng, claims) else {
@@ -914,7 +914,7 @@ fn claim_worse(history: &mut History, rng: &mut SmallRng) -> bool {
 
 // Barriers.
 
-/// Lets somebody say that it passed when the first key that begins with what `until` gives had just come.
+/// Makes a client pass the barrier right after the creation of the first key with the prefix that `until` returns.
 fn passes_early(
     history: &mut History,
     rng: &mut SmallRng,
@@ -969,7 +969,7 @@ mod tests {
     use crate::selftest::COORDINATION;
 
     #[test]
-    fn an_observer_may_miss_a_leader_only_where_that_was_compacted() {
+    fn observer_may_skip_a_leader_only_after_compaction() {
         let mut history = COORDINATION.history.clone();
         let at = told_between(&history, &mut seed::stream(0, "missed")).expect("leaders");
         let missed = history.observed[at].clone();

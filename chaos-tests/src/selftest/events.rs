@@ -32,7 +32,7 @@ mutations! {
     }
 }
 
-/// A revision, drawn, that is the work of an acknowledged transaction with more than one effect.
+/// Picks the revision of an acknowledged transaction with more than one effect.
 fn several(history: &History, rng: &mut SmallRng) -> Option<i64> {
     let model = model(history);
     let acknowledged = history.answered().filter_map(|(operation, answer)| {
@@ -99,7 +99,7 @@ fn reorder(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// A revision, drawn, that begins with a put.
+/// Picks a revision that begins with a put.
 fn put(history: &History, rng: &mut SmallRng) -> Option<i64> {
     let model = model(history);
     (2..=model.revision())
@@ -184,7 +184,7 @@ fn forget_write(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Does again what a drawn put did, of those for which `wanted` holds.
+/// Duplicates a random put for which `wanted` holds.
 fn repeat(
     history: &mut History,
     rng: &mut SmallRng,

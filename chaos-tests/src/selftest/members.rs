@@ -21,7 +21,7 @@ mutations! {
     }
 }
 
-/// The members in the answer to a list that is judged as one.
+/// Returns the members in a list response that the checker verifies.
 fn listed(answer: &mut Answer) -> Option<&mut Vec<pb::Member>> {
     match answer {
         Answer::MemberList(list) => Some(&mut list.members),
@@ -29,7 +29,7 @@ fn listed(answer: &mut Answer) -> Option<&mut Vec<pb::Member>> {
     }
 }
 
-/// Removals, and additions, that were answered before an operation was called.
+/// Returns the removals and additions that were acknowledged before an operation was invoked.
 fn changed_before<'a>(
     history: &'a History,
     operation: &'a Operation,
@@ -117,8 +117,8 @@ fn reuse_id(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-/// Draws a removal after which the process on the machine ended before another member came there. Gives the removal, the end
-/// and the arrival among the steps of members.
+/// Picks a removal after which the member's process exited before another member started on its machine. Returns the removal, and
+/// the exit and the start among the member events.
 fn ended(history: &History, rng: &mut SmallRng) -> Option<(usize, usize, usize)> {
     let removals = history.operations.iter().enumerate();
     let found = removals.filter_map(|(at, operation)| {
@@ -171,7 +171,7 @@ fn go_on(history: &mut History, rng: &mut SmallRng) -> bool {
     let Some((_, end, join)) = ended(history, rng) else {
         return false;
     };
-    // No fault stands in its way.
+    // Faults would excuse the violation.
     history.faults.clear();
     history.members[end].at += LONG;
     history.members[join].at += LONG;

@@ -221,7 +221,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_runs_are_valid_and_show_what_their_gates_ask_for() {
+    fn baselines_are_valid_and_meet_their_gates() {
         for correct in correct() {
             let verdict = &correct.verdict;
             assert_eq!(verdict.outcome, Outcome::Valid, "{verdict:#?}");

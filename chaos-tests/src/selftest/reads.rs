@@ -10,10 +10,10 @@ use crate::check::{effects, final_reads, old_revisions};
 use crate::history::{Answer, Error, History, Nanos, Outcome, Request};
 use crate::workload::final_reads::FINAL;
 
-/// What a server says of a revision below the floor.
+/// The error for a compacted revision.
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
-/// What a server says of a revision that there is not yet.
+/// The error for a future revision.
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
 
 mutations! {

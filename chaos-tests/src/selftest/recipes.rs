@@ -74,7 +74,7 @@ mutations! {
     }
 }
 
-/// Changes one of the deeds that can be changed so.
+/// Changes one of the recipe operations to which the change applies.
 fn change(
     history: &mut History,
     rng: &mut SmallRng,
@@ -90,7 +90,7 @@ fn change(
     true
 }
 
-/// Has one of these deeds done a second time.
+/// Duplicates a matching recipe operation.
 fn repeat(history: &mut History, rng: &mut SmallRng, is_one: fn(&RecipeEvent) -> bool) -> bool {
     let recipe_ops = history
         .recipe_ops
@@ -107,7 +107,7 @@ fn is_alone(recipe_op: &RecipeOp) -> bool {
         && recipe_op.told < recipe_op.until
 }
 
-/// The earlier of two holds lasts into the later one.
+/// Extends the earlier of two holds so that it overlaps the later one.
 fn hold_both(history: &mut History, rng: &mut SmallRng) -> bool {
     let recipe_ops = &history.recipe_ops;
     let held = || {
@@ -127,7 +127,7 @@ fn hold_both(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Where so few ever arrived that it stays closed.
+/// Opens a latch at which too few participants ever arrived.
 fn open_latch(history: &mut History, rng: &mut SmallRng) -> bool {
     let recipe_ops = &history.recipe_ops;
     let is_closed = |name: &str| {
@@ -148,7 +148,7 @@ fn open_latch(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// A look at a directory, and somebody of whom it has to tell the truth.
+/// Picks a directory listing, and a member whose presence or absence in it is certain.
 fn look(
     history: &History,
     rng: &mut SmallRng,

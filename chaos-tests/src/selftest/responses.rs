@@ -44,7 +44,7 @@ mutations! {
     }
 }
 
-/// The header of an answer about keys.
+/// Returns the header of a key-value response.
 fn header(answer: &mut Answer) -> Option<&mut pb::ResponseHeader> {
     match answer {
         Answer::Range(answer) => answer.header.as_mut(),
@@ -168,7 +168,7 @@ fn wrong_branch(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-/// Answers a read again, from an older revision, which the header names honestly.
+/// Serves a read from an older revision, which the header reports correctly.
 fn read_again_at(history: &mut History, at: usize, revision: i64) -> bool {
     let model = model(history);
     let operation = &mut history.operations[at];
@@ -271,7 +271,7 @@ fn change_id(history: &mut History, _: &mut SmallRng) -> bool {
     })
 }
 
-/// When the write of each revision was called and acknowledged.
+/// Returns the invocation and acknowledgement times of the write of each revision.
 fn acknowledged(history: &History) -> BTreeMap<i64, (Nanos, Nanos)> {
     let answered = history.answered();
     let writes = answered.filter(|(op, _)| effects::kind(op) == Some(Kind::Write));
@@ -280,7 +280,7 @@ fn acknowledged(history: &History) -> BTreeMap<i64, (Nanos, Nanos)> {
         .collect()
 }
 
-/// Lets `change` have a read of one key, with its answer: a value that had been acknowledged before.
+/// Applies `change` to a single-key read whose response holds a previously acknowledged value.
 fn change_settled_read(
     history: &mut History,
     rng: &mut SmallRng,
@@ -308,7 +308,7 @@ fn change_settled_read(
 
 fn overwritten(history: &mut History, rng: &mut SmallRng) -> bool {
     let model = model(history);
-    // A write of unknown outcome may still come after the one that it was overwritten by.
+    // An indeterminate write may be ordered after the write that seemed to overwrite it.
     let acknowledged = acknowledged(history);
     change_settled_read(history, rng, |_, answer| {
         let kv = &mut answer.kvs[0];
@@ -337,7 +337,7 @@ fn not_found(history: &mut History, rng: &mut SmallRng) -> bool {
     change_settled_read(history, rng, |read, answer| {
         let kv = &answer.kvs[0];
         let (written, _) = acknowledged[&kv.mod_revision];
-        // Whoever may have deleted it between the write and the read explains that it is gone.
+        // A possible delete between the write and the read would explain a missing key.
         let may_be_gone = deletions.iter().any(|(deletion, called, over)| {
             covers(&deletion.key, &deletion.range_end, &kv.key)
                 && written < *over

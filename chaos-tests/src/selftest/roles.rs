@@ -25,7 +25,7 @@ mutations! {
     }
 }
 
-/// What a member says to those who may not.
+/// The error for a denied request.
 const FORBIDDEN: &str = "etcdserver: permission denied";
 
 /// Whether no rule changed between two times.
@@ -49,7 +49,7 @@ fn is_refused(operation: &Operation) -> bool {
     matches!(&operation.outcome, Outcome::Failed(error) if error.message == FORBIDDEN)
 }
 
-/// Lets a request be answered that was refused while nothing changed.
+/// Turns a request that was denied under stable permissions into a success.
 fn answer(
     history: &mut History,
     rng: &mut SmallRng,
@@ -96,7 +96,7 @@ fn write(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-/// What somebody put is found to be what another had tried to, who had no right to.
+/// Replaces the value of a put with one that an unauthorized user tried to write.
 fn write_unanswered(history: &mut History, rng: &mut SmallRng) -> bool {
     let is_put = |op: &Operation| op.workload == ROLES && matches!(op.request, Request::Put(_));
     let next_put = |refused: &Operation| {
@@ -137,7 +137,7 @@ fn refuse(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Draws the end of a watch whose right was taken away, by what was the last change until then.
+/// Picks the cancellation of a watch whose permission was revoked by the most recent change.
 fn lost_right(history: &History, rng: &mut SmallRng, after: Nanos) -> Option<usize> {
     let steps = history.watches.iter().enumerate();
     let ends = steps.filter(|(_, step)| {
@@ -182,7 +182,7 @@ fn tell(history: &mut History, rng: &mut SmallRng) -> bool {
     true
 }
 
-/// Rights that are taken when the load has ended are not given again.
+/// Keeps a watch going after its permission was revoked. Permissions revoked after the load has ended are never granted again.
 fn go_on(history: &mut History, rng: &mut SmallRng) -> bool {
     const LONG: Nanos = 11_000_000_000;
     let changes = history.operations.iter().filter(|op| is_change(op));

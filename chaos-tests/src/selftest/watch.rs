@@ -45,25 +45,25 @@ mutations! {
     }
 }
 
-/// What is wanted of a message.
+/// The properties by which a watch response is selected.
 struct Found<'a> {
     request: &'a pb::WatchCreateRequest,
     response: &'a pb::WatchResponse,
-    /// Whether it is the first with events, and the last.
+    /// Whether it is the first response with events, and whether it is the last.
     first: bool,
     last: bool,
-    /// Whether its watch is told of any.
+    /// Whether its watch receives any events.
     served: bool,
-    /// Whether the client had asked for the end of the watch before.
+    /// Whether the client had already requested cancellation.
     after_cancel: bool,
     /// The member that sent it.
     member: Member,
-    /// When its watch was asked for, and when it came.
+    /// When the watch was requested, and when the response arrived.
     asked: Nanos,
     at: Nanos,
 }
 
-/// A message, drawn of those for which `wanted` holds: its place among all steps.
+/// Picks a response for which `wanted` holds, and returns its index among the watch records.
 fn draw(
     history: &History,
     rng: &mut SmallRng,
@@ -121,7 +121,7 @@ fn draw(
     places.into_iter().choose(rng)
 }
 
-/// The message at a place, to be changed.
+/// Returns a mutable reference to the response at an index.
 fn message(history: &mut History, at: usize) -> Option<&mut pb::WatchResponse> {
     match history.watches.get_mut(at).map(|step| &mut step.step) {
         Some(WatchEvent::Received(response)) => Some(response),
@@ -137,7 +137,7 @@ fn is_whole(found: &Found<'_>) -> bool {
     has_events(found) && !found.response.fragment
 }
 
-/// Changes a drawn message for which `wanted` holds.
+/// Changes a random response for which `wanted` holds.
 fn change(
     history: &mut History,
     rng: &mut SmallRng,
@@ -150,7 +150,7 @@ fn change(
     message(history, at).map(change).is_some()
 }
 
-/// Takes a drawn message out.
+/// Removes a random response.
 fn remove(history: &mut History, rng: &mut SmallRng, wanted: impl Fn(&Found<'_>) -> bool) -> bool {
     match draw(history, rng, wanted) {
         Some(at) => {
@@ -161,7 +161,7 @@ fn remove(history: &mut History, rng: &mut SmallRng, wanted: impl Fn(&Found<'_>)
     }
 }
 
-/// Puts a message behind that at `at`.
+/// Inserts a response after the one at `at`.
 fn add(history: &mut History, at: usize, response: pb::WatchResponse) {
     let before = &history.watches[at];
     let step = WatchStep {
@@ -175,7 +175,7 @@ fn lose_message(history: &mut History, rng: &mut SmallRng) -> bool {
     remove(history, rng, |found| has_events(found) && !found.last)
 }
 
-/// The watch stays for so long after that that it has to have been told.
+/// Drops the last events of a watch that stays open long enough for their delivery to be required.
 fn lose_last(history: &mut History, rng: &mut SmallRng) -> bool {
     const STAYS: Nanos = 60_000_000_000;
     let wanted = |found: &Found<'_>| is_whole(found) && found.last && !found.after_cancel;
@@ -204,7 +204,7 @@ fn lose_first(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-/// Where a message has two events of one revision next to each other: the place of the second.
+/// Finds two adjacent events of the same revision in a response, and returns the index of the second.
 fn pair(response: &pb::WatchResponse) -> Option<usize> {
     let events = &response.events;
     (1..events.len()).find(|at| revision_of(&events[*at]) == revision_of(&events[at - 1]))
@@ -219,7 +219,7 @@ fn lose_part(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-/// The first of the two into which a message could have been parted.
+/// Drops the first of two fragments into which a response could have been split.
 fn lose_fragment(history: &mut History, rng: &mut SmallRng) -> bool {
     let wanted = |found: &Found<'_>| found.request.fragment && found.response.events.len() > 1;
     change(history, rng, wanted, |response| {
@@ -290,7 +290,7 @@ fn another_key(history: &mut History, rng: &mut SmallRng) -> bool {
     })
 }
 
-/// The first event of a message that is a put.
+/// Returns the first put event of a response.
 fn put(response: &mut pb::WatchResponse) -> Option<&mut Event> {
     response.events.iter_mut().find(|event| event.r#type == 0)
 }

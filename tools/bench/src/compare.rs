@@ -18,19 +18,19 @@ use crate::usage;
 /// Selects scenarios and output files.
 #[derive(Args)]
 pub struct Options {
-    /// Measures only these, separated by commas. `compare --list` names them all.
+    /// Runs only these measures, separated by commas. `compare --list` lists them.
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
-    /// Names all measures, and measures nothing.
+    /// Lists all measures and exits.
     #[arg(long)]
     list: bool,
-    /// Leaves out the first part, which measures the first server against itself to show what is noise.
+    /// Skips the initial A/A test, which compares the first server with itself to estimate noise.
     #[arg(long)]
     no_noise: bool,
-    /// Writes the raw figures to this file. Other measures of the same servers that it holds already stay.
+    /// Writes the raw results to this file, keeping its existing results for other measures of the same servers.
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Writes tables and plots into this page, between its two marks, from the figures of --json.
+    /// Writes tables and plots from the --json results into this page, between its two markers.
     #[arg(long, requires = "json")]
     page: Option<PathBuf>,
 }
@@ -64,7 +64,7 @@ pub async fn run(targets: &Targets, options: &Options, time: Duration) -> Result
     let (servers, machine) = (targets.versions()?, host::describe());
     println!("{} / {} on {machine}", servers[0], servers[1]);
     println!(
-        "Medians of {} rounds of {time:?}; ratios with the least and the greatest of a round",
+        "Medians of {} rounds of {time:?}; ratios with their per-round minimum and maximum",
         targets.rounds
     );
     let mut results = match &options.json {

@@ -111,7 +111,7 @@ impl Generator {
         };
         tokio::time::timeout(DRAIN_TIMEOUT, drain)
             .await
-            .context("clients still wait for an answer")?
+            .context("timed out waiting for in-flight requests")?
     }
 }
 
@@ -203,7 +203,7 @@ impl Sample {
 
     /// Fails if no operation completed.
     pub fn metrics(&self) -> Result<Metrics> {
-        ensure!(self.completed > 0, "nothing was done in {:?}", self.time);
+        ensure!(self.completed > 0, "no operation completed in {:?}", self.time);
         Ok(vec![
             (Metric::PerSecond, self.per_second()),
             (Metric::CpuMicros, self.cpu_per_op()),

@@ -12,7 +12,7 @@ pub fn describe() -> String {
     let kind = file_system(&mounts, &directory);
     if matches!(kind, "tmpfs" | "ramfs") {
         eprintln!(
-            "warning: {} is in memory ({kind}), where syncs cost nothing. Set TMPDIR to a directory on a disk",
+            "warning: {} is in memory ({kind}), where fsync is free. Set TMPDIR to a directory on a disk",
             directory.display()
         );
     }

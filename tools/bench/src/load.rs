@@ -19,25 +19,25 @@ use crate::{scrape, usage};
 /// The shape of the workload.
 #[derive(clap::Args, Clone)]
 pub struct Shape {
-    /// What clients do: put by default. Several kinds, separated by commas, are done one after the other.
+    /// The operation to run. Several kinds, separated by commas, run sequentially. Default: put.
     #[arg(long = "kind", value_enum, value_delimiter = ',')]
     kinds: Vec<Kind>,
     /// Closed-loop clients, spread over all endpoints. Default: 64.
     #[arg(long)]
     clients: Option<usize>,
-    /// Connections to each endpoint that the clients share. Default: 4.
+    /// Connections per endpoint, shared by the clients. Default: 4.
     #[arg(long)]
     connections: Option<usize>,
-    /// Bytes of a value. Default: 256.
+    /// Value size in bytes. Default: 256.
     #[arg(long)]
     value_bytes: Option<usize>,
-    /// Different keys. Default: 10,000.
+    /// Number of distinct keys. Default: 10,000.
     #[arg(long)]
     keys: Option<u64>,
-    /// Further clients that read a thousand keys at a time meanwhile. Default: none.
+    /// Background clients that read ranges of 1,000 keys. Default: none.
     #[arg(long)]
     readers: Option<usize>,
-    /// Seconds of a round. Default: 5, or 2 when many things are compared.
+    /// Round duration in seconds. Default: 5, or 2 when comparing named measures.
     #[arg(long)]
     pub seconds: Option<u64>,
 }
@@ -129,7 +129,7 @@ async fn finish(mut generator: Generator, mut total: Sample, time: Duration) -> 
     generator.stop().await?;
     ensure!(
         total.completed > 0,
-        "nothing succeeded, {} errors",
+        "no operation succeeded ({} errors)",
         total.errors
     );
     usage::warn_of_busy_clients(
@@ -240,7 +240,7 @@ pub async fn compare(targets: &Targets, options: &Shape, secure: bool) -> Result
             // Pair the samples of each round, which ran under the most similar conditions.
             let pairs = plain.samples.iter().zip(&secured.samples);
             println!(
-                "{}: {:.1} us CPU per op, {:.1} with TLS and users; {:.2} times as much in the middle round",
+                "{}: {:.1} us CPU per op, {:.1} with TLS and authentication; median ratio {:.2}",
                 plain.target.name,
                 plain.median(Sample::cpu_per_op),
                 secured.median(Sample::cpu_per_op),

@@ -17,38 +17,38 @@ use crate::target::Targets;
 /// The benchmark matrix.
 #[derive(Args, Clone)]
 pub struct Options {
-    /// How locks are taken.
+    /// Locking methods to measure.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Method::Rpc, Method::EtcdAlgorithm, Method::Recipe])]
     ways: Vec<Method>,
-    /// The parts of the measurement.
+    /// Parts of the benchmark to run.
     #[arg(long, value_enum, value_delimiter = ',', default_values_t = [Part::Handoff, Part::Line, Part::Uncontended, Part::Crash])]
     parts: Vec<Part>,
-    /// Contenders of a handoff.
+    /// Numbers of contenders in the handoff benchmark.
     #[arg(long, value_delimiter = ',', default_values_t = [2, 8, 32])]
     contenders: Vec<usize>,
-    /// Milliseconds for which each holds the lock.
+    /// Hold times in milliseconds.
     #[arg(long, value_delimiter = ',', default_values_t = [0, 5, 20])]
     hold_ms: Vec<u64>,
-    /// Contenders in long lines; each length gets fresh clusters.
+    /// Wait queue lengths. Each length runs on new clusters.
     #[arg(long, value_delimiter = ',', default_values_t = [10, 1_000, 10_000])]
     waiters: Vec<usize>,
-    /// Locks whose holders crash in each round.
+    /// Number of locks whose holders crash in each round.
     #[arg(long, default_value_t = 12)]
     crashes: usize,
-    /// Seconds of a round.
+    /// Round duration in seconds.
     #[arg(long, default_value_t = 2)]
     seconds: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Part {
-    /// Some contenders that hold the lock for a while.
+    /// Handoffs among contenders that hold the lock for a given time.
     Handoff,
-    /// Long lines, held for no time.
+    /// Long wait queues with zero hold time.
     Line,
     /// One client that locks and unlocks.
     Uncontended,
-    /// Holders that stop renewing.
+    /// Failover from holders that stop renewing their leases.
     Crash,
 }
 
@@ -57,7 +57,7 @@ pub async fn run(targets: &Targets, options: &Options) -> Result<()> {
     let time = Duration::from_secs(options.seconds);
     let [a, b] = targets.start().await?;
     println!(
-        "{} / {}, {} members each, medians of {} rounds in turn; latencies in ms, processor time of the servers in us",
+        "{} / {}, {} members each, medians of {} alternating rounds; latencies in ms, server CPU time in us",
         a.name, b.name, targets.members, targets.rounds
     );
     for &method in &options.ways {
@@ -87,7 +87,7 @@ pub async fn run(targets: &Targets, options: &Options) -> Result<()> {
                     for &waiters in &options.waiters {
                         // A server may reject this many waiters. The other rows are still valid.
                         if let Err(error) = long_queue(targets, method, waiters, time).await {
-                            println!("{:<15} {waiters} in line: {error:#}", method.name());
+                            println!("{:<15} {waiters} waiters: {error:#}", method.name());
                         }
                     }
                 }
@@ -101,7 +101,7 @@ pub async fn run(targets: &Targets, options: &Options) -> Result<()> {
                         rounds[0].push(locks::uncontended(&a, method_a, alone, time).await?);
                         rounds[1].push(locks::uncontended(&b, method_b, alone, time).await?);
                     }
-                    print_row(method, "alone, lock and unlock", &rounds);
+                    print_row(method, "uncontended lock and unlock", &rounds);
                 }
                 Part::Crash => {
                     let mut rounds = [Vec::new(), Vec::new()];
@@ -136,7 +136,7 @@ async fn long_queue(
         Contention::start(&b, method_b, "line", waiters, Duration::ZERO).await?,
     ];
     let samples = alternate(&mut queues, targets.rounds, time).await?;
-    print_row(method, &format!("{waiters} in line, hold 0ns"), &samples);
+    print_row(method, &format!("{waiters} waiters, hold 0ns"), &samples);
     Ok(())
 }
 
@@ -201,6 +201,6 @@ fn print_crash_row(method: Method, rounds: &[Vec<Latencies>; 2]) {
     println!(
         "{:<15} {:<28} {a:<62} | {b:<62}",
         method.name(),
-        "crash of the holder"
+        "holder crash"
     );
 }

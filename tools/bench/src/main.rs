@@ -45,7 +45,7 @@ use results::Results;
 use target::Targets;
 
 #[derive(Parser)]
-#[command(name = "baton-bench", about = "Load, and servers side by side")]
+#[command(name = "baton-bench", about = "Load generator and comparative benchmarks")]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -53,21 +53,20 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Puts load on servers that run already.
+    /// Generates load on a running cluster.
     Load {
         /// Client URLs.
         #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:2379")]
         endpoints: Vec<String>,
         #[command(flatten)]
         shape: load::Shape,
-        /// Also prints a row each time so many seconds have passed, with the memory and disk space of each endpoint.
+        /// Also prints a progress row at this interval, with the memory and disk usage of each endpoint.
         #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
         every: Option<u64>,
     },
-    /// Starts a cluster of each of two servers and measures them in turn.
+    /// Starts a cluster of each of two servers and benchmarks them in alternating rounds.
     ///
-    /// Measures everything, or what --only names. With --kind or another option for the shape of the load, measures this
-    /// load alone.
+    /// Runs all measures, or those selected by --only. With --kind or another workload option, runs only that workload.
     Compare {
         #[command(flatten)]
         targets: Targets,
@@ -75,34 +74,33 @@ enum Command {
         options: compare::Options,
         #[command(flatten)]
         shape: load::Shape,
-        /// Starts another cluster of each, with mutual TLS and users, and says what these cost.
+        /// Also starts a cluster of each server with mutual TLS and authentication, and reports the overhead.
         #[arg(long)]
         secure: bool,
     },
-    /// Writes the figures that `compare --json` kept into a page.
+    /// Renders the results of `compare --json` into a Markdown page.
     Page {
-        /// What `compare` wrote.
+        /// The results file that `compare` wrote.
         #[arg(long)]
         json: PathBuf,
-        /// The page. The figures go between its two marks, and drawings beside it.
+        /// The page to update. Tables go between its two markers, and plots into its directory.
         page: PathBuf,
     },
-    /// Puts load on a server, and says where its processor time goes. Takes Linux's `perf`.
+    /// Profiles a server under load and reports its CPU time by subsystem. Requires Linux `perf`.
     Profile(profile::Options),
-    /// Starts a cluster of each of two servers and measures in turn how fast a lock goes from hand to hand.
+    /// Starts a cluster of each of two servers and benchmarks lock handoffs in alternating rounds.
     Locks {
         #[command(flatten)]
         targets: Targets,
         #[command(flatten)]
         shape: locks::Options,
     },
-    /// Fills a queue, has processes do the jobs of whom one after another is killed, and checks that each job was done once
-    /// and in order.
+    /// Stress-tests the job queue: kills workers at random, then checks that each job completed once and in order.
     Jobs(jobs::Options),
-    /// One of those processes.
+    /// A worker process of `jobs`.
     #[command(hide = true)]
     Worker(jobs::Worker),
-    /// Has queues on Baton, on Redis and on PostgreSQL do the same work in turn.
+    /// Compares job queues on Baton, Redis and PostgreSQL under the same workload.
     Queues(queues::Options),
 }
 
@@ -143,7 +141,7 @@ async fn run(command: Command) -> Result<()> {
             }
             if options.is_given() {
                 bail!(
-                    "--only, --list, --no-noise and --json don't go with options for the shape of the load"
+                    "--only, --list, --no-noise and --json cannot be combined with workload options such as --kind"
                 );
             }
             load::compare(&targets, &shape, secure).await

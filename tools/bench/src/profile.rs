@@ -51,13 +51,13 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ("Messages", &["prost", "baton_wire", "baton_proto"]),
     ("Tasks and timers", &["tokio", "mio::", "futures_"]),
     ("Consensus", &["openraft", "batond::raft"]),
-    ("Streams between members", &["batond::peer"]),
+    ("Peer streams", &["batond::peer"]),
     (
         "Log and state store",
         &["batond::storage", "fjall", "lsm_tree"],
     ),
     (
-        "Keys, watches, leases and lines",
+        "Keys, watches, leases and wait queues",
         &[
             "baton_state_machine",
             "batond::apply",
@@ -76,19 +76,19 @@ const OTHER: &str = "All else";
 
 #[derive(Args)]
 pub struct Options {
-    /// The server. Default: batond beside this executable.
+    /// The server executable. Default: batond next to this executable.
     #[arg(long)]
     server: Option<PathBuf>,
-    /// What is done meanwhile, separated by commas: see `compare --list`.
+    /// Measures to profile, separated by commas. See `compare --list`.
     #[arg(long, value_delimiter = ',', default_values_t = DEFAULT_SCENARIOS.map(str::to_owned))]
     only: Vec<String>,
-    /// Members of the cluster.
+    /// Cluster size.
     #[arg(long, default_value_t = 3)]
     members: usize,
-    /// Seconds for each.
+    /// Duration of each measure in seconds.
     #[arg(long, default_value_t = 5)]
     seconds: u64,
-    /// Writes the table into this page, between its two marks.
+    /// Writes the table into this page, between its two markers.
     #[arg(long)]
     page: Option<PathBuf>,
 }
@@ -122,7 +122,7 @@ async fn profile(scenario: &Scenario, target: &mut Target, time: Duration) -> Re
     let mut perf = record(&file, target, time)?;
     let metrics = scenario.round(target, time).await?;
     if !perf.wait()?.success() {
-        bail!("perf cannot record: as root it can, or with `sysctl kernel.perf_event_paranoid=1`");
+        bail!("perf cannot record: run as root, or set `sysctl kernel.perf_event_paranoid=1`");
     }
     let cpu = metrics
         .iter()
@@ -136,7 +136,7 @@ async fn profile(scenario: &Scenario, target: &mut Target, time: Duration) -> Re
     let samples = samples(&String::from_utf8_lossy(&output.stdout));
     let all: f64 = samples.values().sum::<u32>().into();
     if all == 0.0 {
-        bail!("perf saw nothing of {}", target.name);
+        bail!("perf recorded no samples for {}", target.name);
     }
     let micros = samples
         .into_iter()
@@ -163,7 +163,7 @@ fn record(file: &Path, target: &Target, time: Duration) -> Result<Child> {
         .args(["--", "sleep", &time.as_secs().to_string()])
         .stdout(Stdio::null())
         .spawn()
-        .context("cannot run perf: on Debian it is in the package linux-perf")
+        .context("cannot run perf: on Debian, install the linux-perf package")
 }
 
 /// Counts samples by subsystem. `perf script` prints stacks innermost frame first, separated by blank lines.
@@ -193,7 +193,7 @@ fn subsystem_of(function: &str) -> Option<&'static str> {
 }
 
 fn table(columns: &[(&Scenario, Micros)]) -> String {
-    let mut text = String::from("| CPU for each, µs |");
+    let mut text = String::from("| CPU per operation, µs |");
     for (scenario, _) in columns {
         let _ = write!(text, " {}<br>`{}` |", scenario.about, scenario.name);
     }

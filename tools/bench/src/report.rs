@@ -24,7 +24,7 @@ pub fn replace(page: &Path, [begin, end]: [&str; 2], text: &str) -> Result<()> {
         Some((before, after))
     });
     let (before, after) =
-        parts.with_context(|| format!("{} lacks {begin} and {end}", page.display()))?;
+        parts.with_context(|| format!("{} lacks the markers {begin} and {end}", page.display()))?;
     std::fs::write(page, format!("{before}{begin}\n\n{text}\n{end}{after}"))?;
     Ok(())
 }
@@ -151,8 +151,8 @@ fn row_label(metric: Metric) -> Option<&'static str> {
         Metric::StartSeconds => "start, s",
         Metric::BackupSeconds => "a snapshot, s",
         Metric::BackupMemoryMib => "memory after a snapshot, MiB",
-        Metric::CatchUpSeconds => "an empty member has them all, s",
-        Metric::IdleMillis => "CPU of all members in a second, ms",
+        Metric::CatchUpSeconds => "catch-up of a new member, s",
+        Metric::IdleMillis => "CPU time of all members per second, ms",
         Metric::OutageMillis => "longest time without service, ms",
     })
 }

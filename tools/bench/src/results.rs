@@ -77,15 +77,15 @@ impl Results {
         }
         if !only.is_empty() && old.measures.keys().any(|name| !only.contains(name)) {
             bail!(
-                "{} has figures of {} / {} on {}, and some of them would be lost. Scenario everything (without --only), \
-                 or name another file by --json",
+                "{} has results for {} / {} on {}, some of which would be lost. Run all measures (without --only), or choose \
+                 another file with --json",
                 file.display(),
                 old.servers[0],
                 old.servers[1],
                 old.machine,
             );
         }
-        println!("{} is about other servers and begins anew", file.display());
+        println!("{} has results for other servers and will be overwritten", file.display());
         Ok(new)
     }
 
@@ -93,7 +93,7 @@ impl Results {
         let text =
             std::fs::read(file).with_context(|| format!("cannot read {}", file.display()))?;
         serde_json::from_slice(&text)
-            .with_context(|| format!("{} holds no figures", file.display()))
+            .with_context(|| format!("{} is not a valid results file", file.display()))
     }
 
     pub fn save(&self, file: &Path) -> Result<()> {

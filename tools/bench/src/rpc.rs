@@ -30,14 +30,14 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 pub const LONG_TTL: Duration = Duration::from_secs(7200);
 
 pub fn revision(header: Option<pb::ResponseHeader>) -> Result<i64> {
-    Ok(header.context("an answer without a revision")?.revision)
+    Ok(header.context("the response has no revision")?.revision)
 }
 
 pub async fn grant(connection: &Connection, ttl: Duration) -> Result<i64> {
     let ttl = i64::try_from(ttl.as_secs())?;
     let request = pb::LeaseGrantRequest { ttl, id: 0 };
     let response: pb::LeaseGrantResponse = connection.call(GRANT, &request).await?;
-    ensure!(response.ttl >= ttl, "a lease for {} s", response.ttl);
+    ensure!(response.ttl >= ttl, "the lease was granted with a TTL of {} s", response.ttl);
     Ok(response.id)
 }
 
@@ -53,7 +53,7 @@ pub async fn watch(connection: &Connection, key: Bytes, start_revision: i64) -> 
         .stream(WATCH, &watch_request(key, start_revision))
         .await?;
     let response: pb::WatchResponse = events.next().await?;
-    ensure!(response.created, "no watch was made");
+    ensure!(response.created, "the watch was not created");
     Ok(events)
 }
 

@@ -28,7 +28,7 @@ pub async fn footprint(endpoints: &[String]) -> Result<String> {
 async fn metrics(endpoint: String) -> Result<String> {
     let address = match endpoint.split_once("://") {
         Some(("http", address)) => address,
-        Some(_) => bail!("only http is spoken here"),
+        Some(_) => bail!("only http:// endpoints are supported"),
         None => &endpoint,
     };
     let address = address.trim_end_matches('/');

@@ -51,12 +51,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_of_an_even_number_is_between_the_middle_two() {
+    fn median_of_even_count_averages_the_middle_two() {
         assert_eq!(median([4.0, 1.0, 2.0, 9.0]), 3.0);
     }
 
     #[test]
-    fn the_median_of_an_odd_number_is_the_middle_one() {
+    fn median_of_odd_count_is_the_middle_value() {
         assert_eq!(median([4.0, 1.0, 2.0]), 2.0);
     }
 }

@@ -17,16 +17,16 @@ pub const NO_QUOTA: &str = "--quota-backend-bytes=-1";
 /// The two servers to compare.
 #[derive(Args, Clone)]
 pub struct Targets {
-    /// The first server. Default: batond beside this executable.
+    /// The first server. Default: batond next to this executable.
     #[arg(long)]
     a: Option<PathBuf>,
-    /// The second. Default: the installed etcd.
+    /// The second server. Default: the installed etcd.
     #[arg(long)]
     b: Option<PathBuf>,
-    /// Members of each cluster.
+    /// Size of each cluster.
     #[arg(long, default_value_t = 3)]
     pub members: usize,
-    /// Rounds; each measures both.
+    /// Number of rounds. Each round measures both servers.
     #[arg(long, default_value_t = 5)]
     pub rounds: usize,
 }
@@ -45,7 +45,7 @@ impl Targets {
         let b = match &self.b {
             Some(path) => Program::new(path),
             None => {
-                Program::installed_etcd().context("no etcd is installed; name a server by --b")?
+                Program::installed_etcd().context("etcd is not installed; give the second server with --b")?
             }
         };
         Ok([a, b].map(|program| program.flag(NO_QUOTA)))

@@ -9,7 +9,8 @@ const SATURATED: f64 = 0.9;
 pub fn warn_of_busy_clients(whose: &str, utilization: f64) {
     if utilization > SATURATED {
         eprintln!(
-            "warning: the clients of {whose} used {:.0} % of their one thread. The server may do more: see its CPU, or start several loads at once",
+            "warning: the load generator for {whose} used {:.0} % of its single thread and may be the bottleneck. Check the \
+             server's CPU usage, or run several generators at once",
             utilization * 100.0
         );
     }
@@ -59,7 +60,7 @@ pub fn precise_cpu_micros(pids: &[u32]) -> Result<f64> {
 pub fn tree_cpu_micros(servers: &[u32]) -> Result<f64> {
     let mut micros = 0.0;
     for pid in servers {
-        let stat = Stat::read(*pid).context("a server ended")?;
+        let stat = Stat::read(*pid).context("a server exited")?;
         micros += stat.cpu_micros + stat.reaped_cpu_micros;
     }
     for entry in std::fs::read_dir("/proc")? {

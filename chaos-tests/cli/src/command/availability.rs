@@ -16,35 +16,35 @@ use chaos_tests::verdict::Outcome;
 
 use super::series::{Series, SeriesOptions, remove_history_and_logs};
 
-/// The products, in the order of the columns: the first is judged.
+/// The products in column order. The first is the one under test.
 const PRODUCTS: [&str; 2] = ["baton", "etcd"];
 
-/// The command `availability`.
+/// Options of `chaos availability`.
 ///
-/// Plays a catalogue of faults on Baton and on etcd at the same time, each with a cluster of its own, the same load and the
-/// same flags, and shows for how many seconds clients went without service on each. A row in which Baton does worse is played
-/// again, for it may be bad luck, and the median counts. Exits with 1 if Baton is worse in any row.
+/// Runs a catalogue of faults on Baton and etcd concurrently, each in its own cluster with the same load and flags, and reports
+/// the downtime that clients saw. A row in which Baton does worse is repeated to rule out noise, and the median is used. Exits
+/// with 1 if Baton is worse in any row.
 #[derive(clap::Args)]
 pub struct Availability {
-    /// Only these rows, or all whose names hold one of these words, such as `leader-killed,disk`.
+    /// Runs only the rows with these names, or whose names contain one of these words, such as `leader-killed,disk`.
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     only: Vec<String>,
-    /// Only this product, with nothing to compare it with.
+    /// Measures only this product, without a comparison.
     #[arg(long, value_parser = PRODUCTS)]
     product: Option<String>,
-    /// Members of each cluster, 1, 3 or 5, instead of what a row says.
+    /// Overrides the cluster size of each row: 1, 3 or 5.
     #[arg(long, value_parser = super::run::members)]
     members: Option<u64>,
-    /// How long each fault lasts, instead of what a row says.
+    /// Overrides the fault duration of each row.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: Option<u64>,
-    /// How often a row is played at most if Baton does worse in it.
+    /// Maximum number of rounds for a row in which Baton does worse.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
-    /// The etcd to compare with. `etcd` in the path if it is not given.
+    /// The etcd executable to compare with. Default: `etcd` in PATH.
     #[arg(long, value_name = "PATH")]
     etcd: Option<PathBuf>,
-    /// Puts the table into this Markdown file, between the lines `<!-- table -->` and `<!-- end of table -->`.
+    /// Writes the table into this Markdown file, between the lines `<!-- table -->` and `<!-- end of table -->`.
     #[arg(long, value_name = "FILE")]
     markdown: Option<PathBuf>,
     #[command(flatten)]
@@ -52,11 +52,11 @@ pub struct Availability {
 }
 
 impl Availability {
-    /// Plays the rows, and says where Baton is worse.
+    /// Runs the rows and reports where Baton is worse.
     pub fn run(self) -> Result<Outcome> {
         let rows = self.rows()?;
         if let Some(page) = &self.markdown {
-            // Better now than after twenty minutes.
+            // Fail now rather than after twenty minutes of measuring.
             fill(page, "")?;
         }
         let mut products = self.products()?;
@@ -90,7 +90,7 @@ impl Availability {
         Ok(outcome)
     }
 
-    /// The rows that are asked for, as they are asked for.
+    /// Returns the selected rows, with the overrides applied.
     fn rows(&self) -> Result<Vec<Row>> {
         let is_meant = |row: &Row, name: &String| match rows().any(|row| row.name == name) {
             true => row.name == name,
@@ -101,7 +101,7 @@ impl Availability {
             let is_known = rows().any(|row| is_meant(row, name));
             ensure!(
                 is_known,
-                "no row has `{name}` in its name: there are {}",
+                "no row name contains `{name}`; available rows: {}",
                 known.join(", ")
             );
         }
@@ -114,7 +114,7 @@ impl Availability {
         Ok(shaped.collect())
     }
 
-    /// The products that are asked for.
+    /// Returns the selected products.
     fn products(&self) -> Result<Vec<Product>> {
         let wanted = |name: &&str| self.product.as_deref().is_none_or(|only| only == *name);
         let products = PRODUCTS.into_iter().filter(wanted).map(|name| {
@@ -122,7 +122,7 @@ impl Availability {
                 ("baton", _) => super::server(self.common.bin.clone())?,
                 (_, Some(etcd)) => etcd.clone(),
                 (_, None) => host::program("etcd").map_err(|why| {
-                    anyhow!("{why}: install it, name one with --etcd, or ask for --product baton")
+                    anyhow!("{why}: install it, give its path with --etcd, or use --product baton")
                 })?,
             };
             let common = self.common.for_one(name, server.clone(), "availability");
@@ -143,20 +143,20 @@ struct Product {
     name: &'static str,
     server: PathBuf,
     series: Series,
-    /// Runs of the row that is played, in which checkers found nothing wrong.
+    /// Runs of the current row in which the checkers found no violation.
     runs: Vec<PathBuf>,
-    /// Runs in which checkers found something wrong.
+    /// Runs in which the checkers found a violation.
     broken: Vec<PathBuf>,
 }
 
 impl Product {
-    /// Plays a row once.
+    /// Runs one round of a row.
     fn play(&mut self, row: &Row, round: usize) -> Result<Result<Measurements, Missing>> {
         let plan = row.plan(&round.to_string());
         let outcome = self.series.play(&plan)?;
         let episode = self.series.last_episode();
         let Some(episode) = episode.filter(|_| !interrupt::is_requested()) else {
-            return Ok(Err(Missing::Unclear("it was interrupted".into())));
+            return Ok(Err(Missing::Unclear("interrupted".into())));
         };
         let run = episode.directory.clone();
         if outcome == Outcome::HarnessError {
@@ -171,14 +171,14 @@ impl Product {
         Ok(figures(&history, plan.members, row.since))
     }
 
-    /// What it says of its version.
+    /// Returns the version that the server reports.
     fn version(&self) -> Result<String> {
         let said = std::process::Command::new(&self.server)
             .arg("--version")
             .output()
             .with_context(|| format!("cannot run {}", self.server.display()))?;
         let said = String::from_utf8_lossy(&said.stdout);
-        // Baton names the etcd that it stands for, too.
+        // Baton also prints the etcd version that it emulates.
         let mut versions = said
             .lines()
             .filter_map(|line| line.split_once(" Version: "));
@@ -188,7 +188,7 @@ impl Product {
     }
 }
 
-/// Plays a row on all products, and again if the first did worse or something is not clear.
+/// Runs a row on all products, and repeats it if the first did worse or a result is unclear.
 fn play(products: &mut [Product], row: Row, at_most: usize) -> Result<RowResult> {
     let mut rounds: Vec<Vec<Measurements>> = vec![Vec::new(); products.len()];
     let mut round = 0;
@@ -216,7 +216,7 @@ fn play(products: &mut [Product], row: Row, at_most: usize) -> Result<RowResult>
     }
 }
 
-/// Plays a row on all products at the same time.
+/// Runs a row on all products concurrently.
 fn play_once(
     products: &mut [Product],
     row: &Row,
@@ -230,37 +230,37 @@ fn play_once(
         let ended = begun.into_iter().map(|(name, thread)| {
             let seen = thread
                 .join()
-                .map_err(|_| anyhow!("{name}: a thread crashed"))?;
+                .map_err(|_| anyhow!("{name}: a thread panicked"))?;
             Ok((name, seen?))
         });
         ended.collect()
     })
 }
 
-/// What the table is made with, in a line.
+/// Describes the product versions and the machine in one line.
 fn made_with(products: &[Product]) -> Result<String> {
     let versions: Result<Vec<String>> = products.iter().map(Product::version).collect();
     Ok(format!("{} on {}", versions?.join(" / "), host::machine()))
 }
 
-/// A page with this table in its place.
+/// Returns the page with its table replaced by `table`.
 fn fill(page: &Path, table: &str) -> Result<String> {
     let name = page.display();
     let text = fs::read_to_string(page).with_context(|| format!("cannot read {name}"))?;
     let [begin, end] = PLACE.map(str::trim_end);
     put(&text, table).with_context(|| {
-        format!("{name} has no place for the table: add the lines `{begin}` and `{end}`")
+        format!("{name} has no table markers: add the lines `{begin}` and `{end}`")
     })
 }
 
-/// Says on a terminal what is being done.
+/// Shows progress on a terminal.
 fn progress(text: &str) {
     if stderr().is_terminal() {
         eprint!("\r\x1b[2K{text}");
     }
 }
 
-/// Says what came of all rows, and what the exit code is to be.
+/// Prints a summary of all rows and returns the overall outcome.
 fn sum_up(played: &[RowResult], broken: &[&PathBuf]) -> Outcome {
     let worse: Vec<&RowResult> = played
         .iter()
@@ -277,7 +277,7 @@ fn sum_up(played: &[RowResult], broken: &[&PathBuf]) -> Outcome {
         println!("{}", row.line());
     }
     for run in broken {
-        println!("BROKEN PROMISE {}", run.join("report.html").display());
+        println!("VIOLATION {}", run.join("report.html").display());
     }
     if !worse.is_empty() || !broken.is_empty() {
         Outcome::Invalid

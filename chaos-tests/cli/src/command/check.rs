@@ -8,16 +8,16 @@ use chaos_tests::report;
 use chaos_tests::run::Run;
 use chaos_tests::verdict::Outcome;
 
-/// The command `check`.
+/// Options of `chaos check`.
 #[derive(clap::Args)]
 pub struct Check {
-    /// Directories of runs.
+    /// Run directories to check.
     #[arg(required = true, value_name = "DIRECTORY")]
     directories: Vec<PathBuf>,
 }
 
 impl Check {
-    /// Judges all of them; the gravest verdict counts.
+    /// Checks every run and returns the worst verdict.
     pub fn run(self) -> Result<Outcome> {
         let runtime = super::runtime()?;
         let mut gravest = Outcome::Valid;

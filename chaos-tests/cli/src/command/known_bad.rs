@@ -7,14 +7,14 @@ use chaos_tests::verdict::Outcome;
 
 use super::series::{Series, SeriesOptions};
 
-/// How often a case may be run. A defect does not show in every run, and a busy host sees too little in some; what must not
-/// be found must not be found in any.
+/// Maximum runs per case. A bug does not reproduce in every run, and a busy host may get too little coverage. An unexpected
+/// violation in any run fails the case.
 const RUNS: u64 = 3;
 
-/// The command `known-bad`.
+/// Options of `chaos known-bad`.
 #[derive(clap::Args)]
 pub struct KnownBad {
-    /// Where the runs are drawn from.
+    /// Random seed of the runs.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     #[command(flatten)]
@@ -22,7 +22,7 @@ pub struct KnownBad {
 }
 
 impl KnownBad {
-    /// Runs the cases and says whether each came out as it has to.
+    /// Runs the cases and reports whether each had the expected result.
     pub fn run(mut self) -> Result<Outcome> {
         if self.common.bin.is_none() {
             let etcd = host::program("etcd").map_err(anyhow::Error::msg)?;
@@ -33,9 +33,9 @@ impl KnownBad {
         for case in CASES {
             let (said, found) = try_out(case, self.seed, &mut series)?;
             let (verdict, outcome) = match said {
-                CaseResult::AsExpected => ("as it is", Outcome::Valid),
+                CaseResult::AsExpected => ("as expected", Outcome::Valid),
                 CaseResult::NotYet => ("NOT FOUND", Outcome::HarnessError),
-                CaseResult::Nothing => ("nothing said", Outcome::Inconclusive),
+                CaseResult::Nothing => ("inconclusive", Outcome::Inconclusive),
                 CaseResult::Wrong => ("WRONG", Outcome::HarnessError),
             };
             println!("{:12} {verdict}: {found} ({})", case.name, case.about);
@@ -46,7 +46,7 @@ impl KnownBad {
     }
 }
 
-/// Runs a case until it says what it has to or what it must not, and tells what was found in the last run.
+/// Repeats a case until it has the expected result or an unexpected violation. Returns the findings of the last run.
 fn try_out(case: &Case, seed: u64, series: &mut Series) -> Result<(CaseResult, String)> {
     let mut run = 1;
     loop {

@@ -22,37 +22,37 @@ use chaos_tests::report;
 use chaos_tests::verdict::{Outcome, Verdict};
 use clap::Subcommand;
 
-/// What can be asked of `chaos`.
+/// The subcommands of `chaos`.
 #[derive(Subcommand)]
 pub enum Command {
-    /// The campaign of five minutes that every change has to pass.
+    /// Runs the five-minute campaign that every change must pass.
     Quick(quick::Quick),
-    /// Plays drawn plans for hours.
+    /// Runs random plans for hours.
     Soak(soak::Soak),
-    /// Plays a plan drawn from a seed with real processes and judges it.
+    /// Generates a plan from a seed, runs it on real processes and checks the history.
     Run(run::Run),
-    /// Plays plans drawn from seeds with simulated clusters, much faster than time.
+    /// Runs random plans in deterministic simulation, much faster than real time.
     Sim(Sim),
-    /// Judges an old run with today's checkers, and writes its reports anew.
+    /// Checks a recorded run with the current checkers and rewrites its reports.
     Check(check::Check),
-    /// Plays a plan again.
+    /// Replays a plan.
     Replay(replay::Replay),
-    /// Looks for the smallest plan that still breaks what a run broke.
+    /// Minimizes the plan of a failed run while preserving the violation.
     Shrink(shrink::Shrink),
-    /// Proves that the checkers pass correct histories and catch wrong ones.
+    /// Verifies that the checkers accept correct histories and reject mutated ones.
     Selftest(selftest::Selftest),
-    /// Proves that what is wrong with Debian's etcd is found, and nothing else.
+    /// Verifies that the checkers report the known bugs of Debian's etcd, and nothing else.
     KnownBad(known_bad::KnownBad),
-    /// Proves that bugs planted in the server are found.
+    /// Verifies that the checkers catch mutants: bugs injected into the server.
     Mutants(mutants::Mutants),
-    /// Compares how long clients of Baton and of etcd go without service when something goes wrong.
+    /// Compares the client-visible downtime of Baton and etcd under faults.
     Availability(availability::Availability),
-    /// Says what this host can do to a cluster, and why it cannot do the rest.
+    /// Lists the faults that this host can inject, and why the others are unavailable.
     Probe(probe::Probe),
 }
 
 impl Command {
-    /// Does it.
+    /// Runs the subcommand.
     pub fn run(self) -> Result<Outcome> {
         if interrupt::is_child() && !host::in_sandbox() {
             interrupt::end_with_parent()?;
@@ -74,7 +74,7 @@ impl Command {
     }
 }
 
-/// The server that was asked for, or else the one there is.
+/// Returns `bin`, or else the default server.
 fn server(bin: Option<PathBuf>) -> Result<PathBuf> {
     match bin {
         Some(server) => Ok(server),
@@ -82,13 +82,13 @@ fn server(bin: Option<PathBuf>) -> Result<PathBuf> {
     }
 }
 
-/// Says on the terminal what came of a run, and where its report lies.
+/// Prints the verdict of a run and the path of its report.
 fn show(run: &chaos_tests::run::Run, verdict: &Verdict) {
     print!("{}", report::print(run, verdict));
     println!("{}", run.directory.join("report.html").display());
 }
 
-/// A runtime for real time.
+/// Builds a runtime that uses the real clock.
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
     tokio::runtime::Builder::new_multi_thread()
         .enable_all()

@@ -15,16 +15,16 @@ use serde::Deserialize;
 
 use super::series::{Series, SeriesOptions};
 
-/// The command `mutants`.
+/// Options of `chaos mutants`.
 #[derive(clap::Args)]
 pub struct Mutants {
-    /// Only bugs whose names hold one of these.
+    /// Tests only the mutants whose names contain one of these strings.
     #[arg(value_name = "NAME")]
     only: Vec<String>,
-    /// Only this many of them: which, the seed says.
+    /// Tests only this many mutants, chosen by the seed.
     #[arg(long)]
     some: Option<usize>,
-    /// Where the runs are drawn from.
+    /// Random seed of the runs.
     #[arg(long, default_value_t = 1)]
     seed: u64,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub struct Mutants {
 }
 
 impl Mutants {
-    /// Builds the server with planted bugs, unless one is given, and tries whether each is found.
+    /// Builds the server with mutants, unless one is given, and tests whether each mutant is caught.
     pub fn run(mut self) -> Result<Outcome> {
         let bin = match self.common.bin.take() {
             Some(bin) => bin,
@@ -50,7 +50,7 @@ impl Mutants {
                 self.only.is_empty() || self.only.iter().any(|name| trial.mutant.contains(name))
             })
             .collect();
-        ensure!(!trials.is_empty(), "there is no such bug");
+        ensure!(!trials.is_empty(), "no mutant matches the given names");
         let turn = usize::try_from(self.seed).unwrap_or_default() % trials.len();
         trials.rotate_left(turn);
         trials.truncate(self.some.unwrap_or(trials.len()));
@@ -63,32 +63,33 @@ impl Mutants {
         }
         let outcomes = || results.values().map(MutantResult::outcome);
         let failed = outcomes().filter(|outcome| *outcome != Outcome::Valid);
-        println!("{} bugs, {} not caught", results.len(), failed.count());
+        println!("{} mutants, {} not caught", results.len(), failed.count());
         Ok(outcomes().max().unwrap_or(Outcome::Valid))
     }
 }
 
-/// What came of looking for a planted bug.
+/// The result of testing one mutant.
 pub enum MutantResult {
-    /// A checker that is to find it has.
+    /// An expected checker caught the mutant.
     Caught {
-        /// In which run.
+        /// Number of the run that caught it.
         run: u64,
-        /// How long it took, from the first run on.
+        /// Time since the start of the first run.
         after: Duration,
-        /// Who.
+        /// Name of the checker.
         checker: String,
     },
-    /// None has in any run.
+    /// No expected checker caught the mutant in any run.
     Missed,
-    /// It was to end before its time.
+    /// The test was interrupted.
     Interrupted,
-    /// One has, but the same run without the bug came to this: whatever was found may have been no bug of those planted.
+    /// A checker reported a violation, but the control run without the mutant had this outcome, so the mutant may not be the
+    /// cause.
     Doubtful(Outcome),
 }
 
 impl MutantResult {
-    /// What that says.
+    /// Maps the result to an outcome.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Caught { .. } => Outcome::Valid,
@@ -111,22 +112,22 @@ impl Display for MutantResult {
                 write!(f, "caught in run {run}, after {seconds} s, by {checker}")
             }
             Self::Missed => write!(f, "NOT CAUGHT"),
-            Self::Interrupted => write!(f, "not looked for to the end"),
-            Self::Doubtful(without) => write!(f, "{without} WITHOUT IT, TOO"),
+            Self::Interrupted => write!(f, "interrupted"),
+            Self::Doubtful(without) => write!(f, "{without} EVEN WITHOUT THE MUTANT"),
         }
     }
 }
 
-/// Looks for planted bugs.
+/// Runs mutant trials.
 pub struct MutantRunner {
     series: Series,
-    /// A build of this program that can simulate them.
+    /// A build of this program that can simulate the mutants.
     chaos: PathBuf,
     seed: u64,
 }
 
 impl MutantRunner {
-    /// One for a server with planted bugs, with this program, built like it, beside it.
+    /// Creates a runner for a server built with mutants. A matching build of `chaos` must be in the same directory.
     pub fn begin(bin: PathBuf, out: PathBuf, seed: u64) -> Result<Self> {
         Ok(Self {
             chaos: bin.with_file_name("chaos"),
@@ -135,8 +136,8 @@ impl MutantRunner {
         })
     }
 
-    /// Plays runs until a checker that is to find the bug has, and that same run without the bug, which must not be found to
-    /// be wrong. That may see too little: some bugs come to light in what is not enough otherwise.
+    /// Runs until an expected checker catches the mutant, then repeats that run without the mutant as a control. The control must
+    /// have no violation but may be inconclusive, because some mutants show in runs with little coverage.
     pub fn run_trial(&mut self, trial: &Trial) -> Result<MutantResult> {
         let began = Instant::now();
         for run in 1..=trial.runs {
@@ -180,8 +181,7 @@ impl MutantRunner {
     }
 }
 
-/// Builds `batond`, and this program to simulate it, with fault points and planted bugs, beside the ordinary builds, and says
-/// where the server is.
+/// Builds `batond` and `chaos` with failpoints and mutants in a separate target directory. Returns the server's path.
 pub fn build() -> Result<PathBuf> {
     #[derive(Deserialize)]
     struct Metadata {
@@ -192,7 +192,7 @@ pub fn build() -> Result<PathBuf> {
         .output()
         .context("cannot run cargo")?;
     let Metadata { target_directory } = serde_json::from_slice(&metadata.stdout)
-        .context("this is not the directory of the project: name a server with --bin")?;
+        .context("not in the project's directory: give the server's path with --bin")?;
     let target = target_directory.join("chaos");
     let status = Command::new("cargo")
         .args(["build", "--package=batond", "--package=chaos"])
@@ -201,7 +201,7 @@ pub fn build() -> Result<PathBuf> {
         .arg(&target)
         .status()?;
     if !status.success() {
-        bail!("batond cannot be built with the feature chaos");
+        bail!("failed to build batond with the `chaos` feature");
     }
     Ok(target.join("debug/batond"))
 }

@@ -5,16 +5,16 @@ use chaos_tests::real::host::{self, Capability};
 use chaos_tests::real::{probe, sandbox};
 use chaos_tests::verdict::Outcome;
 
-/// The command `probe`.
+/// Options of `chaos probe`.
 #[derive(clap::Args)]
 pub struct Probe {
-    /// As JSON instead of a table.
+    /// Prints JSON instead of a table.
     #[arg(long)]
     json: bool,
 }
 
 impl Probe {
-    /// Tries everything, and says what works.
+    /// Probes each capability and prints the results.
     pub fn run(self) -> Result<Outcome> {
         let mut capabilities = vec![Capability {
             name: "a box".into(),

@@ -14,16 +14,16 @@ use super::series::{Series, SeriesOptions};
 /// Factors by which a run is stretched when it is repeated for lack of coverage.
 const STRETCH_FACTORS: [u64; 2] = [2, 3];
 
-/// The command `quick`.
+/// Options of `chaos quick`.
 #[derive(clap::Args)]
 pub struct Quick {
-    /// Where the runs draw what they leave open.
+    /// Random seed for the parameters that the runs do not fix.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// How many simulated runs there are besides.
+    /// Number of additional simulated runs.
     #[arg(long, default_value_t = 20)]
     sim_seeds: u64,
-    /// Plays only the runs whose names contain this text, without the self-test and simulation.
+    /// Executes only the runs whose names contain this text, and skips the self-test and simulation.
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
     #[command(flatten)]
@@ -31,7 +31,7 @@ pub struct Quick {
 }
 
 impl Quick {
-    /// Tries the checkers, simulates, and plays the runs.
+    /// Runs the checker self-test, the simulation and the real-process runs.
     pub fn run(self) -> Result<Outcome> {
         ensure_no_failpoints(&super::server(self.common.bin.clone())?)?;
         let mut series = Series::begin(self.common, "quick")?;
@@ -114,7 +114,7 @@ fn ensure_no_failpoints(server: &Path) -> Result<()> {
     let program = fs::read(server).with_context(named)?;
     ensure!(
         memchr::memmem::find(&program, b"BATON_CHAOS_").is_none(),
-        "{} was built with the feature `chaos`, and is no server for users: build it without",
+        "{} was built with the `chaos` feature and is not a production server: rebuild it without the feature",
         named()
     );
     Ok(())

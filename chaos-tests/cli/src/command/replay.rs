@@ -9,23 +9,23 @@ use chaos_tests::real::{episode, sandbox};
 use chaos_tests::run::{Run, RunMode, plan_of, read_json};
 use chaos_tests::verdict::Outcome;
 
-/// The command `replay`.
+/// Options of `chaos replay`.
 #[derive(clap::Args)]
 pub struct Replay {
-    /// The plan, such as a run leaves as `plan.json`, or the directory of a run. What was simulated is simulated again; a
-    /// plan that lies alone is played with real processes.
+    /// A plan file, such as a run's `plan.json`, or a run directory. A simulated run is replayed in simulation; a standalone plan
+    /// runs on real processes.
     #[arg(value_name = "PLAN")]
     plan: PathBuf,
-    /// The server. `batond` beside this program or in the path if it is not given.
+    /// The server executable. Default: `batond` next to this program or in PATH.
     #[arg(long, value_name = "PATH")]
     bin: Option<PathBuf>,
-    /// Where the run is kept. A new directory beside the plan if it is not given.
+    /// Output directory. Default: a new directory next to the plan.
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
 }
 
 impl Replay {
-    /// Plays and judges it.
+    /// Replays the plan and checks the history.
     pub fn run(self) -> Result<Outcome> {
         let (planned, plan): (PathBuf, Plan) = match self.plan.is_dir() {
             true => (self.plan.join("plan.json"), plan_of(&self.plan)?),
@@ -35,7 +35,7 @@ impl Replay {
         if let Ok(RunMode::Simulated) = read_json(&planned.with_file_name("run.json")) {
             ensure!(
                 self.bin.is_none(),
-                "this run was simulated: the server of a simulation is built into this program"
+                "--bin does not apply to a simulated run, whose server is built into this program"
             );
             let episode = simulated::run(&plan)?;
             episode.save(&directory)?;
@@ -51,7 +51,7 @@ impl Replay {
     }
 }
 
-/// The first of `name-1`, `name-2`, … that is not there yet, beside a file.
+/// Returns the first unused path of `name-1`, `name-2`, … next to a file.
 fn free(beside: &Path, name: &str) -> PathBuf {
     let mut directory = beside.with_file_name(format!("{name}-1"));
     for number in 2.. {

@@ -10,34 +10,34 @@ use chaos_tests::real::{episode, sandbox};
 use chaos_tests::verdict::Outcome;
 use serde::de::DeserializeOwned;
 
-/// Stands for no faults.
+/// The `--faults` value that disables faults.
 const NONE: &str = "none";
 
-/// The command `run`.
+/// Options of `chaos run`.
 #[derive(clap::Args)]
 pub struct Run {
-    /// Where every draw of the run comes from, together with the other options. Drawn if it is not given.
+    /// Random seed. Together with the other options it determines the plan. Default: random.
     #[arg(long)]
     seed: Option<u64>,
-    /// Workloads, such as `register,lease`. Drawn if none is given.
+    /// Workloads, such as `register,lease`. Default: random.
     #[arg(long = "workload", value_delimiter = ',', value_parser = named::<Workload>)]
     workloads: Vec<Workload>,
-    /// Faults, such as `isolate,kill`, or `none`. Drawn if none is given.
+    /// Faults, such as `isolate,kill`, or `none`. Default: random.
     #[arg(long, value_delimiter = ',', value_parser = fault)]
     faults: Vec<String>,
-    /// Members of the cluster: 1, 3 or 5.
+    /// Cluster size: 1, 3 or 5.
     #[arg(long, value_parser = members)]
     members: Option<u64>,
-    /// How long load and faults go on.
+    /// Duration of the load and the faults.
     #[arg(long)]
     seconds: Option<u64>,
-    /// What the data directories lie on: `directory`, `ext4` or `xfs`.
+    /// Storage for the data directories: `directory`, `ext4` or `xfs`.
     #[arg(long, value_parser = named::<DiskKind>)]
     disk: Option<DiskKind>,
-    /// The server: any program that takes etcd's flags. `batond` beside this program or in the path if it is not given.
+    /// The server executable: any program that accepts etcd's flags. Default: `batond` next to this program or in PATH.
     #[arg(long, value_name = "PATH")]
     bin: Option<PathBuf>,
-    /// A further flag of every server.
+    /// An extra flag for every server.
     #[arg(
         long = "flag",
         visible_alias = "flags",
@@ -45,12 +45,12 @@ pub struct Run {
         allow_hyphen_values = true
     )]
     flags: Vec<String>,
-    /// Where the run is kept.
+    /// Output directory.
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
 }
 
-/// Something that is called as in a plan's file.
+/// Parses a value by its name in plan files.
 fn named<T: DeserializeOwned>(name: &str) -> Result<T, String> {
     serde_json::from_value(name.into()).map_err(|error| error.to_string())
 }
@@ -60,17 +60,17 @@ fn fault(name: &str) -> Result<String, String> {
         return Ok(name.to_owned());
     }
     let known: Vec<String> = fault_names().collect();
-    Err(format!("it is one of {NONE}, {}", known.join(", ")))
+    Err(format!("must be one of {NONE}, {}", known.join(", ")))
 }
 
-/// How large a cluster can be.
+/// Parses a cluster size.
 pub fn members(count: &str) -> Result<u64, String> {
     let count = count.parse().ok().filter(|count| [1, 3, 5].contains(count));
-    count.ok_or_else(|| "a cluster has 1, 3 or 5".to_owned())
+    count.ok_or_else(|| "must be 1, 3 or 5".to_owned())
 }
 
 impl Run {
-    /// Plans a run, plays and judges it.
+    /// Generates a plan, runs it and checks the history.
     pub fn run(self) -> Result<Outcome> {
         let sandbox = sandbox::enter()?;
         let seed = self.seed.unwrap_or_else(rand::random);
@@ -87,8 +87,8 @@ impl Run {
         let plan = campaign::with_gates(generate::plan(seed, &spec));
         ensure!(
             !(wants_faults && plan.faults.is_empty()),
-            "no fault that was asked for fits into {} ms of a cluster of {}: give it more --seconds, other --faults or \
-             --members, or ask for `--faults {NONE}`",
+            "none of the requested faults fits into {} ms with a cluster of {}: increase --seconds, change --faults or \
+             --members, or use `--faults {NONE}`",
             plan.duration_ms,
             plan.members
         );

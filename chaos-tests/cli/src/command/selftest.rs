@@ -4,19 +4,19 @@ use anyhow::Result;
 use chaos_tests::selftest::{self, Trial};
 use chaos_tests::verdict::Outcome;
 
-/// The command `selftest`.
+/// Options of `chaos selftest`.
 #[derive(clap::Args)]
 pub struct Selftest {
-    /// At how many places each mutation is tried.
+    /// Number of positions at which each mutation is tried.
     #[arg(long, default_value_t = 50)]
     seeds: u64,
-    /// Only checkers and mutations whose names hold this.
+    /// Tests only the checkers and mutations whose names contain this text.
     #[arg(long, default_value = "", hide_default_value = true)]
     only: String,
 }
 
 impl Selftest {
-    /// Tries all mutations and says what became of each.
+    /// Tries all mutations and prints the result of each.
     pub fn run(self) -> Result<Outcome> {
         let mutations: Vec<_> = selftest::mutations()
             .into_iter()
@@ -35,7 +35,7 @@ impl Selftest {
             .max()
             .unwrap_or_default();
         println!(
-            "{:checker$}  {:name$}  correct  caught  missed  no place",
+            "{:checker$}  {:name$}  correct  caught  missed   skipped",
             "checker", "mutation"
         );
         let mut bad = 0;

@@ -17,13 +17,13 @@ use chaos_tests::verdict::{Outcome, Verdict};
 /// Reason recorded for an interrupted campaign.
 const INTERRUPTED: &str = "it was interrupted";
 
-/// What the runs of a series have in common.
+/// Options shared by all runs of a series.
 #[derive(clap::Args)]
 pub struct SeriesOptions {
-    /// The server. `batond` beside this program or in the path if it is not given.
+    /// The server executable. Default: `batond` next to this program or in PATH.
     #[arg(long, value_name = "PATH")]
     pub bin: Option<PathBuf>,
-    /// A further flag of every server.
+    /// An extra flag for every server.
     #[arg(
         long = "flag",
         visible_alias = "flags",
@@ -31,10 +31,10 @@ pub struct SeriesOptions {
         allow_hyphen_values = true
     )]
     flags: Vec<String>,
-    /// Where the runs are kept.
+    /// Output directory.
     #[arg(long, value_name = "DIRECTORY")]
     out: Option<PathBuf>,
-    /// Keep history and logs of runs that are VALID, too: some hundred megabytes for each minute.
+    /// Also keeps the history and logs of VALID runs, which take a few hundred megabytes per minute.
     #[arg(long)]
     pub keep: bool,
 }
@@ -85,7 +85,7 @@ impl Series {
     /// Starts an empty campaign. Its output directory defaults to `out/<name>`.
     pub fn begin(common: SeriesOptions, name: &str) -> Result<Self> {
         let out = common.out.unwrap_or_else(|| Path::new("out").join(name));
-        fs::create_dir_all(&out).with_context(|| format!("cannot make {}", out.display()))?;
+        fs::create_dir_all(&out).with_context(|| format!("cannot create {}", out.display()))?;
         interrupt::listen()?;
         Ok(Self {
             campaign: Campaign::default(),
@@ -143,7 +143,7 @@ impl Series {
     ) -> Result<Outcome> {
         let directory = self.out.join(plan.name.replace(' ', "-"));
         fs::create_dir_all(&directory)
-            .with_context(|| format!("cannot make {}", directory.display()))?;
+            .with_context(|| format!("cannot create {}", directory.display()))?;
         let mut plan = plan.clone();
         plan.server.flags.extend(self.flags.iter().cloned());
         let planned = directory.join("plan.json");
@@ -158,7 +158,7 @@ impl Series {
             replay.stderr(to.try_clone()?);
         }
         replay.stdout(to);
-        let status = interrupt::run_child(&mut replay).context("cannot begin a run")?;
+        let status = interrupt::run_child(&mut replay).context("cannot start a run")?;
         if interrupt::is_requested() && !verdict.exists() {
             return Ok(Outcome::Inconclusive);
         }
@@ -275,7 +275,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_that_fails_when_its_verdict_is_written_is_not_valid() {
+    fn run_that_fails_after_writing_its_verdict_is_not_valid() {
         let home = tempfile::tempdir().unwrap();
         let common = SeriesOptions::of(PathBuf::new(), home.path().to_owned());
         let written = home.path().join("written");

@@ -13,29 +13,28 @@ use chaos_tests::run::{RunMode, plan_of, read_json, write_json};
 use chaos_tests::shrink::{self, Budget};
 use chaos_tests::verdict::{Outcome, Verdict};
 
-/// The command `shrink`.
+/// Options of `chaos shrink`.
 #[derive(clap::Args)]
 pub struct Shrink {
-    /// The directory of a run that was INVALID.
+    /// The directory of an INVALID run.
     #[arg(value_name = "DIRECTORY")]
     directory: PathBuf,
-    /// The checker whose violation is to be kept. Any of those that found one if it is not given.
+    /// The checker whose violation must be preserved. Default: any checker that found one.
     #[arg(long)]
     checker: Option<String>,
-    /// The server, if it is to be another than in that run of real processes.
+    /// Overrides the server executable of a real-process run.
     #[arg(long, value_name = "PATH")]
     bin: Option<PathBuf>,
-    /// How often a plan is run before it is taken not to break anything. What is simulated does the same every time, and is
-    /// run once.
+    /// Attempts per plan before it counts as passing. Simulated plans are deterministic and run once.
     #[arg(long, default_value_t = 3)]
     tries: u32,
-    /// How many runs there may be in all.
+    /// Maximum total number of runs.
     #[arg(long, default_value_t = 100)]
     runs: u32,
 }
 
 impl Shrink {
-    /// Looks, and leaves the smallest plan as `shrunk.json`, and the run of it that broke something in `shrunk/`.
+    /// Minimizes the plan. Writes the result to `shrunk.json` and its failing run to `shrunk/`.
     pub fn run(self) -> Result<Outcome> {
         let plan = plan_of(&self.directory)?;
         let verdict: Verdict = read_json(&self.directory.join("verdict.json"))?;
@@ -45,7 +44,7 @@ impl Shrink {
         }
         if checkers.is_empty() {
             bail!(
-                "{} broke nothing that could be kept",
+                "{} has no matching violation to preserve",
                 self.directory.display()
             );
         }
@@ -82,8 +81,8 @@ impl Shrink {
         write_json(&file, &shrunk.plan)?;
         println!("{}", describe::plan(&shrunk.plan));
         let why = match shrunk.minimal {
-            true => "no part of it can be left out",
-            false => "the runs were used up",
+            true => "the plan is minimal",
+            false => "the run budget is exhausted",
         };
         println!("{} after {} runs; {why}", file.display(), shrunk.runs);
         println!("{}", kept.join("report.html").display());
@@ -91,8 +90,7 @@ impl Shrink {
     }
 }
 
-/// Plays a plan in a process of its own, the way a run was made. One that comes to no verdict counts as an error of the
-/// harness.
+/// Runs a plan in a child process, in the mode of the original run. A run without a verdict is a harness error.
 fn play(plan: &Plan, made: &RunMode, server: Option<&Path>, directory: &Path) -> Result<Verdict> {
     clear(directory)?;
     fs::create_dir(directory)?;
@@ -109,8 +107,8 @@ fn play(plan: &Plan, made: &RunMode, server: Option<&Path>, directory: &Path) ->
     if !stderr().is_terminal() {
         replay.stderr(fs::File::create(directory.join("output"))?);
     }
-    let status = interrupt::run_child(&mut replay).context("cannot begin a run")?;
-    ensure!(!interrupt::is_requested(), "it was interrupted");
+    let status = interrupt::run_child(&mut replay).context("cannot start a run")?;
+    ensure!(!interrupt::is_requested(), "interrupted");
     let verdict = read_json(&directory.join("verdict.json"));
     Ok(verdict
         .unwrap_or_else(|_| Summary::without_verdict(format!("no verdict ({status})")).verdict))

@@ -12,33 +12,32 @@ use chaos_tests::verdict::Outcome;
 use super::mutants::MutantRunner;
 use super::series::{Series, SeriesOptions};
 
-/// After so many runs a planted bug is looked for.
+/// Number of runs between mutant trials.
 const PLANTED_EVERY: u64 = 10;
 
-/// Of so many runs, one has faults at points of the server's code.
+/// One in this many runs uses failpoints.
 const POINTS_EVERY: u64 = 4;
 
-/// So many runs can be expected to have seen everything.
+/// Number of runs after which full coverage is expected.
 const ENOUGH: u64 = 30;
 
-/// The command `soak`.
+/// Options of `chaos soak`.
 #[derive(clap::Args)]
 pub struct Soak {
-    /// How long it goes on. The run that is under way then is the last.
+    /// Duration of the soak test. The run in progress at the end is completed.
     #[arg(long)]
     hours: f64,
-    /// Where everything is drawn from. Drawn itself if it is not given.
+    /// Random seed. Default: random.
     #[arg(long)]
     seed: Option<u64>,
-    /// The first run of it, to go on with one that was stopped.
+    /// Index of the first run, for resuming a stopped soak test.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// A server with fault points and planted bugs, built with the features `batond/chaos,chaos/chaos`, and `chaos` beside
-    /// it. Every fourth run makes it crash or stall at points of its code; and every now and then one of the bugs is looked
-    /// for, and has to be found.
+    /// A server with failpoints and mutants, built with the features `batond/chaos,chaos/chaos`, with `chaos` next to it. Every
+    /// fourth run crashes or stalls it at failpoints, and a periodic mutant trial must catch its mutant.
     #[arg(long, value_name = "PATH")]
     planted_bin: Option<PathBuf>,
-    /// Plays only runs that stress the state store: joins and snapshot catch-ups under large writes.
+    /// Executes only runs that stress the state store: joins and snapshot catch-ups under large writes.
     #[arg(long)]
     store: bool,
     #[command(flatten)]
@@ -46,11 +45,11 @@ pub struct Soak {
 }
 
 impl Soak {
-    /// Plays one drawn run after another.
+    /// Runs random plans sequentially.
     pub fn run(self) -> Result<Outcome> {
         ensure!(
             self.hours.is_finite() && self.hours > 0.0,
-            "--hours takes a number above 0, not {}",
+            "--hours must be greater than 0, got {}",
             self.hours
         );
         let length = Duration::try_from_secs_f64(self.hours * 3600.0)?;
@@ -91,7 +90,7 @@ impl Soak {
         let enough = series.len() >= ENOUGH && !self.store;
         let mut outcome = series.end(wanted.iter().filter(|_| enough))?;
         for (mutant, result) in &results {
-            println!("planted: {mutant:26} {result}");
+            println!("mutant: {mutant:26} {result}");
             outcome = outcome.max(result.outcome());
         }
         println!("{outcome}");

@@ -19,7 +19,7 @@ pub const CHECKER: &str = "counting";
 const PROMISE: &str =
     "What recipes do once happens once: an addition counts, an id is given, and work has a result.";
 
-/// Judges counters, sequences, and work that is done once.
+/// Checks counters, sequences and run-once work.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     for recipe_ops in by_name(history).values() {
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sum_has_all_that_was_certainly_added_and_nothing_that_was_not_asked_for() {
+    fn sum_is_bounded_by_acknowledged_and_invoked_additions() {
         let counted = |sum| {
             let lost = recipe_op(1, Nanos::MAX, RecipeEvent::Added(None));
             let added = recipe_op(2, 3, RecipeEvent::Added(Some(1)));
@@ -162,14 +162,14 @@ mod tests {
     }
 
     #[test]
-    fn an_addition_that_overwrites_another_is_found() {
+    fn detects_lost_update() {
         let twice = [(1, 5), (2, 6)]
             .map(|(asked, told)| recipe_op(asked, told, RecipeEvent::Added(Some(1))));
         assert_eq!(wrong(twice.into()), 1);
     }
 
     #[test]
-    fn a_latch_counts_names_that_have_arrived_and_no_others() {
+    fn latch_counts_only_arrived_participants() {
         let missing = |told| {
             let arrived = |who: &str| RecipeEvent::Arrived(who.into());
             let twice = [1, 3].map(|at| recipe_op(at, at + 1, arrived("ann")));

@@ -18,7 +18,7 @@ pub const CHECKER: &str = "following";
 const PROMISE: &str = "Members of a group and instances of a service are found while they are there, and a configuration is used \
                        whole, and only if it is good.";
 
-/// Judges groups, services and configurations.
+/// Checks groups, services and configurations.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     looks(&mut judgement, history);
@@ -35,7 +35,7 @@ pub fn judge(history: &History) -> Judgement {
 }
 
 fn looks(judgement: &mut Judgement, history: &History) {
-    // By the directory and the name in it.
+    // Keyed by directory and member name.
     let mut stays: BTreeMap<&str, Vec<(&str, &RecipeOp)>> = BTreeMap::new();
     for recipe_op in &history.recipe_ops {
         if let RecipeEvent::There(_) | RecipeEvent::Gone(_) = recipe_op.what
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_there_has_to_be_found_and_whoever_has_gone_must_not() {
+    fn members_are_listed_only_while_registered() {
         let look = |at: Nanos, value: Option<&str>| {
             let found = value.map(|value| ("ann".to_owned(), value.to_owned()));
             let found = RecipeEvent::Found(found.into_iter().collect());
@@ -127,14 +127,14 @@ mod tests {
                 recipe_op("g", [at, at + 1, at + 1], found),
             ])
         };
-        // While it comes, while it is there, while it leaves, and after that.
+        // While joining, while registered, while leaving, and afterwards.
         assert_eq!([2, 10, 25, 40].map(|at| look(at, None)), [0, 1, 0, 0]);
         assert_eq!([2, 10, 25, 40].map(|at| look(at, Some("1"))), [0, 0, 0, 1]);
         assert_eq!(look(10, Some("of another time")), 1);
     }
 
     #[test]
-    fn a_configuration_that_is_torn_bad_or_older_is_found() {
+    fn detects_torn_invalid_or_stale_configuration() {
         let used = |one, other, revision| {
             let used = |numbers, revision| RecipeEvent::Used { numbers, revision };
             let set =

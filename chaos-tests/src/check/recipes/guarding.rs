@@ -17,7 +17,7 @@ pub const CHECKER: &str = "guarding";
 
 const PROMISE: &str = "What is guarded by a lock is changed only by who holds it at that revision.";
 
-/// Judges all changes of guarded keys.
+/// Checks all writes to guarded keys.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let refused = history
@@ -26,7 +26,7 @@ pub fn judge(history: &History) -> Judgement {
         .filter(|recipe_op| recipe_op.what == RecipeEvent::TurnedAway);
     judgement.count("changes refused", refused.count());
     let place = format!("{GUARD}/");
-    // Those in line, by their tokens.
+    // The wait queue, keyed by fencing token.
     let mut line = BTreeMap::new();
     let witness = event_log::gather(history);
     for (revision, seen) in (FIRST_REVISION + 1..).zip(&witness.revisions) {
@@ -59,7 +59,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// That with which a revision was made.
+/// Returns the fencing token with which an event was written.
 fn token_of(event: &Event) -> Option<i64> {
     let value = &event.kv.as_ref()?.value;
     std::str::from_utf8(value).ok()?.parse().ok()

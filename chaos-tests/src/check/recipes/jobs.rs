@@ -15,13 +15,13 @@ pub const CHECKER: &str = "jobs";
 const PROMISE: &str = "No job is lost, and none is acknowledged twice; jobs of a group are done in the order in which they were \
                        pushed; a job is given up after its attempts, and not before.";
 
-/// What became of a job.
+/// The recorded lifecycle of a job.
 #[derive(Debug, Default)]
 struct JobHistory<'a> {
     pushed: Option<(&'a RecipeOp, Option<&'a str>)>,
-    /// When it was first in a worker's hands.
+    /// When a worker first claimed the job.
     taken: Option<Nanos>,
-    /// When it was told to be over.
+    /// When a worker reported the job as finished.
     over: Option<Nanos>,
     acknowledged: usize,
     dead: Option<(&'a str, u32)>,
@@ -33,7 +33,7 @@ impl<'a> JobHistory<'a> {
     }
 }
 
-/// Judges the jobs of the recipes' queue.
+/// Checks the jobs of the recipes' queue.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     let witness = event_log::gather(history);
@@ -125,8 +125,8 @@ fn job_history<'a>(recipe_ops: &[&'a RecipeOp]) -> JobHistory<'a> {
     job_history
 }
 
-/// No job is in a worker's hands while one that was certainly pushed before it is not over. Those that were pushed together
-/// come in the order of their names.
+/// Checks that no job is claimed while one that was definitely pushed earlier is unfinished. Jobs of one batch are ordered by
+/// name.
 fn in_order(judgement: &mut Judgement, jobs: Vec<&JobHistory<'_>>) {
     let mut earlier = jobs.clone();
     earlier.sort_by_key(|job_history| job_history.pushed().map(|recipe_op| recipe_op.told));
@@ -172,8 +172,8 @@ mod tests {
         RecipeEvent::Held { share, token: 1 }
     }
 
-    /// Whether it is noticed that the second job of a group, pushed and begun at these times, is begun too early. The first is
-    /// pushed at 1 and over at 20.
+    /// Returns whether the checker rejects a group's second job, pushed and claimed at these times, as too early. The first job
+    /// is pushed at 1 and finishes at 20.
     fn is_early(pushed: Nanos, begun: Nanos) -> bool {
         let in_group = || RecipeEvent::Pushed(Some("g".into()));
         let recipe_ops = vec![
@@ -192,17 +192,17 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_begins_before_the_one_before_it_is_over_is_found() {
+    fn detects_job_started_before_its_predecessor_finished() {
         assert_eq!([15, 25].map(|begun| is_early(5, begun)), [true, false]);
     }
 
     #[test]
-    fn jobs_that_are_pushed_together_are_in_the_order_of_their_names() {
+    fn batched_jobs_are_ordered_by_name() {
         assert_eq!([15, 25].map(|begun| is_early(1, begun)), [true, false]);
     }
 
     #[test]
-    fn a_job_that_is_neither_done_nor_dead_in_the_end_was_lost() {
+    fn job_neither_acknowledged_nor_dead_lettered_is_lost() {
         let recipe_ops = vec![
             recipe_op("job/a", 1, RecipeEvent::Pushed(None)),
             recipe_op("jobs", 9, RecipeEvent::Drained),

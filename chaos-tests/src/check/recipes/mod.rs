@@ -14,7 +14,7 @@ use crate::history::{History, RecipeOp};
 use crate::model::FIRST_REVISION;
 use crate::verdict::Violation;
 
-/// What was done, by the name of what it was done with.
+/// Groups the recipe operations by recipe name.
 fn by_name(history: &History) -> BTreeMap<&str, Vec<&RecipeOp>> {
     let mut by_name: BTreeMap<&str, Vec<&RecipeOp>> = BTreeMap::new();
     for recipe_op in &history.recipe_ops {
@@ -31,7 +31,7 @@ fn violation(recipe_op: &RecipeOp, what: String) -> Violation {
     .at(recipe_op.until)
 }
 
-/// The changes of keys that the recipes made, with their revisions: the key, its version, 0 if it was deleted.
+/// Returns the recipes' key changes with their revisions: the key and its version, which is 0 for a delete.
 fn changes(witness: &EventLog) -> impl Iterator<Item = (i64, &str, i64)> {
     let revisions = (FIRST_REVISION + 1..).zip(&witness.revisions);
     let events = revisions.flat_map(|(at, seen)| seen.events.iter().map(move |event| (at, event)));
@@ -60,7 +60,7 @@ mod planted {
         }
     }
 
-    /// How many violations a judge finds in them.
+    /// Returns the number of violations that a checker finds in the operations.
     pub fn violations(judge: fn(&History) -> Judgement, recipe_ops: Vec<RecipeOp>) -> usize {
         let history = History {
             recipe_ops,

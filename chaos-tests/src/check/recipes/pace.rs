@@ -17,10 +17,10 @@ const PROMISE: &str = "What recipes set to a time is started once for it, and no
 
 /// Nanoseconds between two permits.
 const INTERVAL: Nanos = 1_000_000_000 / RATE as Nanos;
-/// Permits are given by the time of day, which is set a little now and then.
+/// Permits follow the wall clock, which is occasionally adjusted slightly.
 const CLOCK_TOLERANCE: Nanos = INTERVAL;
 
-/// Judges cron jobs and rate limiters.
+/// Checks cron jobs and rate limiters.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     for recipe_ops in by_name(history).values() {
@@ -44,7 +44,7 @@ fn starts(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     }
 }
 
-/// A permit was given at some time between asking and being told. So of a period, those count that lie in it with both.
+/// Checks the rate. A permit is granted between invocation and response, so it counts for an interval only if both lie inside.
 fn rate(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     let permitted = recipe_ops
         .iter()
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn more_permits_than_a_burst_and_the_rate_are_found_unless_they_may_have_been_given_earlier() {
+    fn detects_excess_permits_unless_possibly_granted_earlier() {
         let most = Nanos::from(BURST) + 1;
         let at_once = |permits, asked: Nanos| {
             wrong((0..permits).map(|at| (asked + at, 2 * INTERVAL + at, RecipeEvent::Permitted(1))))

@@ -21,7 +21,7 @@ pub const CHECKER: &str = "sharing";
 const PROMISE: &str = "What recipes share is held by those alone who may hold it together, a leadership is handed over without \
                        a gap, nobody waits for what nobody has, and nothing is left behind.";
 
-/// Judges all that was held.
+/// Checks all holds.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
     for recipe_ops in by_name(history).values() {
@@ -43,12 +43,12 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// What was held of one thing: whether those who held it together may do so, and whether tokens grow.
+/// Checks the holds of one name: concurrent holds must be compatible, and fencing tokens must increase.
 fn holds(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     let held = recipe_ops
         .iter()
         .filter_map(|recipe_op| match recipe_op.what {
-            // Who learned of it too late to count on it never held it.
+            // A client that learned of its grant too late to rely on it never held anything.
             RecipeEvent::Held { share, token } if recipe_op.told < recipe_op.until => {
                 Some((*recipe_op, share, token))
             }
@@ -82,7 +82,7 @@ fn holds(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
             Share::Alone | Share::Read => 0,
         });
         let permits: u32 = permits.sum();
-        // The last of them was given its permits between these two.
+        // The last of these holders was granted its permits between these two times.
         let from = others.iter().map(|(other, _)| other.asked).max();
         let limit = limit(recipe_ops, from.unwrap_or(0), recipe_op.told);
         if permits > limit {
@@ -92,7 +92,7 @@ fn holds(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     }
 }
 
-/// The greatest limit of a semaphore that may have stood between two times.
+/// Returns the highest semaphore limit that may have been in effect between two times.
 fn limit(recipe_ops: &[&RecipeOp], from: Nanos, to: Nanos) -> u32 {
     let first = (0, 0, PERMITS);
     let set = recipe_ops
@@ -103,7 +103,7 @@ fn limit(recipe_ops: &[&RecipeOp], from: Nanos, to: Nanos) -> u32 {
         });
     let all: Vec<(Nanos, Nanos, u32)> = set.chain([first]).collect();
     let stood = all.iter().filter(|(asked, told, _)| {
-        // Unless another came certainly after it, and before that time.
+        // Unless another change definitely superseded it before that time.
         *asked <= to
             && !all
                 .iter()
@@ -112,7 +112,7 @@ fn limit(recipe_ops: &[&RecipeOp], from: Nanos, to: Nanos) -> u32 {
     stood.map(|(.., limit)| *limit).max().unwrap_or(PERMITS)
 }
 
-/// One leads until the revision of a hand-over, and another from there on.
+/// Checks that one client leads until the revision of a handoff, and another from that revision on.
 fn handed_over(judgement: &mut Judgement, history: &History) {
     let witness = event_log::gather(history);
     let line = format!("{ELECTION}/");
@@ -150,7 +150,7 @@ mod tests {
         recipe_op(asked, told, until, RecipeEvent::Held { share, token })
     }
 
-    /// What is wrong with what was done with one thing.
+    /// Returns the violations in the operations on one name.
     fn wrong(recipe_ops: &[RecipeOp]) -> usize {
         let mut judgement = Judgement::new(CHECKER, PROMISE);
         holds(&mut judgement, &recipe_ops.iter().collect::<Vec<_>>());
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_go_together_and_writers_alone() {
+    fn read_holds_are_shared_and_write_holds_exclusive() {
         let beside = |share| {
             let first = held(1, 2, 10, Share::Read);
             wrong(&[first, held(3, 5, 8, share)])
@@ -169,11 +169,11 @@ mod tests {
     }
 
     #[test]
-    fn permits_are_counted_against_the_greatest_limit_that_may_have_stood() {
+    fn permits_are_checked_against_the_highest_possible_limit() {
         let two = Share::Permits(2);
         let both = |limit: RecipeOp| wrong(&[held(1, 2, 90, two), held(30, 40, 50, two), limit]);
         let limit = |asked, told| recipe_op(asked, told, told, RecipeEvent::Limit(5));
-        // Set before the second asked, at some time, while it waited, and after it was told.
+        // The limit is set before the second client's request, at an unknown time, during its wait, and after its response.
         assert_eq!(both(limit(10, 20)), 0);
         assert_eq!(both(limit(10, Nanos::MAX)), 0);
         assert_eq!(both(limit(35, 36)), 0);

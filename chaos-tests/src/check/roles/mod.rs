@@ -27,14 +27,14 @@ use crate::workload::witness::WITNESS;
 /// The checker's name.
 pub const CHECKER: &str = "roles";
 
-/// What servers say of what the rules forbid.
+/// The error for a denied request.
 const FORBIDDEN: &str = "permission denied";
 
-/// How long a watch may go on without the right to it where nothing stands in the way of its end. Servers end it at once; this
-/// only has to tell what is late from what never comes, on a machine that does much else.
+/// Maximum time that a watch may outlive its permission when no fault delays the cancellation. Servers cancel immediately; the
+/// bound only has to distinguish late from never on a busy machine.
 const DELAY_MAX: Nanos = 10_000_000_000;
 
-/// Judges a history.
+/// Checks a history.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
@@ -77,7 +77,7 @@ pub fn judge(history: &History) -> Judgement {
     judgement
 }
 
-/// What is wrong with how an operation was answered.
+/// Returns the violation in an operation's response, if any.
 fn wrong(
     operation: &Operation,
     user: &str,
@@ -96,7 +96,7 @@ fn wrong(
     let moment = match &operation.outcome {
         Outcome::Failed(error) if error.message.contains(FORBIDDEN) => {
             if effects::may_be_old(&operation.request) {
-                // By a member that may not have heard of newer rules.
+                // Denied by a member that may not have applied the newer rules.
                 judged.count("refused by old rules, perhaps", 1);
                 return None;
             }
@@ -153,7 +153,7 @@ fn wrong(
     })
 }
 
-/// At which revision each value of the workload was put, as witnesses saw it.
+/// Maps each value of the workload to the revision at which the witnesses saw it written.
 fn written(history: &History) -> BTreeMap<&Bytes, i64> {
     let steps = history
         .watches
@@ -168,14 +168,14 @@ fn written(history: &History) -> BTreeMap<&Bytes, i64> {
     let ours = kvs.filter(|kv| kv.key.starts_with(ROLES.as_bytes()) && !kv.value.is_empty());
     let mut written = BTreeMap::new();
     for kv in ours {
-        // A put may keep the value before it.
+        // A put may keep the previous value.
         let first = written.entry(&kv.value).or_insert(kv.mod_revision);
         *first = kv.mod_revision.min(*first);
     }
     written
 }
 
-/// What is wrong with a watch: it was told what its user had no right to, or went on without any.
+/// Checks that a watch received no events that its user may not read, and did not outlive its permission.
 fn forbidden_watch(
     subscription: &Subscription<'_>,
     user: &str,
@@ -194,7 +194,7 @@ fn forbidden_watch(
             continue;
         };
         judged.count("events told", message.events.len());
-        // What was made while it was forbidden may be told once it is allowed again.
+        // Events from while access was denied may be delivered once access is granted again.
         let since = Moment {
             from: 0,
             to: message.at,

@@ -5,35 +5,35 @@ use pb::request_op::Request as Op;
 
 use crate::history::Request;
 
-/// What is done to keys.
+/// A kind of access to keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
-    /// They are read, or compared.
+    /// Reads and compares.
     Read,
-    /// They are written or deleted.
+    /// Puts and deletes.
     Write,
 }
 
-/// A right that a request takes.
+/// A permission that a request requires.
 #[derive(Debug, Clone, Copy)]
 pub struct Need<'a> {
-    /// To do what.
+    /// The kind of access.
     pub access: Access,
-    /// With which keys.
+    /// The key range.
     pub span: Span<'a>,
 }
 
-/// The keys that a `key` and a `range_end` mean, whether they exist or not.
+/// The key range given by `key` and `range_end`, whether or not the keys exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Span<'a> {
     key: &'a [u8],
     end: RangeEnd<'a>,
 }
 
-/// Where keys end. The order is that of the ends.
+/// A bound of a key range, ordered by position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RangeEnd<'a> {
-    /// Before this key, or right behind it.
+    /// Immediately before or after this key.
     At(&'a [u8], Side),
     Nowhere,
 }
@@ -45,7 +45,7 @@ enum Side {
 }
 
 impl<'a> Span<'a> {
-    /// In the API's reading of the two.
+    /// Interprets `key` and `range_end` as the etcd API does.
     pub fn new(key: &'a [u8], range_end: &'a [u8]) -> Self {
         let end = match range_end {
             [] => RangeEnd::At(key, Side::Behind),
@@ -55,16 +55,16 @@ impl<'a> Span<'a> {
         Self { key, end }
     }
 
-    /// Whether there is no key at all in it.
+    /// Returns whether the range can contain no key.
     fn is_empty(&self) -> bool {
         self.end <= RangeEnd::At(self.key, Side::Before)
     }
 
-    /// Whether others together have all of it.
+    /// Returns whether the union of `others` covers the range.
     pub fn is_covered_by(&self, others: &[Self]) -> bool {
         let mut reached = RangeEnd::At(self.key, Side::Before);
         while reached < self.end {
-            // Nothing lies between what is right behind a key and whatever begins there.
+            // No key lies between the position just after a key and a range that starts there.
             let from_here = others.iter().filter(|other| other.begins_by(reached));
             match from_here.map(|other| other.end).max() {
                 Some(further) if further > reached => reached = further,
@@ -85,8 +85,8 @@ impl<'a> Span<'a> {
     }
 }
 
-/// All that a request takes, whichever of its branches is taken: nothing, if it is not about keys by their names. `None` if it
-/// names a range without keys, about which servers differ.
+/// Returns the permissions that a request requires in any of its branches, which are none if it names no keys. Returns `None` if
+/// it names an empty range, which servers treat differently.
 pub fn of(request: &Request) -> Option<Vec<Need<'_>>> {
     let mut needs = Needs(Vec::new());
     match request {
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn several_rights_together_are_one() {
+    fn permissions_combine_to_cover_a_range() {
         let halves = [("b", "c"), ("a", "b")];
         assert!(is_covered("a", "c", &halves));
         assert!(is_covered("bz", "", &halves));
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_right_without_an_end_covers_a_range_without_one() {
+    fn only_an_unbounded_permission_covers_an_unbounded_range() {
         assert!(is_covered("a", "\0", &[("\0", "\0")]));
         assert!(!is_covered("a", "\0", &[("a", "zzz")]));
         assert!(is_covered("a", "c", &[("a", "b"), ("b", "\0")]));

@@ -17,51 +17,51 @@ use crate::check::known_revisions::KnownRevisions;
 use crate::history::{History, Nanos, Operation, Outcome, Request};
 use crate::workload::auth::ROOT;
 
-/// What is said of a role that is not there.
+/// The error for a role that does not exist.
 const NO_ROLE: &str = "role name not found";
 
-/// The rules of a run, one after another.
+/// The successive access rules of a run.
 #[derive(Debug)]
 pub struct Rules {
-    /// The first holds from the beginning.
+    /// The first period starts with the run.
     periods: Vec<Period>,
 }
 
-/// Rules, and when they began to hold. Those that follow an unknown outcome allow for what was before, too.
+/// Rules and when they took effect. Rules after an indeterminate change also allow for the previous state.
 #[derive(Debug)]
 struct Period {
     began: Bounds,
     rules: Arc<State>,
 }
 
-/// Bounds of the moment at which a change took effect.
+/// Bounds on when a change took effect.
 #[derive(Debug, Clone, Copy)]
 struct Bounds {
-    /// Not before.
+    /// Earliest time.
     called: Nanos,
-    /// Not after.
+    /// Latest time.
     returned: Nanos,
-    /// The revision of the store was not below this one.
+    /// Lower bound on the store's revision.
     from: i64,
-    /// Nor above this one.
+    /// Upper bound on the store's revision.
     to: i64,
 }
 
-/// What is known of a moment.
+/// Bounds on a point in time.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
-    /// It is not before this time.
+    /// Earliest time.
     pub from: Nanos,
-    /// Nor after this one.
+    /// Latest time.
     pub to: Nanos,
-    /// Whatever took effect at a revision below this one did so before it.
+    /// Changes at lower revisions precede this point.
     pub above: i64,
-    /// Whatever took effect at a revision above this one did so after it.
+    /// Changes at higher revisions follow this point.
     pub below: i64,
 }
 
 impl Rules {
-    /// Reads a history; `None` if clients never had to say who they are.
+    /// Reconstructs the rules from a history. Returns `None` if authentication was never enabled.
     pub fn of(history: &History) -> Option<Self> {
         let changes = history.operations.iter().filter(|op| is_change(op));
         let known = KnownRevisions::of(history);
@@ -102,26 +102,26 @@ impl Rules {
         (state.enabled != Enabled::No).then_some(Self { periods })
     }
 
-    /// How many changes there were.
+    /// Returns the number of changes.
     pub fn changes(&self) -> usize {
         self.periods.len() - 1
     }
 
-    /// All rules that may have held at a moment.
+    /// Returns all rules that may have been in effect at `moment`.
     pub fn at(&self, moment: &Moment) -> impl Iterator<Item = &State> {
-        // Both grow from period to period.
+        // Both increase from period to period.
         let after = self.periods.partition_point(|period| {
             period.began.called <= moment.to && period.began.from <= moment.below
         });
         let before = self.periods[..after].partition_point(|period| {
             period.began.returned < moment.from || period.began.to < moment.above
         });
-        // What began before the moment held until the next began.
+        // Rules that started before the moment stayed in effect until the next period.
         let periods = &self.periods[before.saturating_sub(1)..after];
         periods.iter().map(|period| &*period.rules)
     }
 
-    /// From when to when a user certainly could not do something, each time within a span of time.
+    /// Returns the intervals within a time span in which a user definitely lacked a permission.
     pub fn forbidden(
         &self,
         user: &str,
@@ -149,7 +149,7 @@ impl Rules {
     }
 }
 
-/// Whether an operation changed users or roles, or may have.
+/// Returns whether an operation changed users or roles, or may have.
 fn is_change(operation: &Operation) -> bool {
     let is_about_users = matches!(
         operation.request,
@@ -171,16 +171,16 @@ fn is_change(operation: &Operation) -> bool {
         }
 }
 
-/// How sure something has to be.
+/// The required degree of certainty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Certainty {
-    /// It may be so.
+    /// Possibly true.
     Perhaps,
-    /// It is so.
+    /// Definitely true.
     Surely,
 }
 
-/// Whether clients have to say who they are.
+/// Whether authentication is enabled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Enabled {
     #[default]
@@ -189,24 +189,24 @@ enum Enabled {
     Yes,
 }
 
-/// The rules of a time.
+/// The rules in effect during one period.
 #[derive(Debug, Clone, Default)]
 pub struct State {
     enabled: Enabled,
     roles: BTreeMap<String, Arc<Role>>,
 }
 
-/// A role, what it may do, and who has it: each with whether that is certain.
+/// A role with its permissions and users, each marked as certain or uncertain.
 #[derive(Debug, Clone, Default)]
 struct Role {
-    /// An answer about it was lost.
+    /// The response to a change of this role was lost.
     is_uncertain: bool,
     users: Vec<(String, Certainty)>,
     permissions: Vec<(Permission, Certainty)>,
 }
 
 impl Role {
-    /// Nothing about it is certain any more.
+    /// Marks everything about the role as uncertain.
     fn lose_track(&mut self) {
         self.is_uncertain = true;
         let users = self.users.iter_mut().map(|(_, certainty)| certainty);
@@ -292,7 +292,7 @@ impl State {
         }
     }
 
-    /// Whether a user may do something, or may be able to.
+    /// Returns whether a user definitely, or possibly, has a permission.
     pub fn may(&self, user: &str, need: &Need<'_>, certainty: Certainty) -> bool {
         let is_open = match certainty {
             Certainty::Perhaps => self.enabled != Enabled::Yes,
@@ -332,8 +332,8 @@ mod tests {
     use crate::history::{Answer, Error, Record};
     use crate::workload::auth::{grant_permission, grant_role, keys};
 
-    /// Requests of an administrator, ten units of time after each other and answered five later, each at a revision of its
-    /// own: the first at 1. `None` for one whose answer is lost.
+    /// Builds rules from administrator requests that are ten time units apart and take five each. Each has its own revision,
+    /// starting at 1. `None` stands for a lost response.
     fn rules(requests: Vec<(Request, Option<Answer>)>) -> Rules {
         let operations = (1..).zip(requests).map(|(number, (request, answer))| {
             let mut operation = crate::check::testing::put_acknowledged(0, number * 10 + 5);
@@ -349,7 +349,7 @@ mod tests {
         Rules::of(&History::of(operations)).expect("users")
     }
 
-    /// Whether ada may read `k/1` then, for sure and perhaps.
+    /// Returns whether ada definitely, and whether she possibly, may read `k/1` at `at`.
     fn may(rules: &Rules, at: Nanos) -> (bool, bool) {
         let need = Need {
             access: Access::Read,
@@ -394,7 +394,7 @@ mod tests {
     }
 
     #[test]
-    fn a_right_is_there_for_sure_once_its_grant_is_answered() {
+    fn permission_is_certain_once_its_grant_is_acknowledged() {
         let rules = rules(given());
         let times = [5, 27, 32, 36];
         let known = times.map(|at| may(&rules, at));
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_lost_answer_nothing_is_sure_until_the_role_is_removed() {
+    fn lost_response_makes_a_role_uncertain_until_deleted() {
         let revoke = pb::AuthRoleRevokePermissionRequest {
             role: "r".into(),
             ..Default::default()
@@ -418,7 +418,7 @@ mod tests {
         let mut requests = given();
         requests.extend([
             (revoke.into(), None),
-            // The revocation may still come after it.
+            // The revocation may still take effect later.
             (again, Some(Answer::RoleGrantPermission(permitted))),
             (
                 pb::AuthRoleDeleteRequest { role: "r".into() }.into(),
@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_revision_tells_which_rules_held_while_a_change_was_under_way() {
+    fn revision_selects_the_rules_during_a_concurrent_change() {
         let rules = rules(given());
         let need = Need {
             access: Access::Read,

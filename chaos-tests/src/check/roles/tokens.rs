@@ -9,7 +9,7 @@ use crate::check::effects::{self, Kind};
 use crate::history::{CallerId, History, Operation, Outcome, Request};
 use crate::verdict::{Judgement, Violation};
 
-/// Judges what users could do after their passwords were changed. Those whose passwords are, log in once.
+/// Checks the requests of users after their password was changed. Such users log in only once.
 pub fn judge(history: &History, judged: &mut Judgement) {
     let operations = &history.operations;
     let changes = operations

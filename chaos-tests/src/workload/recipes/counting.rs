@@ -11,12 +11,12 @@ use super::rpc::NoAnswer;
 use super::{Actor, Done, HoldRecord, Incarnation};
 use crate::history::{Nanos, RecipeEvent, Share};
 
-/// So many open a latch.
+/// Arrivals that open a latch.
 pub const ARRIVALS: u32 = 3;
 
-/// How long others are waited for.
+/// Timeout for waiting for other clients.
 const WAIT_TIMEOUT: Duration = Duration::from_millis(300);
-/// How long the same work is there to be done, in nanoseconds.
+/// How long clients share the same run-once task, in nanoseconds.
 const SAME_WORK: Nanos = 700_000_000;
 
 impl Actor {
@@ -48,7 +48,7 @@ impl Actor {
         Ok(())
     }
 
-    /// Adds to the same counter by a call of the server, or reads it.
+    /// Increments or reads the shared counter through the server-side RPC.
     pub(super) async fn count_by_call(&mut self, life: &Incarnation) {
         let (asked, add) = (self.now(), i64::from(self.rng.random_range(0..4) > 0));
         let request = CountRequest {
@@ -106,7 +106,7 @@ impl Actor {
         let latch = CountdownLatch::new(&life.process.client, title, ARRIVALS).map_err(at)?;
         let who = format!("p{}", self.number);
         let mut arrived = self.recipe_op(&name, asked, RecipeEvent::Arrived(who.clone()));
-        // Until it is certain, it may come at any time.
+        // Until acknowledged, the arrival may take effect at any time.
         arrived.told = Nanos::MAX;
         let mut arrived = HoldRecord::new(&self.context.recorder, [arrived]);
         latch.arrive(&who).await.map_err(at)?;
@@ -119,7 +119,7 @@ impl Actor {
         let asked = self.now();
         let missing = latch.missing().await.map_err(at)?;
         self.tell(&name, asked, RecipeEvent::Missing(missing));
-        // Where nobody is missing there is nothing to wait for.
+        // If all participants have arrived, there is nothing to wait for.
         let opens = tokio::time::timeout(WAIT_TIMEOUT, latch.wait());
         let passes = match missing {
             0 => self
@@ -135,7 +135,7 @@ impl Actor {
         Ok(())
     }
 
-    /// Arrives at the same latch by a call of the server, or at one of its own that begins anew.
+    /// Arrives by RPC at the shared latch, or at a private latch that is then reset.
     pub(super) async fn arrive_by_call(&mut self, life: &Incarnation) {
         if self.rng.random() {
             let (title, who) = (self.now() / SAME_WORK, format!("p{}", self.number));
@@ -159,8 +159,8 @@ impl Actor {
         }
     }
 
-    /// Arrives and looks who is missing. `title` is what the latch is called while it isn't reset. Gives nothing if it is not
-    /// known whether it has arrived.
+    /// Arrives at a latch and reads who is missing. `title` identifies the latch between resets. Returns nothing if the outcome
+    /// of the arrival is unknown.
     async fn pass_latch(
         &mut self,
         life: &Incarnation,
@@ -197,14 +197,14 @@ impl Actor {
         while let Ok(Ok(Some(told))) = tokio::time::timeout(WAIT_TIMEOUT, waiting.message()).await {
             self.tell(&name, asked, RecipeEvent::Missing(told.missing));
             if who.is_empty() {
-                // Nobody else comes.
+                // No other participant will arrive.
                 break;
             }
         }
         Some(())
     }
 
-    /// What the counter has in the end.
+    /// Records the final value of the counter.
     pub(super) async fn total(&mut self, life: &Incarnation) -> Result<(), Error> {
         let asked = self.now();
         let total = life.session.counter("hits")?.get().await?;

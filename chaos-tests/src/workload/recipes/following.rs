@@ -16,12 +16,12 @@ pub(super) const GROUP: &str = "recipes/groups/g";
 pub(super) const SERVICE: &str = "recipes/services/s";
 const CONFIG: &str = "recipes/config";
 
-/// Longer than any fault lasts: who was there is still there.
+/// Longer than any fault, so that a registration survives it.
 const LONG: Duration = Duration::from_secs(120);
-/// Shorter than it is cut off.
+/// Shorter than the client's partition.
 const SHORT: Duration = Duration::from_secs(2);
 
-/// Being there, in one way or the other.
+/// A registration in a group or a service.
 enum Presence {
     Member(Membership),
     Instance(Registration),
@@ -53,7 +53,7 @@ impl Presence {
     }
 }
 
-/// Who is there, with their values.
+/// Returns the registered members with their values.
 async fn found(life: &Incarnation, directory: &str) -> Result<BTreeMap<String, String>, Error> {
     let client = &life.process.client;
     if directory == GROUP {
@@ -69,7 +69,7 @@ async fn found(life: &Incarnation, directory: &str) -> Result<BTreeMap<String, S
         .collect())
 }
 
-/// What programs are configured by.
+/// The shared configuration.
 #[derive(Debug, Deserialize)]
 struct Numbers {
     one: i64,
@@ -104,7 +104,7 @@ impl Actor {
         self.look_around(life, directory).await.map_err(at)?;
         self.use_it(life, &mut belief, || true).await;
         drop(belief);
-        // One that is cut off leaves as one that dies.
+        // A partitioned client leaves as if it had crashed.
         if life.session.is_alive() {
             let asked = self.now();
             let stay = if self.carelessly { None } else { Some(stay) };
@@ -130,7 +130,7 @@ impl Actor {
         Ok(())
     }
 
-    /// Is cut off until nobody finds it any more, and has to be found again by itself.
+    /// Partitions the client until its registration expires. The client must then re-register automatically.
     async fn lapse(
         &mut self,
         life: &Incarnation,
@@ -171,7 +171,7 @@ impl Actor {
             true => Err("it is bad"),
             false => Ok(()),
         });
-        // There may be none yet, or a bad one.
+        // The configuration may be missing or invalid.
         let config = match self.wait(CONFIG, config.open()).await {
             Err(Error::Config(_)) => None,
             config => config.map_err(at)?,
@@ -187,7 +187,7 @@ impl Actor {
                 last = revision;
                 let numbers = config.get();
                 let numbers = (numbers.one, numbers.other);
-                // Both were read from the same configuration only if it is still there.
+                // Both values come from the same configuration only if the revision is unchanged.
                 if config.revision() == revision {
                     self.tell(CONFIG, asked, RecipeEvent::Used { numbers, revision });
                 }
@@ -207,7 +207,7 @@ impl Actor {
         }
     }
 
-    /// Gives the revision.
+    /// Writes the configuration and returns its revision.
     async fn set_numbers(&mut self, life: &Incarnation) -> Result<i64, Error> {
         let client = &life.process.client;
         self.serial += 1;

@@ -19,15 +19,15 @@ use crate::client::Connection;
 use crate::history::{Nanos, RecipeEvent, Share};
 use crate::workload::{Context, auth};
 
-/// Keys that begin with this are guarded.
+/// Prefix of the guarded keys.
 pub const GUARDED: &str = "recipes/guarded/";
-/// The lock that has to be held to change them.
+/// The lock that a writer must hold.
 pub const GUARD: &str = "recipes/guard";
 
-/// So many microseconds after it has released the lock, a holder writes once more.
+/// Delay in microseconds between a release and the former holder's late write.
 const LATE_US: RangeInclusive<u64> = 0..=20_000;
 
-/// Has the server guard the keys. There are some that can't.
+/// Installs the write guard. Some servers do not support it.
 pub async fn guard(context: &Context) -> bool {
     let root = context.dial.user_of(auth::ROOT);
     for member in (1..=context.members).cycle() {
@@ -47,7 +47,7 @@ pub async fn guard(context: &Context) -> bool {
 }
 
 impl Actor {
-    /// Changes what is guarded, sometimes too late.
+    /// Writes guarded keys, sometimes after losing the lock.
     pub(super) async fn write_guarded(&mut self, life: &Incarnation) -> Done {
         if self.guarded.get().is_none() {
             return Ok(());
@@ -112,7 +112,7 @@ fn is_turned_away(written: &Result<(), Status>) -> bool {
     matches!(written, Err(status) if status.code() == Code::FailedPrecondition)
 }
 
-/// Changes a guarded key, and writes down with which token.
+/// Writes a guarded key and records the fencing token used.
 async fn write(
     line: Connection,
     token: i64,

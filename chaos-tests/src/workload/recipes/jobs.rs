@@ -18,20 +18,20 @@ use super::rpc::NoAnswer;
 use super::{Actor, Done, HoldRecord, Incarnation, RETRY_DELAY};
 use crate::history::{Nanos, RecipeEvent, RecipeOp, Share};
 
-/// Where the results are: a key for each job.
+/// Prefix of the results, one key per job.
 pub const RESULTS: &str = "recipes/done/";
-/// How often a job is tried.
+/// Maximum attempts per job.
 pub const ATTEMPTS: u32 = 3;
 /// The name of the queue.
 pub const QUEUE: &str = "jobs";
 
-/// A worker has a job for this long at most.
+/// Visibility timeout of a job.
 const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(2);
-/// The same where it is taken by a call, unless the worker says that it takes longer.
+/// Visibility timeout of a job claimed by RPC, unless the worker extends it.
 const SHORT_VISIBILITY_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a job is waited for.
+/// Timeout for waiting for a job.
 const WAIT_TIMEOUT: Duration = Duration::from_millis(500);
-/// So many jobs the queue may have.
+/// Maximum number of jobs in the queue.
 const CAPACITY: u64 = 30;
 
 fn queue(life: &Incarnation) -> Result<Queue, Error> {
@@ -52,7 +52,7 @@ fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }
 
-/// What was pushed.
+/// Returns the job's payload.
 fn payload(job: &Job) -> &str {
     match &job.content {
         Some(Content::Text(text)) => text,
@@ -130,7 +130,7 @@ impl Actor {
         Ok(())
     }
 
-    /// Pushes a job by a call of the server, or some together.
+    /// Pushes one job or a batch by RPC.
     pub(super) async fn push_by_call(&mut self, life: &Incarnation) {
         let (asked, job) = (self.now(), self.unique());
         let group = self.rng.random_range(0..4);
@@ -178,7 +178,7 @@ impl Actor {
         drop(HoldRecord::new(&self.context.recorder, pushed));
     }
 
-    /// Has jobs by calls of the server: one for as long as a call lasts, or some for a time.
+    /// Claims jobs by RPC: one for the lifetime of a stream, or several with a visibility timeout.
     pub(super) async fn work_by_call(&mut self, life: &Incarnation) {
         let (asked, sent) = (self.now(), Instant::now());
         if self.rng.random() {
@@ -209,7 +209,7 @@ impl Actor {
             baton.take_jobs(request).await
         });
         let Ok(taken) = taken.await else { return };
-        // It is not known how long the answer was on its way.
+        // The response may have been delayed by an unknown time.
         let until = sent + Duration::from_millis(taken.safe_ms.into());
         let mut belief = self.belief_in_jobs(asked, &taken.jobs);
         self.use_it(life, &mut belief, || Instant::now() < until)
@@ -218,7 +218,7 @@ impl Actor {
         if is_long && self.rng.random() {
             self.take_longer(life, &mut belief, taken.session).await;
         } else if is_long {
-            // Others have them by then.
+            // By then other workers have claimed the jobs.
             self.context.sleep(SHORT_VISIBILITY_TIMEOUT * 2).await;
             drop(belief);
             return self.acknowledge_by_call(life, taken.jobs).await;
@@ -227,7 +227,7 @@ impl Actor {
         self.end_by_call(life, taken.jobs).await;
     }
 
-    /// Has jobs for longer than their time limit, and says so.
+    /// Keeps jobs beyond their visibility timeout by extending it.
     async fn take_longer(&mut self, life: &Incarnation, belief: &mut HoldRecord, session: i64) {
         for _ in 0..2 {
             let sent = Instant::now();
@@ -262,7 +262,7 @@ impl Actor {
         }
     }
 
-    /// Acknowledges jobs together, or ends each in a way of its own.
+    /// Acknowledges jobs in a batch, or finishes each one individually.
     async fn end_by_call(&mut self, life: &Incarnation, jobs: Vec<Job>) {
         if self.rng.random() {
             return self.acknowledge_by_call(life, jobs).await;
@@ -335,13 +335,13 @@ impl Actor {
                 let returned = self.ask(life, "queue", request, |mut baton, request| async move {
                     baton.return_job(request).await
                 });
-                // Where that fails, its time runs out.
+                // If this fails, the visibility timeout expires.
                 let _ = returned.await;
             }
         }
     }
 
-    /// Works until there are no more jobs, and tells what is left of all: dead jobs, and a number.
+    /// Drains the queue, then records the dead-lettered jobs and the remaining count.
     pub(super) async fn settle(&mut self, life: &Incarnation, limit: Instant) -> Result<(), Error> {
         let queue = queue(life)?;
         while !queue.is_empty().await? {

@@ -38,21 +38,21 @@ use crate::history::{Nanos, RecipeEvent, RecipeOp, Record, Recorder, nanos};
 
 /// Workload name in histories.
 pub const RECIPES: &str = "recipes";
-/// Keys that are not named by whoever uses a recipe begin with this.
+/// Prefix of the recipes' internal keys.
 pub const RESERVED: &str = "baton.recipes/";
-/// All of its keys begin with one of these.
+/// Prefixes of all keys of this workload.
 pub const PREFIXES: [&str; 2] = ["recipes/", RESERVED];
 
-/// Whoever waits for so long after the end of the load, when all others have long gone, waits in vain.
+/// A client that still waits this long after the load has ended, when all others have finished, is stuck.
 pub const STUCK_AFTER: Duration = Duration::from_secs(20);
-/// What was dropped is undone after this, where nothing is wrong.
+/// Time within which a dropped hold must be cleaned up in a healthy cluster.
 pub const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// How often a holder looks whether it still holds.
+/// Interval at which a holder checks that its hold is still valid.
 const POLL_INTERVAL: Duration = Duration::from_millis(3);
-/// The pause before something that failed is tried again.
+/// Delay before a retry.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Uses all recipes until the load is to end. `carelessly`: in wrong ways, which whoever judges has to notice.
+/// Exercises all recipes until the load ends. With `carelessly`, misuses them in ways that the checkers must detect.
 pub async fn run(context: Context, clients: u32, carelessly: bool) {
     let guarded = Arc::new(OnceLock::new());
     let part = |number| Actor {
@@ -82,11 +82,11 @@ struct Actor {
     number: u32,
     serial: u64,
     steps: u32,
-    /// The number of its process now.
+    /// The client's current process number.
     client: u32,
-    /// Once there are guarded keys.
+    /// Set once the write guard is installed.
     guarded: Arc<OnceLock<()>>,
-    /// It calls the server's own recipes at this step.
+    /// Whether this step uses the server-side recipes.
     by_call: bool,
 }
 
@@ -104,7 +104,7 @@ impl Actor {
                 continue;
             };
             for _ in 0..self.rng.random_range(3..=25) {
-                // What a call held may be over before the session is. Nobody answers one that is cut off.
+                // A hold by RPC may end before the session does. A partitioned client gets no responses.
                 let is_over = !life.session.is_alive() || life.process.is_cut_off();
                 if self.context.stopped() || is_over {
                     break;
@@ -137,13 +137,13 @@ impl Actor {
     async fn step(&mut self, life: &Incarnation) {
         self.steps += 1;
         let drawn = match self.carelessly {
-            // Some of everything, so that there is something to notice of each: six have done all of it after 23 steps.
+            // Cycle through the recipes so that each misuse occurs. Six clients cover all of them in 23 steps.
             true => (self.steps + self.number * 23) * 37 % 136,
             false => self.rng.random_range(0..136),
         };
-        // The server has no others.
+        // Only these recipes exist on the server side.
         let has_call = matches!(drawn, 0..65 | 70..84 | 92..100 | 112..);
-        // There are more ways to misuse the crate.
+        // The library offers more ways to be misused.
         let one_in = if self.carelessly { 9 } else { 3 };
         self.by_call = has_call && self.rng.random_range(0..one_in) == 0;
         let done = match drawn {
@@ -177,15 +177,15 @@ impl Actor {
         if life.session.is_alive() {
             self.look_for_strays(&life).await;
         }
-        // Where it was cut off, some processes come back and some never do.
+        // After a partition, some processes reconnect and others never do.
         if self.rng.random() || self.context.stopped() {
             life.process.reconnect();
         }
-        // Whoever waits for its end learns nothing more.
+        // Tasks that wait for the session's end get no further notification.
         drop(life.session);
     }
 
-    /// When the load is over: works until there are no more jobs, and looks at what is left.
+    /// After the load has ended, drains the queue and records the final state.
     async fn finish(mut self) {
         let limit = Instant::now() + STUCK_AFTER;
         while Instant::now() < limit {
@@ -197,7 +197,7 @@ impl Actor {
         }
     }
 
-    /// Everything that it held was given back, and what it dropped is being undone.
+    /// Looks for leaked keys, once all holds are released and the cleanup of dropped ones is under way.
     async fn look_for_strays(&mut self, life: &Incarnation) {
         let asked = self.now();
         let lease = life.session.id().lease();
@@ -247,7 +247,7 @@ impl Actor {
         self.context.recorder.add(Record::Deed(recipe_op));
     }
 
-    /// Tells of an error that no fault explains.
+    /// Records an error that no fault explains.
     fn failed(&self, name: &str, asked: Nanos, error: &Error) {
         let client = ClientError::Malformed(String::new());
         let is_own = match error {
@@ -262,7 +262,7 @@ impl Actor {
         }
     }
 
-    /// Waits for something that is free as soon as all others are done. Some walk away.
+    /// Waits for something that becomes available once the other clients finish. Sometimes abandons the wait.
     async fn wait<T, E>(
         &mut self,
         name: &str,
@@ -276,7 +276,7 @@ impl Actor {
         };
         let mut stop = self.context.stop.clone();
         let stuck = async {
-            // An error means that the run is gone.
+            // An error means that the run has ended.
             let _ = stop.wait_for(|stop| *stop).await;
             tokio::time::sleep(STUCK_AFTER).await;
         };
@@ -291,15 +291,15 @@ impl Actor {
         }
     }
 
-    /// Works for a while on what it believes to have, as far as `is_held` says so. Sometimes it is cut off, and believes until
-    /// it is told not to.
+    /// Acts as the holder for a while, as long as `is_held` returns true. Sometimes partitions the client, which then acts as the
+    /// holder until the library reports the loss.
     async fn use_it(
         &mut self,
         life: &Incarnation,
         belief: &mut HoldRecord,
         is_held: impl Fn() -> bool,
     ) {
-        // Whoever is cut off misuses nothing for a while.
+        // A partitioned client could not misuse anything for a while.
         let may_be_cut_off = !self.carelessly && !self.context.stopped();
         let is_cut_off = may_be_cut_off && self.rng.random_range(0..100) < 4;
         let mut time = Duration::from_millis(self.rng.random_range(1..=60));
@@ -311,7 +311,7 @@ impl Actor {
     }
 }
 
-/// What a client believes to have. It is taken down when this is dropped.
+/// A hold as the client perceives it. Recorded in the history on drop.
 struct HoldRecord {
     recorder: Recorder,
     recipe_ops: Vec<RecipeOp>,
@@ -325,7 +325,7 @@ impl HoldRecord {
         }
     }
 
-    /// Goes on for this time, or until it is not held any more.
+    /// Continues the hold for `time`, or until it is lost.
     async fn lasts(&mut self, time: Duration, is_held: impl Fn() -> bool) {
         let end = Instant::now() + time;
         while self.is_held(&is_held) && Instant::now() < end {
@@ -334,7 +334,7 @@ impl HoldRecord {
     }
 
     fn is_held(&mut self, is_held: impl Fn() -> bool) -> bool {
-        // Before it looks: what is held then was held now.
+        // Read the clock before the check, so that the hold was valid at this time.
         let now = self.recorder.now();
         let is_held = is_held();
         if is_held {
@@ -354,11 +354,11 @@ impl Drop for HoldRecord {
     }
 }
 
-/// A step by calls of the server, which tells of its errors itself.
+/// Runs a step that uses RPCs and records its own errors.
 async fn by(calls: impl Future<Output = ()>) -> Done {
     calls.await;
     Ok(())
 }
 
-/// What a step came to: where it failed, with the recipe and when that was asked.
+/// The result of a step. An error includes the recipe and the invocation time.
 type Done = Result<(), (&'static str, Nanos, Error)>;

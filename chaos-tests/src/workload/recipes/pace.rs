@@ -9,12 +9,12 @@ use rand::seq::IndexedRandom;
 use super::{Actor, Done, HoldRecord, Incarnation};
 use crate::history::{RecipeEvent, Share};
 
-/// So many permits there are in a second.
+/// Permits per second.
 pub const RATE: u32 = 10;
-/// So many can be taken at once.
+/// Maximum burst size.
 pub const BURST: u32 = 3;
 
-/// It is to start every second.
+/// The cron job, scheduled every second.
 const CRON: &str = "recipes/cron";
 const LIMITER: &str = "rate";
 const SECOND: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ impl Actor {
         self.use_it(life, &mut belief, || run.is_held()).await;
         drop(belief);
         if self.rng.random() {
-            // Where that fails it ends with the session.
+            // If this fails, the run ends with the session.
             let _ = run.finish().await;
         }
         Ok(())

@@ -17,7 +17,7 @@ use crate::history::RecipeEvent;
 
 const BARRIERS: &str = "recipes/barriers";
 
-/// Who is there, with their values.
+/// The registered members with their values.
 type Found = BTreeMap<String, String>;
 
 fn members(listed: ListGroupResponse) -> Found {
@@ -33,10 +33,10 @@ fn instances(found: FindServiceResponse) -> Found {
 }
 
 impl Actor {
-    /// Is there for as long as a call lasts.
+    /// Stays registered for the lifetime of a stream.
     pub(super) async fn attend_by_call(&mut self, life: &Incarnation, directory: &'static str) {
         let (asked, id) = (self.now(), self.unique());
-        // Nobody else has this name, so the value says no more.
+        // The name is unique, so the value adds no information.
         let request = match directory {
             GROUP => HoldRequest {
                 what: Some(Wanted::Group(GROUP.to_owned())),
@@ -82,7 +82,7 @@ impl Actor {
                 self.tell(&name, asked, RecipeEvent::Gone(id));
                 self.look_by_call(life, directory).await;
             }
-            // The call that told of it has failed.
+            // The stream that reported it has failed.
             Ok(false) => {}
             Err(_) => self.tell(&name, asked, RecipeEvent::Overlooked),
         }
@@ -111,7 +111,7 @@ impl Actor {
         }
     }
 
-    /// Who is there, and again whenever that has changed.
+    /// Streams the list of members, initially and after each change.
     async fn watch_by_call(
         &mut self,
         life: &Incarnation,
@@ -134,7 +134,7 @@ impl Actor {
         Ok(found.map(instances).boxed())
     }
 
-    /// Closes a barrier of its own, waits there, and opens it.
+    /// Closes a private barrier, waits at it, and opens it.
     pub(super) async fn pass_barrier(&mut self, life: &Incarnation) {
         let (asked, value) = (self.now(), self.unique());
         let barrier = format!("{BARRIERS}/{value}");
@@ -150,7 +150,7 @@ impl Actor {
         if closed.await.is_err() {
             return;
         }
-        // As if somebody were there while it is closed.
+        // Record the closed barrier as the presence of a member.
         let name = format!("{barrier}/{value}");
         let closed = self.recipe_op(&name, asked, RecipeEvent::There(value.clone()));
         let mut closed = HoldRecord::new(&self.context.recorder, [closed]);

@@ -12,23 +12,23 @@ use crate::client::{Connection, Dial, Stream, Users};
 use crate::history::Member;
 use crate::workload::{Context, auth};
 
-/// Bytes under way in one direction of a connection.
+/// Buffer size for each direction of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
 
 /// A process.
 #[derive(Debug)]
 pub struct Process {
-    /// Its client.
+    /// The process's client.
     pub client: Client,
-    /// Its way to members.
+    /// Connector to the members.
     dial: Dial,
     user: &'static str,
-    /// Whether its way is cut.
+    /// Whether the process is partitioned.
     cut: watch::Sender<bool>,
 }
 
 impl Process {
-    /// Starts one.
+    /// Starts a process.
     pub fn start(context: &Context) -> Self {
         let (far, cut) = (context.dial.clone(), watch::Sender::new(false));
         let is_cut = cut.subscribe();
@@ -60,27 +60,27 @@ impl Process {
         }
     }
 
-    /// The server's own recipes, at one member.
+    /// Returns a client for the server-side recipes at one member.
     pub fn baton(&self, member: Member) -> Baton {
         Baton::new(self.line(member))
     }
 
-    /// A connection of its own to one member.
+    /// Opens a dedicated connection to one member.
     pub fn line(&self, member: Member) -> Connection {
         self.dial.channel(member, self.user)
     }
 
-    /// Nothing reaches it any more, and it reaches nobody.
+    /// Partitions the process from all members.
     pub fn cut_off(&self) {
         self.cut.send_replace(true);
     }
 
-    /// Whether it is cut off.
+    /// Returns whether the process is partitioned.
     pub fn is_cut_off(&self) -> bool {
         *self.cut.borrow()
     }
 
-    /// It reaches members again.
+    /// Heals the partition.
     pub fn reconnect(&self) {
         self.cut.send_replace(false);
     }
@@ -93,7 +93,7 @@ async fn connect(
     mut cut: watch::Receiver<bool>,
 ) -> io::Result<Stream> {
     if cut.wait_for(|cut| !cut).await.is_err() {
-        // It died while it was cut off.
+        // The process died while partitioned.
         return std::future::pending().await;
     }
     let mut far = dial.connect(member, &user).await?;
@@ -105,7 +105,7 @@ async fn connect(
             _ = copy_bidirectional(&mut near, &mut far) => false,
         };
         if is_cut {
-            // Nobody is told as long as nobody can be.
+            // The close must not propagate during a partition.
             let _ = cut.wait_for(|cut| !cut).await;
         }
     });

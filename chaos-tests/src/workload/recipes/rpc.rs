@@ -17,47 +17,47 @@ use super::{Actor, Incarnation, RETRY_DELAY};
 use crate::client::{Connection, NO_ANSWER, is_definite_failure};
 use crate::history::{Nanos, RecipeEvent};
 
-/// The calls, at one member.
+/// A `baton.v1` client for one member.
 pub type Baton = BatonClient<Connection>;
 
-/// Times to live of what is held by a call, in milliseconds.
+/// TTLs of holds by RPC, in milliseconds.
 const TTL_MS: RangeInclusive<u32> = 1000..=2000;
-/// So often a call is sent until its outcome stays unknown.
+/// Attempts after which a call's outcome is recorded as unknown.
 const TRIES: u32 = 10;
-/// When it is sent to another member, though the first may still do it.
+/// Timeout after which a call is retried at another member, although the first may still execute it.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Why there is no answer.
+/// Why a call has no response.
 #[derive(Debug)]
 pub enum NoAnswer {
-    /// It was refused, and took no effect.
+    /// The call was rejected and had no effect.
     Refused,
-    /// It may have taken effect.
+    /// The call may have taken effect.
     Unknown,
 }
 
-/// Something that is held by a call. It is released when this is dropped.
+/// A hold tied to a stream. Released on drop.
 pub struct Call {
-    /// What.
+    /// The grant.
     pub held: Held,
-    /// Whose it is. Another call can go on with it.
+    /// The owning session, with which another call can resume the hold.
     pub session: i64,
-    /// Until when it is certain.
+    /// Deadline until which the hold is guaranteed.
     safe: watch::Receiver<Instant>,
 }
 
 impl Call {
-    /// Whether it is certain that nobody else has it.
+    /// Returns whether the hold is still guaranteed.
     pub fn is_safe(&self) -> bool {
         Instant::now() < *self.safe.borrow()
     }
 }
 
-/// What a call is told.
+/// The response stream of a hold.
 struct Answers {
     stream: Streaming<HoldResponse>,
     sent: Instant,
-    /// Until when it has what it has, be it a place in line.
+    /// Deadline until which the hold, or the position in the wait queue, is guaranteed.
     safe: Instant,
 }
 
@@ -77,7 +77,7 @@ impl Answers {
         })
     }
 
-    /// Whoever hears nothing for so long has nothing any more.
+    /// Returns the next response. The hold is lost if none arrives before the deadline.
     async fn next(&mut self) -> Result<HoldResponse, Status> {
         let answer = timeout_at(self.safe, self.stream.message()).await;
         let answer = answer.map_err(|_| Status::unavailable(NO_ANSWER))??;
@@ -86,13 +86,13 @@ impl Answers {
             return Err(Status::aborted(lost.reason));
         }
         let safe_for = Duration::from_millis(answer.safe_ms.into());
-        // It may have been long on its way.
+        // The response may have been delayed.
         let at_most = self.sent + Duration::from_millis(answer.safe_until_ms);
         self.safe = at_most.min(Instant::now() + safe_for);
         Ok(answer)
     }
 
-    /// Waits for what is wanted.
+    /// Waits for the grant.
     async fn held(mut self) -> Result<Call, Status> {
         loop {
             let answer = self.next().await?;
@@ -108,7 +108,7 @@ impl Answers {
         }
     }
 
-    /// Tells how long it is safe, until it is lost or given back.
+    /// Publishes the hold's deadline until the hold is lost or released.
     async fn follow(mut self, told: watch::Sender<Instant>) {
         loop {
             tokio::select! {
@@ -127,7 +127,7 @@ impl Answers {
 }
 
 impl Actor {
-    /// Waits for what is wanted, and holds it by a call to any member.
+    /// Acquires a hold through a stream to any member.
     pub(super) async fn hold(
         &mut self,
         life: &Incarnation,
@@ -149,8 +149,8 @@ impl Actor {
         }
     }
 
-    /// Asks one member after another until one answers. All are sent the same name of the call, so that it takes effect once.
-    /// Some answers are lost to whoever asked.
+    /// Tries members in turn until one responds. All attempts carry the same idempotency key. Some responses are deliberately
+    /// dropped.
     pub(super) async fn ask<Q: Clone, A, F>(
         &mut self,
         life: &Incarnation,
@@ -190,7 +190,7 @@ impl Actor {
         Err(NoAnswer::Unknown)
     }
 
-    /// Tells of a refusal that no fault explains.
+    /// Records a rejection that no fault explains.
     fn refused(&self, name: &str, asked: Nanos, status: &Status) {
         let is_of_server = std::error::Error::source(status).is_none();
         let is_own = match status.code() {
@@ -207,7 +207,7 @@ impl Actor {
     }
 }
 
-/// Whether a member has refused it for good. Others may still take what one does not take now.
+/// Returns whether a rejection is final. After a transient error, another member may still accept the call.
 fn is_refusal(status: &Status) -> bool {
     let is_about_now = matches!(status.code(), Code::Unavailable | Code::Unauthenticated);
     !is_about_now && (is_definite_failure(status) || status.message().starts_with("baton: "))

@@ -12,13 +12,13 @@ use crate::history::{Nanos, RecipeEvent, Share};
 
 /// The election; its key layout is etcd's.
 pub const ELECTION: &str = "recipes/lead";
-/// How many permits there are, until somebody changes it.
+/// Initial limit of the semaphore.
 pub const PERMITS: u32 = 3;
 
 const LOCKS: [&str; 3] = ["recipes/lock/a", "recipes/lock/b", "recipes/lock/c"];
 
 impl Actor {
-    /// That it holds something by this grant, which it asked for then.
+    /// Starts recording a hold with this grant and invocation time.
     fn belief<'a>(
         &self,
         names: impl IntoIterator<Item = &'a str>,
@@ -41,7 +41,7 @@ impl Actor {
         let semaphore = life.session.semaphore(&title, PERMITS).map_err(at)?;
         if self.rng.random_range(0..12) == 0 {
             let limit = self.rng.random_range(1..=5);
-            // Until it is certain, it may come at any time.
+            // Until acknowledged, the change may take effect at any time.
             let mut set = self.recipe_op(&name, asked, RecipeEvent::Limit(limit));
             let done = semaphore.set_limit(limit).await;
             set.told = done.as_ref().map_or(Nanos::MAX, |()| self.now());
@@ -72,7 +72,7 @@ impl Actor {
         self.use_it(life, &mut belief, || grant.is_held()).await;
         drop(belief);
         if self.rng.random() {
-            // Where that fails it is given back with the session.
+            // If this fails, the permit is released with the session.
             let _ = permit.release().await;
         }
         Ok(())
@@ -83,7 +83,7 @@ impl Actor {
         let (asked, session) = (self.now(), &life.session);
         let at = |error| ("locks", asked, error);
         let is_tried = self.rng.random_range(0..4) == 0;
-        // Only several at once can be taken carelessly.
+        // Only multi-locks can be misused.
         let kind = match self.carelessly {
             true => 3,
             false => self.rng.random_range(0..4),
@@ -162,14 +162,14 @@ impl Actor {
         Ok(())
     }
 
-    /// The same by calls of the server.
+    /// Acquires the same holds by RPC.
     pub(super) async fn hold_by_call(&mut self, life: &Incarnation) {
         let names = LOCKS.choose_multiple(&mut self.rng, 2).copied();
         let mut names: Vec<String> = names.map(str::to_owned).collect();
         let mut request = HoldRequest::default();
         let mut share = Share::Alone;
         match self.rng.random_range(0..6) {
-            // Both, or only one of them.
+            // Both locks, or only one.
             0 => {
                 request.what = Some(Wanted::Lock(names[0].clone()));
                 request.also = vec![names[1].clone()];
@@ -202,7 +202,7 @@ impl Actor {
         if call.is_safe() {
             return;
         }
-        // Its member may have stopped. Another one goes on with it if nobody has got it by then.
+        // The member may have stopped. Another member resumes the hold unless it has passed to another client.
         request.session = call.session;
         request.fencing_token = call.held.fencing_token;
         request.wait_ms = Some(0);
@@ -212,7 +212,7 @@ impl Actor {
         }
     }
 
-    /// Works on what a call holds. Some hold it for so long that it has to be renewed.
+    /// Uses a hold acquired by RPC, sometimes long enough to require renewal.
     async fn count_on(
         &mut self,
         life: &Incarnation,
@@ -255,7 +255,7 @@ impl Actor {
         let successor: Option<SessionId> = successors.choose(&mut self.rng);
         let asked = self.now();
         let handed_over = match successor {
-            // To nobody.
+            // Resign without a successor.
             _ if self.carelessly => leadership.resign().await,
             Some(successor) => leadership.hand_over(successor).await,
             None => return Ok(()),

@@ -27,31 +27,31 @@ use crate::history::{Outcome, Request};
 /// Workload name in histories, and key prefix.
 pub const ROLES: &str = "roles";
 
-/// Whose rights come and go.
+/// The users whose permissions change.
 pub const USERS: [&str; 3] = ["ada", "ben", "cora"];
 
-/// Where the keys begin that rights are about.
+/// The key prefixes that permissions cover.
 const SHELVES: [&str; 2] = ["roles/a/", "roles/b/"];
 
-/// Keys on a shelf.
+/// Keys per prefix.
 const KEYS: usize = 4;
 
-/// Roles at a time, about.
+/// Approximate number of roles at a time.
 const MANY: usize = 10;
 
 /// The longest pause of the administrator.
 const PAUSE: Duration = Duration::from_millis(600);
 
-/// How long the administrator goes on removing roles once the load is to end and answers are lost.
+/// How long the administrator keeps retrying role deletions after the load has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// The longest that a watch is read for whose right is gone for good.
+/// Maximum time to keep reading a watch whose permission is permanently revoked.
 const DRAIN_READ_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// What is said of a role that is not there.
+/// The error for a role that does not exist.
 const NO_ROLE: &str = "role name not found";
 
-/// Runs `clients` users at work, half as many that watch, and the administrator.
+/// Runs `clients` users that read and write, half as many that watch, and the administrator.
 pub async fn run(context: Context, clients: u32) {
     let (closed, is_closed) = watch::channel(false);
     let mut tasks = JoinSet::new();
@@ -86,7 +86,7 @@ fn any<T: Copy>(of: &[T], rng: &mut SmallRng) -> T {
     of[rng.random_range(0..of.len())]
 }
 
-/// A user at work, now here and now there, whether it may or not.
+/// Sends requests for random keys as one user, whether or not they are permitted.
 async fn work(mut context: Context, number: u32) {
     let name = format!("{ROLES}/{number}");
     let mut rng = context.rng(&name);
@@ -120,7 +120,7 @@ async fn work(mut context: Context, number: u32) {
     }
 }
 
-/// A read or a write that is all there is in a transaction within a transaction.
+/// Builds a nested transaction that contains a single read or write.
 fn within_transactions(shelf: &str, value: String, rng: &mut SmallRng) -> Request {
     let key = format!("{shelf}a");
     let op = if rng.random_bool(0.5) {
@@ -136,7 +136,7 @@ fn within_transactions(shelf: &str, value: String, rng: &mut SmallRng) -> Reques
 struct Watcher {
     context: Context,
     rng: SmallRng,
-    /// Turns true when nobody has a right any more.
+    /// Becomes true once all permissions are revoked.
     closed: watch::Receiver<bool>,
 }
 
@@ -148,7 +148,7 @@ impl Watcher {
         }
     }
 
-    /// One watch, until its right is gone or its time is over.
+    /// Runs one watch until it loses its permission or its time is up.
     async fn turn(&mut self) {
         let rng = &mut self.rng;
         let member = self.context.any_member(rng);
@@ -173,7 +173,7 @@ impl Watcher {
             let now = Instant::now();
             let is_over = match (self.context.stopped(), *self.closed.borrow()) {
                 (false, _) => now >= until,
-                // It is to see how its right ends.
+                // Keep watching to observe the revocation.
                 (true, false) => false,
                 (true, true) => now >= *closed_at.get_or_insert(now) + DRAIN_READ_TIMEOUT,
             };
@@ -189,7 +189,7 @@ impl Watcher {
     }
 }
 
-/// A role as the administrator knows it.
+/// The administrator's view of a role.
 struct Role {
     name: String,
     user: &'static str,
@@ -201,9 +201,9 @@ struct Administrator {
     rng: SmallRng,
     client: Client,
     roles: Vec<Role>,
-    /// How many there were.
+    /// Number of roles created so far.
     made: u64,
-    /// When it stops trying, once the load is to end.
+    /// Deadline for retries, set when the load ends.
     limit: Option<Instant>,
 }
 
@@ -225,7 +225,7 @@ impl Administrator {
         }
     }
 
-    /// A new role for somebody.
+    /// Creates a role and grants it to a user.
     async fn create(&mut self) {
         self.made += 1;
         let role = Role {
@@ -249,7 +249,7 @@ impl Administrator {
         self.roles.push(role);
     }
 
-    /// Changes what a role, or its user, may do.
+    /// Changes the permissions of a role or its user.
     async fn change(&mut self, mut role: Role) {
         let request = match self.rng.random_range(0..4) {
             0 => return self.remove(&role.name).await,
@@ -289,7 +289,7 @@ impl Administrator {
         }
     }
 
-    /// Whether it was certainly done.
+    /// Sends a request and returns whether it definitely succeeded.
     async fn ask(&mut self, request: Request) -> bool {
         let outcome = self.client.call(request).await;
         if !matches!(outcome, Outcome::Ok(_)) {
@@ -299,7 +299,7 @@ impl Administrator {
         matches!(outcome, Outcome::Ok(_))
     }
 
-    /// Removes a role, until it is certain that there is none of this name.
+    /// Deletes a role, retrying until it definitely does not exist.
     async fn remove(&mut self, name: &str) {
         loop {
             let role = name.to_owned();
@@ -319,7 +319,7 @@ impl Administrator {
     }
 }
 
-/// A right to something: a shelf mostly, all of them, or one key.
+/// Generates a permission: usually for one prefix, otherwise for all prefixes or a single key.
 fn permission(rng: &mut SmallRng) -> Permission {
     let types = [Type::Readwrite, Type::Readwrite, Type::Read, Type::Write];
     let perm_type = any(&types, rng);

@@ -14,10 +14,10 @@ use crate::workload::{Context, auth, kv_ops, watch};
 /// The longest pause between two guests.
 const PAUSE: Duration = Duration::from_millis(1500);
 
-/// How often a guest tries to log in.
+/// Maximum login attempts per guest.
 const TRIES: usize = 5;
 
-/// One guest after another, until the load is to end.
+/// Runs guests sequentially until the load ends.
 pub async fn run(mut context: Context) {
     let mut rng = context.rng("guests");
     for number in 1_u64.. {
@@ -30,16 +30,16 @@ pub async fn run(mut context: Context) {
         let mut root = context.client(ROLES, member);
         let name = format!("guest {number}");
         if welcome(&context, &mut root, &name).await {
-            // For the next guest there is another name, whatever becomes of this.
+            // The next guest has a different name, so the outcome does not matter.
             root.call(pb::AuthUserDeleteRequest { name }).await;
         }
     }
 }
 
-/// Has a guest come and its password changed, and tries its token at every member that has heard of that. False if there never
-/// was such a user.
+/// Creates a guest, logs it in, changes its password, and tries the old token at every member that has applied the change.
+/// Returns false if the user was never created.
 async fn welcome(context: &Context, root: &mut Client, name: &str) -> bool {
-    // Such a user may read everything.
+    // The guest may read all keys.
     let requests = [
         auth::user(name, true),
         auth::grant_role(name, watch::WORKLOAD),
@@ -50,7 +50,7 @@ async fn welcome(context: &Context, root: &mut Client, name: &str) -> bool {
         }
     }
     let mut context = context.clone();
-    // A token that it shares with nobody. Once it has lost that, its password is no good.
+    // The guest gets its own token. Once that is invalid, the old password cannot renew it.
     context.dial = context.dial.with_users(Users::Tokens(Tokens::default()));
     let mut guest = context.client_of_user(ROLES, root.member(), name);
     let mut tries = 0;
@@ -70,7 +70,7 @@ async fn welcome(context: &Context, root: &mut Client, name: &str) -> bool {
     }
     for member in 1..=context.members {
         root.move_to(member);
-        // A member that answers this has heard of the change.
+        // A member that serves this read has applied the change.
         if matches!(root.call(kv_ops::get("roles/a/a")).await, Outcome::Ok(_)) {
             guest.move_to(member);
             guest.call(kv_ops::get("roles/a/a")).await;

@@ -26,13 +26,13 @@ use super::stream::Stream;
 /// Workload name in histories.
 pub const WORKLOAD: &str = "watch";
 
-/// The longest a watcher reads on after the load has ended.
+/// Maximum time that a watcher keeps reading after the load has ended.
 const DRAIN_READ_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// The longest time a reader does not read.
+/// Longest pause of a slow reader.
 const SLOW: Duration = Duration::from_millis(2500);
 
-/// Runs `clients` clients that watch, and a third as many that write.
+/// Runs `clients` watchers and a third as many writers.
 pub async fn run(context: Context, clients: u32) {
     let newest = LatestRevision::default();
     let mut tasks = JoinSet::new();
@@ -58,23 +58,23 @@ struct Watcher {
     newest: LatestRevision,
 }
 
-/// How a turn at a stream is taken.
+/// Options for one round of reading a stream.
 struct RoundOptions {
-    /// When it ends.
+    /// End of the round.
     until: Instant,
-    /// How many messages it takes at most.
+    /// Maximum number of responses.
     messages: u32,
-    /// How likely it is that the client asks for progress after a message.
+    /// Probability of a progress request after each response.
     asks: f64,
     /// The longest pause between two messages.
     pause: Duration,
 }
 
-/// Why a turn ended.
+/// Why a round ended.
 enum EndReason {
-    /// The client has had enough of it.
+    /// The client reached its time or response limit.
     Enough,
-    /// The stream is gone, or nobody is left on it.
+    /// The stream broke or has no watchers left.
     Gone,
 }
 
@@ -108,7 +108,7 @@ impl Watcher {
         }
     }
 
-    /// One watch, followed from member to member.
+    /// Follows one watch across failovers between members.
     async fn wander(&mut self) {
         let watcher = self.context.recorder.next_watcher();
         let wish = spec::draw(&mut self.rng, self.newest.get());
@@ -172,7 +172,7 @@ impl Watcher {
         }
     }
 
-    /// Watches whose ids the client chose: an id that is in use is asked for again, and one that was ended is used anew.
+    /// Exercises client-chosen watch IDs: requests an ID that is in use, and reuses a cancelled one.
     async fn ids(&mut self) {
         let member = self.context.any_member(&mut self.rng);
         let mut cursors = BTreeMap::new();
@@ -185,7 +185,7 @@ impl Watcher {
             let (watcher, create) = self.with_id(watch_id, &mut cursors);
             stream.watch(watcher, create);
         }
-        // Until the first is there to be ended.
+        // Wait until the first watch is created and can be cancelled.
         match stream.receive_within(self.context.call_timeout).await {
             Ok(Some((watchers, response))) => {
                 let mut open = BTreeSet::from([first]);
@@ -211,15 +211,15 @@ impl Watcher {
     ) -> (u32, pb::WatchCreateRequest) {
         let watcher = self.context.recorder.next_watcher();
         let mut create = spec::narrow(&mut self.rng, self.newest.get());
-        // Compaction would end a watch of the past, and the id be free again without the client's doing.
+        // Compaction could cancel a historical watch and free its ID unexpectedly.
         create.start_revision = 0;
         create.watch_id = watch_id;
         cursors.insert(watcher, Cursor::of(&create, false));
         (watcher, create)
     }
 
-    /// Reads a stream for a turn, and leaves it in one way or another. A watcher that ended stays in `cursors` only if history
-    /// was compacted under it: it may go on from there.
+    /// Reads a stream for one round, then leaves it. An ended watcher stays in `cursors` only if compaction cancelled it, so that
+    /// it can resume from the compact revision.
     async fn sit(
         &mut self,
         mut stream: Stream,
@@ -241,7 +241,7 @@ impl Watcher {
                 for watcher in &open {
                     stream.cancel(*watcher);
                 }
-                // Confirmations come behind what is under way; a client that went at once would not see either.
+                // Cancel confirmations follow the events in flight. A client that left immediately would see neither.
                 let limit = Instant::now() + self.context.call_timeout;
                 while !open.is_empty() && Instant::now() < limit {
                     let left = limit - Instant::now();
@@ -295,7 +295,7 @@ impl Watcher {
         EndReason::Enough
     }
 
-    /// The load has ended: reads until every watcher has come to the newest write, or time is up.
+    /// After the load has ended, reads until every watcher has seen the last write or the timeout expires.
     async fn read_on(
         &mut self,
         mut stream: Stream,
@@ -327,7 +327,7 @@ impl Watcher {
     }
 }
 
-/// Takes a message in.
+/// Processes a response.
 fn advance(
     cursors: &mut BTreeMap<u32, Cursor>,
     open: &mut BTreeSet<u32>,

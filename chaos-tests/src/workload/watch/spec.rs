@@ -11,29 +11,29 @@ use rand::seq::IndexedRandom;
 
 use crate::workload::kv_ops::prefix_end;
 
-/// Where the keys lie.
+/// Prefix of the workload's keys.
 pub const PREFIX: &str = "watch/";
 
-/// How many there are.
+/// Number of keys.
 pub const KEYS: u32 = 16;
 
-/// Where the keys of other workloads lie.
+/// Key prefixes of other workloads.
 const OTHERS: [&str; 5] = ["register/", "append/", "lease/", "lock/", "election/"];
 
-/// How far beyond the newest revision a watch of the future starts.
+/// Distance from the current revision at which a future watch starts.
 const AHEAD: RangeInclusive<i64> = 1..=60;
 
-/// One of the keys.
+/// Returns a random key.
 pub fn key(rng: &mut SmallRng) -> Bytes {
     Bytes::from(format!("{PREFIX}{:02}", rng.random_range(0..KEYS)))
 }
 
-/// Everything that begins with `prefix`.
+/// Returns the key range for `prefix`.
 pub fn prefix(prefix: &str) -> (Bytes, Bytes) {
     (Bytes::from(prefix.to_owned()), prefix_end(prefix))
 }
 
-/// Keys to watch: one, a range, a prefix, or all from one on.
+/// Generates keys to watch: one key, a range, a prefix, or an open-ended range.
 fn keys(rng: &mut SmallRng) -> (Bytes, Bytes) {
     let one = key(rng);
     match rng.random_range(0..10) {
@@ -45,7 +45,7 @@ fn keys(rng: &mut SmallRng) -> (Bytes, Bytes) {
             } else {
                 (other, one)
             };
-            // A range that ends where it begins is empty, and refused.
+            // The server rejects an empty range.
             let to = if from == to { prefix(PREFIX).1 } else { to };
             (from, to)
         }
@@ -56,7 +56,7 @@ fn keys(rng: &mut SmallRng) -> (Bytes, Bytes) {
     }
 }
 
-/// One key, from the present or the near past on: what many watchers of a stream ask for.
+/// Generates a single-key watch from the current or a recent revision, for streams with many watchers.
 pub fn narrow(rng: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
     pb::WatchCreateRequest {
         key: key(rng),
@@ -70,7 +70,7 @@ pub fn narrow(rng: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
     }
 }
 
-/// A watch of any kind, in a store whose newest revision is about `newest`.
+/// Generates any kind of watch, for a store at approximately revision `newest`.
 pub fn draw(rng: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
     let (key, range_end) = keys(rng);
     let newest = newest.max(1);
@@ -98,17 +98,17 @@ pub fn draw(rng: &mut SmallRng, newest: i64) -> pb::WatchCreateRequest {
     }
 }
 
-/// How far a watcher has come: what a client keeps in order to go on elsewhere.
+/// A watcher's position, from which the client resumes at another member.
 #[derive(Debug, Clone, Copy)]
 pub struct Cursor {
-    /// The first revision it has not been told of; 0 for the present.
+    /// First revision not yet delivered, or 0 for the current revision.
     pub next: i64,
-    /// Whether it believes progress notifications.
+    /// Whether progress notifications advance the cursor.
     pub trusts_progress: bool,
 }
 
 impl Cursor {
-    /// Where a watch that was asked for begins.
+    /// Returns the initial position of a requested watch.
     pub fn of(create: &pb::WatchCreateRequest, trusts_progress: bool) -> Self {
         Self {
             next: create.start_revision,
@@ -116,12 +116,12 @@ impl Cursor {
         }
     }
 
-    /// Moves on by a message.
+    /// Advances the cursor past a response.
     pub fn take(&mut self, response: &pb::WatchResponse) {
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         let last = response.events.last().and_then(|event| event.kv.as_ref());
         let next = match last {
-            // The rest of the revision may be in the next part.
+            // The rest of the revision may be in the next fragment.
             _ if response.fragment => 0,
             Some(last) => last.mod_revision + 1,
             None if response.compact_revision > 0 => response.compact_revision,

@@ -15,19 +15,18 @@ use super::spec::{self, KEYS, PREFIX, key};
 use crate::history::{Outcome, Request};
 use crate::workload::Context;
 
-/// Keys of a revision that does not fit a message, and the size of each value in bytes. They fit a request, but not a message
-/// that carries the values before as well.
+/// Key count and value size in bytes of an oversized revision. It fits in a request, but not in a response with `prev_kv`.
 const LARGE: (u32, usize) = (6, 150_000);
 
-/// After how many writes the first writer makes such a revision; it takes two.
+/// Write counts at which the first writer creates an oversized revision. The second one has large previous values.
 const LARGE_AT: [u64; 2] = [40, 41];
 
-/// The highest revision that a writer of the run was answered.
+/// The highest revision acknowledged to any writer of the run.
 #[derive(Debug, Clone, Default)]
 pub struct LatestRevision(Arc<AtomicI64>);
 
 impl LatestRevision {
-    /// Reads it.
+    /// Returns the revision.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -37,7 +36,7 @@ impl LatestRevision {
     }
 }
 
-/// Values that nobody else writes.
+/// Generator of unique values.
 struct Values {
     writer: u32,
     serial: u64,

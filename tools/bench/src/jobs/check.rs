@@ -27,9 +27,9 @@ pub async fn all(client: &Client, plan: &Plan) -> Result<()> {
             let key = String::from_utf8_lossy(&result.key);
             let job = planned
                 .next()
-                .with_context(|| format!("{key} is a result of no job"))?;
+                .with_context(|| format!("result {key} does not belong to any job"))?;
             if key != format!("{RESULTS}{job}") {
-                bail!("the job {job} was lost: the next result is {key}");
+                bail!("job {job} was lost: the next result is {key}");
             }
             let began = once(job, result)?;
             if let Some((last, done)) = before
@@ -37,13 +37,13 @@ pub async fn all(client: &Client, plan: &Plan) -> Result<()> {
                 && plan.is_in_order(job)
                 && began <= done
             {
-                bail!("{job} was begun at revision {began}, and {last} done at {done}");
+                bail!("job {job} was claimed at revision {began}, but its predecessor {last} completed at {done}");
             }
             before = Some((job, result.create_revision));
         }
     }
     match planned.next() {
-        Some(lost) => bail!("the job {lost} was lost, and all behind it"),
+        Some(lost) => bail!("job {lost} and all later jobs were lost"),
         None => Ok(()),
     }
 }
@@ -51,10 +51,10 @@ pub async fn all(client: &Client, plan: &Plan) -> Result<()> {
 /// Checks that the job was acknowledged once, and returns its fencing token: the revision of the claim.
 fn once(job: PlannedJob, result: &KeyValue) -> Result<i64> {
     if result.version != 1 {
-        bail!("the job {job} was acknowledged {} times", result.version);
+        bail!("job {job} was acknowledged {} times", result.version);
     }
     let token = std::str::from_utf8(&result.value)?.parse();
-    token.with_context(|| format!("the result of {job} is no token"))
+    token.with_context(|| format!("the result of job {job} is not a valid fencing token"))
 }
 
 /// Checks that no job, claim or waiter key remains in the queue.

@@ -33,24 +33,24 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// The size of the test.
 #[derive(Args, Clone)]
 pub struct Options {
-    /// The server. Default: batond beside this executable.
+    /// The server executable. Default: batond next to this executable.
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Members of its cluster.
+    /// Cluster size.
     #[arg(long, default_value_t = 1)]
     members: usize,
     #[arg(long, default_value_t = 1_000_000)]
     jobs: usize,
-    /// Half of the jobs belong to one of so many groups, whose jobs are done in order.
+    /// Number of ordered groups. Half of the jobs belong to a group.
     #[arg(long, default_value_t = 1000)]
     groups: usize,
-    /// Processes that do the jobs.
+    /// Number of worker processes.
     #[arg(long, default_value_t = 64)]
     workers: usize,
-    /// Jobs that a worker takes at a time.
+    /// Number of jobs that a worker claims at a time.
     #[arg(long, default_value_t = 20)]
     batch: usize,
-    /// Milliseconds between two kills, on average.
+    /// Mean interval between worker kills, in milliseconds.
     #[arg(long, default_value_t = 500)]
     kill_every: u64,
 }
@@ -89,7 +89,7 @@ pub async fn run(options: &Options) -> Result<()> {
             (left, last_done) = (now, Instant::now());
         }
         if last_done.elapsed() > TIMEOUT {
-            bail!("{left} jobs are left, and none was done for {TIMEOUT:?}");
+            bail!("no job completed for {TIMEOUT:?}; {left} jobs remain");
         }
         progress.report(plan.count() - usize::try_from(left)?)?;
     }
@@ -98,7 +98,7 @@ pub async fn run(options: &Options) -> Result<()> {
     drop(workers);
     check::all(&client, &plan).await?;
     check::nothing_is_left(&client, QUEUE).await?;
-    println!("each job was done once, those of a group in order, and nothing is left in the queue");
+    println!("every job was acknowledged exactly once, groups ran in order, and the queue is empty");
     session.close().await?;
     Ok(())
 }
@@ -178,7 +178,7 @@ impl Workers {
         let index = usize::try_from(random_below(self.running.len() as u64))?;
         let mut worker = self.running.swap_remove(index);
         if let Some(status) = worker.try_wait()? {
-            bail!("a worker ended by itself: {status}");
+            bail!("a worker exited unexpectedly: {status}");
         }
         worker.kill()?;
         worker.wait()?;
@@ -223,7 +223,7 @@ impl<'a> Progress<'a> {
     }
 
     fn report_now(&mut self, count: usize) -> Result<()> {
-        let now = self.cluster.usage().context("a server ended")?;
+        let now = self.cluster.usage().context("a server exited")?;
         let (at, before, used) = &self.last;
         let more = count.saturating_sub(*before).max(1) as f64;
         println!(

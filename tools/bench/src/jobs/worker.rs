@@ -32,7 +32,7 @@ pub async fn work(worker: &Worker) -> Result<()> {
     loop {
         // On a busy machine the session may expire or a request may time out.
         if let Err(error) = work_in_a_session(&client, worker).await {
-            println!("a worker begins anew: {error}");
+            println!("worker is restarting its session: {error}");
             tokio::time::sleep(PAUSE).await;
         }
     }

@@ -55,7 +55,7 @@ impl Client for Calls {
             return Ok(None);
         };
         let Some(job::Content::Text(content)) = taken.content.take() else {
-            bail!("the job {} has no text", taken.id);
+            bail!("job {} has no text payload", taken.id);
         };
         Ok(Some((content, taken)))
     }
@@ -106,7 +106,7 @@ impl Client for Library {
         let Some(job) = self.queue.try_pop().await? else {
             return Ok(None);
         };
-        let content = String::from_utf8(job.payload().to_vec()).context("a job is no text")?;
+        let content = String::from_utf8(job.payload().to_vec()).context("a job's payload is not valid UTF-8")?;
         Ok(Some((content, job)))
     }
 

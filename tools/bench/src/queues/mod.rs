@@ -31,34 +31,34 @@ const MARKERS: [&str; 2] = ["<!-- queues -->", "<!-- end of queues -->"];
 /// Selects the queues and the amount of work.
 #[derive(Args)]
 pub struct Options {
-    /// The server of Baton. Default: batond beside this executable.
+    /// The Baton server executable. Default: batond next to this executable.
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Only these queues, separated by commas.
+    /// Runs only these queues, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Kind>,
     #[arg(long, default_value_t = 20_000)]
     jobs: usize,
-    /// Workers. Each has a connection of its own, and takes, does and finishes one job after another.
+    /// Number of workers. Each has its own connection and claims and acknowledges one job at a time.
     #[arg(long, default_value_t = 64)]
     workers: usize,
-    /// Rounds; each has every queue do all jobs, on new servers.
+    /// Number of rounds. In each round every queue processes all jobs on new servers.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Writes the table into this page, between its two marks.
+    /// Writes the table into this page, between its two markers.
     #[arg(long)]
     page: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum Kind {
-    /// Baton's calls for jobs, one member.
+    /// Baton's job RPCs, one member.
     Calls1,
-    /// The same, three members.
+    /// Baton's job RPCs, three members.
     Calls3,
-    /// Baton's library for Rust, one member.
+    /// Baton's Rust library, one member.
     Library1,
-    /// The same, three members.
+    /// Baton's Rust library, three members.
     Library3,
     Redis,
     Postgres,
@@ -120,8 +120,8 @@ impl Kind {
         Ok(match self {
             Self::Calls1 => "Baton, one member".to_owned(),
             Self::Calls3 => "Baton, three members".to_owned(),
-            Self::Library1 => "Baton, one member, by the library for Rust".to_owned(),
-            Self::Library3 => "Baton, three members, by the library for Rust".to_owned(),
+            Self::Library1 => "Baton, one member, Rust library".to_owned(),
+            Self::Library3 => "Baton, three members, Rust library".to_owned(),
             Self::Redis => redis::version()?,
             Self::Postgres => postgres::version()?,
         })
@@ -190,11 +190,11 @@ async fn do_all<C: Client>(clients: Vec<C>, servers: &[u32], jobs: usize) -> Res
     let mut left: BTreeSet<String> = (0..jobs).map(content).collect();
     for content in all.iter().flat_map(|(_, done)| done) {
         if !left.remove(content) {
-            bail!("the job {content} was done twice, or never added");
+            bail!("job {content} was completed twice, or never pushed");
         }
     }
     match left.first() {
-        Some(lost) => bail!("{} jobs were lost, the first of them {lost}", left.len()),
+        Some(lost) => bail!("{} jobs were lost, starting with {lost}", left.len()),
         None => Ok([added, finished]),
     }
 }

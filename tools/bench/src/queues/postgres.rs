@@ -37,13 +37,13 @@ const FINISH: &str = "DELETE FROM jobs WHERE id = $1 AND attempt = $2";
 /// Returns the `bin` directory of the newest installed version.
 fn programs() -> Result<PathBuf> {
     let releases = std::fs::read_dir(RELEASES);
-    let releases = releases.with_context(|| format!("no PostgreSQL is in {RELEASES}"))?;
+    let releases = releases.with_context(|| format!("PostgreSQL not found in {RELEASES}"))?;
     let releases = releases.filter_map(|release| {
         let release = release.ok()?;
         Some((release.file_name().to_str()?.parse::<u32>().ok()?, release))
     });
     let latest = releases.max_by_key(|(number, _)| *number);
-    let (_, latest) = latest.with_context(|| format!("no PostgreSQL is in {RELEASES}"))?;
+    let (_, latest) = latest.with_context(|| format!("PostgreSQL not found in {RELEASES}"))?;
     Ok(latest.path().join("bin"))
 }
 
@@ -166,7 +166,7 @@ impl Client for Postgres {
 
     async fn finish(&mut self, (id, attempt): Self::Job) -> Result<()> {
         let deleted = self.client.execute(&self.finish, &[&id, &attempt]).await?;
-        ensure!(deleted == 1, "another worker has the job {id}");
+        ensure!(deleted == 1, "job {id} was claimed by another worker");
         Ok(())
     }
 }

@@ -39,7 +39,7 @@ impl Server {
         while server.connect().await.is_err() {
             if server.child.try_wait()?.is_some() || started.elapsed() > STARTS_WITHIN {
                 bail!(
-                    "{command:?} does not serve:\n{}",
+                    "{command:?} is not accepting connections:\n{}",
                     std::fs::read_to_string(&path).unwrap_or_default()
                 );
             }

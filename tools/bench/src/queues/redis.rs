@@ -107,7 +107,7 @@ impl Client for Redis {
         let mut finish = cmd("EVALSHA");
         finish.arg(&[self.finish.as_str(), "1", "taken", &content, &deadline]);
         let removed: u64 = finish.query_async(&mut self.connection).await?;
-        ensure!(removed == 1, "another worker has the job {content}");
+        ensure!(removed == 1, "job {content} was claimed by another worker");
         Ok(())
     }
 }

@@ -30,11 +30,11 @@ const FILL_TIMEOUT: Duration = Duration::from_secs(900);
 /// How a lock is acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Method {
-    /// The server's lock service, one call for each step.
+    /// The server's lock service: one RPC each to lock and unlock.
     Rpc,
-    /// What Go's `concurrency.Mutex` does with transactions and watches.
+    /// The client-side algorithm of Go's `concurrency.Mutex`, with transactions and watches.
     EtcdAlgorithm,
-    /// Baton's recipes. The other side is measured with etcd's algorithm, which is what its users have.
+    /// Baton's recipes. The second server uses etcd's algorithm, as its users would.
     Recipe,
     /// The server's election service.
     #[value(skip)]
@@ -102,7 +102,7 @@ impl Endpoint {
                 return Ok(());
             }
             if started.elapsed() > FILL_TIMEOUT {
-                bail!("{queued} of {count} stand in line after {FILL_TIMEOUT:?}");
+                bail!("only {queued} of {count} contenders are queued after {FILL_TIMEOUT:?}");
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -143,7 +143,7 @@ impl Contender {
         match self {
             Self::Lease(contender) => contender.release().await,
             Self::Session(_, guard) => {
-                guard.take().context("nothing is held")?.release().await?;
+                guard.take().context("the lock is not held")?.release().await?;
                 Ok(None)
             }
         }
@@ -194,7 +194,7 @@ impl LeaseContender {
             Method::Rpc => {
                 let request = lock::LockRequest { name, lease };
                 let response: lock::LockResponse = self.connection.call(LOCK, &request).await?;
-                ensure!(response.key == self.key, "the key of another lock");
+                ensure!(response.key == self.key, "the response has the key of another lock");
                 rpc::revision(response.header).map(Some)
             }
             Method::Election => {
@@ -203,7 +203,7 @@ impl LeaseContender {
                 let response: election::CampaignResponse =
                     self.connection.call(CAMPAIGN, &request).await?;
                 let leader = self.leader.insert(response.leader.context("no leader")?);
-                ensure!(leader.key == self.key, "the key of another candidate");
+                ensure!(leader.key == self.key, "the response has the key of another candidate");
                 Ok(Some(leader.rev))
             }
             Method::EtcdAlgorithm | Method::Recipe => self.enqueue_and_wait().await.map(|()| None),
@@ -241,11 +241,11 @@ impl LeaseContender {
         let created = |range: pb::RangeResponse| range.kvs.first().map(|kv| kv.create_revision);
         let own = match responses.next().flatten() {
             Some(Response::ResponsePut(put)) => rpc::revision(put.header)?,
-            Some(Response::ResponseRange(range)) => created(range).context("no own key")?,
-            _ => bail!("an answer of another kind"),
+            Some(Response::ResponseRange(range)) => created(range).context("the contender's key is missing")?,
+            _ => bail!("unexpected response type"),
         };
         let Some(Response::ResponseRange(holder)) = responses.next().flatten() else {
-            bail!("an answer of another kind");
+            bail!("unexpected response type");
         };
         if created(holder).is_none_or(|holder| holder == own) {
             return Ok(());

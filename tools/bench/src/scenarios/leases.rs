@@ -30,7 +30,7 @@ pub async fn renewals(
             loop {
                 let response: pb::LeaseKeepAliveResponse = stream.next().await?;
                 let is_renewed = response.ttl >= LONG_TTL.as_secs().cast_signed();
-                ensure!(response.id == id && is_renewed, "the lease is gone");
+                ensure!(response.id == id && is_renewed, "the lease was not found");
                 recorder.complete(sent);
                 if recorder.is_stopped() {
                     return rpc::revoke(&connection, id).await;

@@ -135,7 +135,7 @@ impl Contention {
         self.lock.paused.send_replace(true);
         ensure!(
             sample.completed > 0,
-            "{}: nobody was handed the lock in {:?}",
+            "{}: no lock handoff in {:?}",
             self.server,
             sample.time
         );
@@ -147,7 +147,7 @@ impl Contention {
         self.lock.paused.send_replace(false);
         self.generator.stop().await?;
         let holds = std::mem::take(&mut self.lock.history.lock().holds);
-        ensure!(are_disjoint(holds), "two held the lock at once");
+        ensure!(are_disjoint(holds), "mutual exclusion violated: two holds overlapped");
         Ok(())
     }
 }
@@ -180,13 +180,13 @@ impl Lock {
 impl History {
     /// Checks a new holder, and returns when its handoff started.
     fn enter(&mut self, revision: Option<i64>) -> Result<Option<Instant>> {
-        ensure!(!self.is_held, "two hold the lock at once");
+        ensure!(!self.is_held, "mutual exclusion violated: the lock has two holders");
         self.is_held = true;
         if let Some(revision) = revision {
             let last = std::mem::replace(&mut self.revision, revision);
             ensure!(
                 revision > last,
-                "a holder of revision {revision} after one of {last}"
+                "holder revision {revision} is out of order after {last}"
             );
         }
         Ok(self.released)

@@ -86,7 +86,7 @@ pub async fn many_keys(target: &mut Target, keys: u64) -> Result<Metrics> {
     while revision_at(&url).await < all {
         if !added.is_running() || started.elapsed() > Duration::from_secs(120) {
             bail!(
-                "an empty member did not get all keys; its log ends:\n{}",
+                "the new member did not catch up; end of its log:\n{}",
                 added.log_tail()
             );
         }
@@ -186,7 +186,7 @@ pub async fn outage(target: &mut Target, shutdown: Shutdown) -> Result<Metrics> 
             break;
         }
         if gone.elapsed() > Duration::from_secs(30) {
-            bail!("nobody serves since the leader went");
+            bail!("the cluster did not recover after the leader stopped");
         }
     }
     puts.abort();
@@ -195,7 +195,7 @@ pub async fn outage(target: &mut Target, shutdown: Shutdown) -> Result<Metrics> 
     let mut answered = std::mem::take(&mut *answered.lock());
     answered.sort_unstable();
     let gaps = answered.windows(2).map(|pair| pair[1] - pair[0]);
-    let longest = gaps.max().context("no put was answered")?;
+    let longest = gaps.max().context("no put succeeded")?;
     Ok(vec![(Metric::OutageMillis, longest.as_secs_f64() * 1000.0)])
 }
 

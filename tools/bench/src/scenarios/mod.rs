@@ -107,13 +107,13 @@ pub const ALL: &[Scenario] = &{
         on(Cluster, "mixed-rate-2000", "The same, 2,000 a second", AtRate(Mixed, 2000)),
         on(Cluster, "range-1000", "Ranges of 1,000 keys, 8 clients", Requests(Range, concurrency(8, 6))),
         on(Cluster, "delete-64", "Deletes, 64 clients", Requests(Delete, MANY)),
-        on(Cluster, "add-16", "Compare-and-swap: 16 clients count on one key", Requests(Add, concurrency(16, 6))),
+        on(Cluster, "add-16", "Compare-and-swap: 16 clients increment one key", Requests(Add, concurrency(16, 6))),
         on(Cluster, "watch-500", "Events to 500 watchers of one key", Watch(500)),
         on(Cluster, "keepalive", "Lease renewals, 64 clients", Renewals(MANY)),
         on(Cluster, "lock", "Lock and unlock, 16 clients with a lock each", Locks(concurrency(16, 6))),
-        on(Cluster, "handoff-2", "A lock that 2 contenders pass on", Handoffs(Method::Rpc, 2)),
-        on(Cluster, "handoff-32", "A lock that 32 contenders pass on", Handoffs(Method::Rpc, 32)),
-        on(Cluster, "election-8", "A leadership that 8 candidates pass on", Handoffs(Method::Election, 8)),
+        on(Cluster, "handoff-2", "Lock handoff, 2 contenders", Handoffs(Method::Rpc, 2)),
+        on(Cluster, "handoff-32", "Lock handoff, 32 contenders", Handoffs(Method::Rpc, 32)),
+        on(Cluster, "election-8", "Election handoff, 8 candidates", Handoffs(Method::Election, 8)),
         on(Cluster, "leader-killed", "The leader is killed", Outage(Shutdown::Killed)),
         on(Cluster, "leader-stopped", "The leader is stopped with SIGTERM", Outage(Shutdown::Graceful)),
         on(Single, "put-alone-256", "One member: puts, 256 clients", Requests(Put, concurrency(256, 64))),
@@ -128,7 +128,7 @@ pub const ALL: &[Scenario] = &{
 /// Looks up a scenario by name.
 pub fn find(name: &str) -> Result<&'static Scenario> {
     let found = ALL.iter().find(|scenario| scenario.name == name);
-    found.with_context(|| format!("there is no measure {name}: see baton-bench compare --list"))
+    found.with_context(|| format!("unknown measure {name}: see baton-bench compare --list"))
 }
 
 impl Scenario {

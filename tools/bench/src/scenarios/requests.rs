@@ -328,7 +328,7 @@ impl Client {
         let revision = header.map_or(0, |header| header.revision);
         ensure!(
             revision >= self.revision,
-            "revision {revision} after {}",
+            "the revision went back to {revision} after {}",
             self.revision
         );
         self.revision = revision;
@@ -342,7 +342,7 @@ impl Client {
             return Ok(());
         };
         let revision = rpc::revision(response.header)?;
-        ensure!(revision != self.revision, "a put made no revision");
+        ensure!(revision != self.revision, "a put did not advance the revision");
         newest[number as usize].fetch_max(revision, Ordering::Relaxed);
         self.advance(response.header)
     }
@@ -356,7 +356,7 @@ impl Client {
         let _: pb::PutResponse = self.connection().call(PUT, &put).await?;
         self.watch
             .as_mut()
-            .context("no watch was made")?
+            .context("the watch was not created")?
             .next()
             .await?;
         Ok(())
@@ -376,19 +376,19 @@ impl Client {
         let response: pb::RangeResponse = self.connection().call(RANGE, &get).await?;
         let Some(newest) = newest else { return Ok(()) };
         let [found] = &response.kvs[..] else {
-            anyhow::bail!("{} keys instead of one", response.kvs.len());
+            anyhow::bail!("expected one key, got {}", response.kvs.len());
         };
         ensure!(
             found.key == get.key
                 && found.value.len() == VALUE_BYTES
                 && found.value.starts_with(&get.key),
-            "another key's value"
+            "read the value of another key"
         );
         if !serializable {
             let revision = found.mod_revision;
             ensure!(
                 revision >= before,
-                "a value of revision {revision} after one of {before}"
+                "stale read: revision {revision} after {before}"
             );
             newest.fetch_max(revision, Ordering::Relaxed);
             self.advance(response.header)?;
@@ -407,7 +407,7 @@ impl Client {
             response.kvs.len() as u64 == RANGE_KEYS
                 && response.kvs.iter().all(|kv| kv.value.starts_with(&kv.key))
                 && response.kvs.is_sorted_by(|a, b| a.key < b.key),
-            "not the keys that were put"
+            "the range does not match the keys that were written"
         );
         self.advance(response.header)
     }
@@ -424,7 +424,7 @@ impl Client {
         let response: pb::DeleteRangeResponse = self.connection().call(DELETE, &delete).await?;
         ensure!(
             response.deleted == 1,
-            "a key was gone before it was deleted"
+            "the key to delete did not exist"
         );
         self.advance(response.header)?;
         Ok(true)
@@ -467,7 +467,7 @@ impl Client {
                 .next()
                 .and_then(|r| r.response);
             let Some(Response::ResponseRange(found)) = found else {
-                anyhow::bail!("no answer to the get of a transaction");
+                anyhow::bail!("the transaction has no range response");
             };
             let found = found.kvs.first().map(|kv| {
                 let number = std::str::from_utf8(&kv.value)
@@ -476,9 +476,9 @@ impl Client {
                 (number, kv.mod_revision)
             });
             let Some((Some(number), revision)) = found else {
-                anyhow::bail!("the sum is gone");
+                anyhow::bail!("the counter key is missing");
             };
-            ensure!(number > sum && revision > from, "the sum went back");
+            ensure!(number > sum && revision > from, "the counter decreased");
             self.sum = (number, revision);
         }
     }

@@ -79,8 +79,8 @@ async fn follow(events: Stream, shared: Arc<Shared>) -> Result<()> {
             bail!("a watch ended: {}", response.cancel_reason);
         }
         for event in response.events {
-            let mut value = event.kv.context("an event without a key")?.value;
-            ensure!(value.len() == VALUE, "an event with another value");
+            let mut value = event.kv.context("the event has no key")?.value;
+            ensure!(value.len() == VALUE, "the event has an unexpected value");
             let turn = value.get_u64();
             ensure!(turn == seen + 1, "event {turn} came after {seen}");
             seen = turn;

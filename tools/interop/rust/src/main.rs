@@ -9,7 +9,7 @@ use etcd_client::{
 
 type Outcome = Result<(), Error>;
 
-/// Connects under TLS and as a user if the environment says so, as it does for etcdctl.
+/// Connects with the TLS settings and credentials in etcdctl's environment variables.
 async fn connect(endpoints: &[String]) -> Result<Client, Error> {
     let read = |name| std::env::var(name).map(|path| std::fs::read(path).expect("a file"));
     let mut options = ConnectOptions::new();

@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 /// One contender in one round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Meeting {
-    /// Who it was.
+    /// The contender.
     pub who: String,
-    /// Which round.
+    /// The round number.
     pub round: i64,
-    /// When it was about to arrive, in nanoseconds of the machine's monotonic clock.
+    /// Time just before the arrival, in nanoseconds of the machine's monotonic clock.
     pub arrive: i64,
-    /// When it could go on.
+    /// Time at which the contender passed the barrier.
     pub pass: i64,
 }
 
-/// An error if somebody went on before everybody had arrived, or if some never came.
+/// Checks that all contenders arrived, and that none passed before the last arrival.
 ///
 /// # Errors
-/// The two that contradict each other, or the round.
+/// Names the two conflicting contenders, or the incomplete round.
 pub fn are_complete(meetings: &[Meeting], contenders: usize) -> Result<(), String> {
     let mut rounds: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for meeting in meetings {
@@ -53,19 +53,19 @@ mod tests {
     }
 
     #[test]
-    fn who_goes_on_once_all_are_there_is_right() {
+    fn accepts_passing_after_all_arrived() {
         let meetings = [meeting(0, 10, 30), meeting(0, 20, 25)];
         assert_eq!(are_complete(&meetings, 2), Ok(()));
     }
 
     #[test]
-    fn who_does_not_wait_for_the_last_is_found() {
+    fn detects_passing_before_the_last_arrival() {
         let meetings = [meeting(0, 10, 15), meeting(0, 20, 25)];
         assert!(are_complete(&meetings, 2).is_err());
     }
 
     #[test]
-    fn a_round_to_which_not_all_came_is_found() {
+    fn detects_incomplete_round() {
         let meetings = [meeting(0, 10, 30), meeting(0, 20, 25), meeting(1, 30, 50)];
         assert!(are_complete(&meetings, 2).is_err());
     }

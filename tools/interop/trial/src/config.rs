@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 /// One configuration that one contender saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// Who it was.
+    /// The contender.
     pub who: String,
     /// Both numbers.
     pub numbers: [i64; 2],
 }
 
-/// How many saw configurations; an error if somebody saw half a change, a configuration older than the one before, or not `last` in
-/// the end.
+/// Checks for torn updates, stale configurations, and contenders that did not end at `last`. Returns the number of contenders
+/// that saw a configuration.
 ///
 /// # Errors
-/// Who it was, and what it saw.
+/// Names the contender and what it saw.
 pub fn are_whole_and_in_order(seen: &[Seen], last: i64) -> Result<usize, String> {
     let mut newest: BTreeMap<&str, i64> = BTreeMap::new();
     for Seen { who, numbers } in seen {
@@ -43,7 +43,7 @@ mod tests {
     }
 
     #[test]
-    fn who_sees_some_configurations_and_the_last_one_is_right() {
+    fn accepts_skipped_updates_if_the_last_is_seen() {
         let seen = [
             saw("a", 0, 0),
             saw("b", 1, 1),
@@ -54,19 +54,19 @@ mod tests {
     }
 
     #[test]
-    fn half_a_change_is_found() {
+    fn detects_torn_update() {
         let seen = [saw("a", 1, 0), saw("a", 3, 3)];
         assert!(are_whole_and_in_order(&seen, 3).is_err());
     }
 
     #[test]
-    fn an_older_configuration_is_found() {
+    fn detects_stale_configuration() {
         let seen = [saw("a", 3, 3), saw("a", 2, 2), saw("a", 3, 3)];
         assert!(are_whole_and_in_order(&seen, 3).is_err());
     }
 
     #[test]
-    fn who_never_sees_the_last_one_is_found() {
+    fn detects_missed_final_update() {
         let seen = [saw("a", 3, 3), saw("b", 2, 2)];
         assert!(are_whole_and_in_order(&seen, 3).is_err());
     }

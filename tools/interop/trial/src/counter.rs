@@ -1,24 +1,24 @@
 //! Checks the ranges that a counter issued to contenders.
 
-/// Those from `first` up to `end`, without that.
+/// The range [`first`, `end`).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Numbers {
-    /// Who got them.
+    /// The contender that reserved the range.
     pub who: String,
-    /// The first of them.
+    /// Inclusive start.
     pub first: i64,
-    /// The one after the last.
+    /// Exclusive end.
     pub end: i64,
-    /// When they were asked for, in nanoseconds of the machine's monotonic clock.
+    /// Invocation time, in nanoseconds of the machine's monotonic clock.
     pub asked: i64,
-    /// When they were there.
+    /// Response time.
     pub given: i64,
 }
 
-/// An error if a number was given twice or left out, or if greater numbers were given before smaller ones were asked for.
+/// Checks that the ranges have no duplicates or gaps, and respect real-time order.
 ///
 /// # Errors
-/// Numbers that contradict each other.
+/// Names the conflicting ranges.
 pub fn are_given_once(mut all: Vec<Numbers>) -> Result<(), String> {
     all.sort_by_key(|numbers| numbers.first);
     for pair in all.windows(2) {
@@ -51,25 +51,25 @@ mod tests {
     }
 
     #[test]
-    fn numbers_that_follow_on_each_other_are_right_in_any_order_of_calls_at_once() {
+    fn accepts_contiguous_ranges_from_concurrent_calls() {
         let all = vec![numbers(3, 6, 10, 30), numbers(0, 3, 20, 40)];
         assert_eq!(are_given_once(all), Ok(()));
     }
 
     #[test]
-    fn a_number_that_two_got_is_found() {
+    fn detects_duplicate_number() {
         let all = vec![numbers(0, 3, 10, 20), numbers(2, 5, 30, 40)];
         assert!(are_given_once(all).is_err());
     }
 
     #[test]
-    fn a_number_that_was_left_out_is_found() {
+    fn detects_gap() {
         let all = vec![numbers(0, 3, 10, 20), numbers(4, 7, 30, 40)];
         assert!(are_given_once(all).is_err());
     }
 
     #[test]
-    fn a_greater_number_that_was_there_first_is_found() {
+    fn detects_real_time_order_violation() {
         let all = vec![numbers(0, 3, 30, 40), numbers(3, 6, 10, 20)];
         assert!(are_given_once(all).is_err());
     }

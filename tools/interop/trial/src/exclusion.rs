@@ -5,17 +5,17 @@ use std::fmt;
 /// One hold of one contender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hold {
-    /// Who held.
+    /// The holder.
     pub who: String,
-    /// The revision its key was created at.
+    /// Fencing token: the create revision of the holder's key.
     pub token: i64,
-    /// When it knew that it held, in nanoseconds of the machine's monotonic clock.
+    /// Time at which the holder learned of the grant, in nanoseconds of the machine's monotonic clock.
     pub enter: i64,
-    /// When it was about to release, or was killed.
+    /// Time just before the release, or of the kill.
     pub leave: i64,
-    /// How many permits it had of those there are. One who is alone has all.
+    /// Number of permits held. An exclusive holder has all of them.
     pub permits: u32,
-    /// Which of the things that the name stands for, such as a job of a queue, or with a `+` between them several locks.
+    /// The resource within the recipe, such as a job of a queue, or several locks joined by `+`.
     pub what: String,
 }
 
@@ -35,7 +35,7 @@ impl Hold {
         self.enter <= moment && moment < self.leave
     }
 
-    /// Whether they are about the same thing, or one of several.
+    /// Returns whether two holds have a resource in common.
     fn meets(&self, other: &Self) -> bool {
         let others = || other.what.split('+');
         self.what
@@ -44,11 +44,11 @@ impl Hold {
     }
 }
 
-/// How often a hold followed on that of another contender; an error if more was held at once than there is, if of two that
-/// exclude each other the later token held earlier, or if two had the same token.
+/// Checks that the permit limit was never exceeded, that conflicting holds were granted in token order, and that tokens are
+/// unique. Returns the number of handoffs between contenders.
 ///
 /// # Errors
-/// The holds that contradict each other.
+/// Names the conflicting holds.
 pub fn handoffs(mut holds: Vec<Hold>, permits: u32) -> Result<usize, String> {
     holds.sort_by_key(|hold| (hold.token, hold.enter));
     let mut handoffs = 0;
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn holds_one_after_the_other_in_order_of_tokens_are_right() {
+    fn accepts_sequential_holds_in_token_order() {
         let holds = vec![
             hold("b", 7, 30, 40),
             hold("a", 5, 10, 20),
@@ -107,25 +107,25 @@ mod tests {
     }
 
     #[test]
-    fn two_that_hold_at_once_are_found() {
+    fn detects_overlapping_holds() {
         let holds = vec![hold("a", 5, 10, 20), hold("b", 7, 19, 40)];
         assert!(handoffs(holds, 1).is_err());
     }
 
     #[test]
-    fn a_later_token_that_held_earlier_is_found() {
+    fn detects_holds_out_of_token_order() {
         let holds = vec![hold("a", 7, 10, 20), hold("b", 5, 30, 40)];
         assert!(handoffs(holds, 1).is_err());
     }
 
     #[test]
-    fn one_token_for_two_holds_is_found() {
+    fn detects_duplicate_token() {
         let holds = vec![hold("a", 5, 10, 20), hold("b", 5, 30, 40)];
         assert!(handoffs(holds, 1).is_err());
     }
 
     #[test]
-    fn more_than_there_are_permits_is_found_and_as_many_are_right() {
+    fn detects_only_permits_above_the_limit() {
         let mut holds = vec![hold("a", 5, 10, 30), hold("b", 7, 15, 40)];
         assert_eq!(handoffs(holds.clone(), 2), Ok(1));
         holds.push(hold("c", 8, 20, 50));
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn several_locks_exclude_those_who_want_one_of_them_and_nobody_else() {
+    fn multi_lock_conflicts_only_on_shared_names() {
         let mut holds = vec![hold("a", 5, 10, 30), hold("b", 7, 15, 40)];
         (holds[0].what, holds[1].what) = ("1+2".to_owned(), "3+4".to_owned());
         assert_eq!(handoffs(holds.clone(), 1), Ok(1));

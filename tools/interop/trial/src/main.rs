@@ -50,33 +50,33 @@ use rate_limit::{Permit, are_within};
 #[derive(Parser)]
 #[command(name = "trial", about = "Contenders of any make for one name")]
 struct Arguments {
-    /// Client addresses, as contenders are given them.
+    /// Client endpoints, passed to the contenders as given.
     #[arg(long)]
     endpoints: String,
-    /// What they contend for.
+    /// Name of the contended recipe.
     #[arg(long)]
     name: String,
-    /// How many permits there are. Who names none when it enters has all, such as one who writes among those who read.
+    /// Total number of permits. A holder that reports no count holds all of them, like the writer of a read-write lock.
     #[arg(long, default_value_t = 1)]
     permits: u32,
-    /// Milliseconds between two permits of a rate limiter, once all that there are have been taken.
+    /// Milliseconds between permits of a rate limiter once its burst is exhausted.
     #[arg(long, default_value_t = 10)]
     interval: i64,
-    /// Turns of each.
+    /// Turns per contender.
     #[arg(long, default_value_t = 20)]
     turns: usize,
-    /// Seconds after which the trial has failed.
+    /// Timeout of the trial in seconds.
     #[arg(long, default_value_t = 120)]
     limit: u64,
-    /// Commands of contenders that are killed while they hold, once they have had their turns.
+    /// Commands of contenders that are killed while holding, after their last turn.
     #[arg(long)]
     crash: Vec<String>,
-    /// Commands of contenders, words parted by blanks.
+    /// Commands of contenders, with arguments separated by spaces.
     #[arg(required = true)]
     contenders: Vec<String>,
 }
 
-/// What contenders have told of their turns.
+/// The history that the contenders reported.
 #[derive(Default)]
 struct Report {
     holds: Vec<Hold>,
@@ -89,7 +89,7 @@ struct Report {
     configured: Vec<Seen>,
 }
 
-/// What a contender said, or that it is done.
+/// A line of a contender's output, or its end.
 enum Output {
     Line(String),
     End,
@@ -100,14 +100,14 @@ struct Contender {
     child: Child,
     stays: bool,
     entered: usize,
-    /// The hold it has not left yet.
+    /// The contender's current hold.
     inside: Option<Hold>,
     done: bool,
 }
 
 impl Drop for Contender {
     fn drop(&mut self) {
-        // It may have ended by itself.
+        // The process may have exited already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
@@ -189,7 +189,7 @@ fn judge_starts(report: &Report) -> Result<()> {
     Ok(())
 }
 
-/// A service, a rate limiter or a configuration.
+/// Checks the history of a service, a rate limiter or a configuration.
 fn judge_shared(arguments: &Arguments, contenders: usize, report: &Report) -> Result<()> {
     let turns = arguments.turns * contenders;
     if report.found.len() == turns {
@@ -238,7 +238,7 @@ fn start(
                 return;
             }
         }
-        // Nobody may listen any more.
+        // The receiver may be gone.
         let _ = tell.send((index, Output::End));
     });
     Ok(Contender {
@@ -251,7 +251,7 @@ fn start(
     })
 }
 
-/// Returns when all contenders are done; kills those that stay.
+/// Collects output until all contenders have finished, and kills those that stay.
 fn listen(
     arguments: &Arguments,
     contenders: &mut [Contender],

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-/// What a contender says of some work.
+/// A contender's report about a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Word {
-    /// It did it.
+    /// The contender ran the task.
     Did,
-    /// It was given this result, its own or that of another.
+    /// The contender received this result, its own or another contender's.
     Got(String),
 }
 
-/// An error if work was done never or more than once, or if contenders were given different results of it.
+/// Checks that each task ran exactly once and that all contenders got the same result.
 ///
 /// # Errors
-/// The work, and what was said of it.
+/// Names the task and the reports about it.
 pub fn are_done_once(said: &[(i64, Word)]) -> Result<(), String> {
     let mut works: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (work, word) in said {
@@ -40,19 +40,19 @@ mod tests {
     }
 
     #[test]
-    fn work_that_one_did_for_all_is_right() {
+    fn accepts_single_execution() {
         let said = [(1, Word::Did), (1, got("a")), (1, got("a"))];
         assert_eq!(are_done_once(&said), Ok(()));
     }
 
     #[test]
-    fn work_that_two_did_is_found() {
+    fn detects_duplicate_execution() {
         let said = [(1, Word::Did), (1, got("a")), (1, Word::Did)];
         assert!(are_done_once(&said).is_err());
     }
 
     #[test]
-    fn two_results_of_the_same_work_are_found() {
+    fn detects_conflicting_results() {
         let said = [(1, Word::Did), (1, got("a")), (1, got("b"))];
         assert!(are_done_once(&said).is_err());
     }

@@ -1,23 +1,23 @@
 //! Checks that the permits of a rate limiter never exceed its rate.
 
-/// One permit of one contender, by the machine's monotonic clock in nanoseconds.
+/// One permit of one contender. Times are nanoseconds of the machine's monotonic clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Permit {
-    /// When it was about to be asked for.
+    /// Time just before the request.
     pub asked: i64,
-    /// When it was there.
+    /// Time of the response.
     pub given: i64,
 }
 
 /// Timers of some languages are a millisecond early.
 const EARLY: i64 = 1_000_000;
 
-/// An error if in any period there were more permits than `burst`, and one more for each `interval` of it.
+/// Checks that no period has more permits than `burst` plus one per `interval`.
 ///
-/// Only those count that were both asked for and given in the period: a contender may hear of its permit late.
+/// A permit counts only if both its request and its response lie in the period, because a response may be delayed.
 ///
 /// # Errors
-/// The period, and how many permits it had.
+/// Names the period and its number of permits.
 pub fn are_within(permits: &[Permit], burst: usize, interval: i64) -> Result<(), String> {
     for start in permits.iter().map(|permit| permit.asked) {
         let within = permits.iter().filter(|permit| permit.asked >= start);
@@ -49,23 +49,23 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_and_then_one_at_a_time_is_right() {
+    fn accepts_burst_then_steady_rate() {
         let permits = given_at(&[7, 5, 5, 5, 6]);
         assert_eq!(are_within(&permits, 3, SECOND), Ok(()));
     }
 
     #[test]
-    fn one_more_than_the_burst_is_found() {
+    fn detects_exceeded_burst() {
         assert!(are_within(&given_at(&[5, 5, 5, 5]), 3, SECOND).is_err());
     }
 
     #[test]
-    fn a_second_burst_without_a_pause_is_found() {
+    fn detects_back_to_back_bursts() {
         assert!(are_within(&given_at(&[0, 5, 5, 5, 6, 6]), 3, SECOND).is_err());
     }
 
     #[test]
-    fn a_permit_of_which_its_owner_hears_late_is_right() {
+    fn accepts_late_response() {
         let mut permits = given_at(&[5, 5, 5, 5]);
         permits[0].asked = 4 * SECOND;
         assert_eq!(are_within(&permits, 3, SECOND), Ok(()));

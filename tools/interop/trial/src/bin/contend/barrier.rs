@@ -19,7 +19,7 @@ pub async fn by_recipes(client: &Client, session: Session, name: &str, turns: us
         barrier.close().await?;
         let latch = CountdownLatch::new(client, &*place, contenders()?)?;
         let arrived = now();
-        // The last to come lets the others go.
+        // The last contender to arrive releases the others.
         if latch.arrive(&who()).await? == 0 {
             barrier.open().await?;
         }

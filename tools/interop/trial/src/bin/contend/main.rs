@@ -26,7 +26,7 @@ use rustix::time::{ClockId, clock_gettime};
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
-/// How many permits there are.
+/// The semaphore's limit.
 const PERMITS: u32 = 3;
 
 #[tokio::main(flavor = "current_thread")]
@@ -115,12 +115,12 @@ async fn main() -> Result<()> {
     session.close().await.context("close the session")
 }
 
-/// Which locks to take: each turn others, and in an order in which they would be in each other's way.
+/// Returns the locks for a turn. They vary by turn, in an order that would deadlock if they were acquired one by one.
 fn two_of_three(turn: usize) -> [&'static str; 2] {
     [["a", "b"], ["b", "c"], ["c", "a"]][turn % 3]
 }
 
-/// Starts in every second in which nobody else does.
+/// Runs the cron job in every second in which no other contender does.
 async fn cron(session: Session, name: &str, seconds: usize) -> Result<()> {
     let starts = session.cron(name, Schedule::utc("* * * * * *")?);
     let end = tokio::time::Instant::now() + Duration::from_secs(seconds as u64 + 1);
@@ -133,7 +133,7 @@ async fn cron(session: Session, name: &str, seconds: usize) -> Result<()> {
     session.close().await.context("close the session")
 }
 
-/// Under TLS and as a user if the environment says so, as it does for etcdctl.
+/// Connects with the TLS settings and credentials in etcdctl's environment variables.
 fn connect<'a>(endpoints: impl Iterator<Item = &'a str>) -> Result<Client> {
     let mut options = Options::default();
     let mut scheme = "http";
@@ -157,7 +157,7 @@ fn connect<'a>(endpoints: impl Iterator<Item = &'a str>) -> Result<Client> {
     Ok(Client::with_options(urls, options)?)
 }
 
-/// Takes its turns by the call `Hold`, which needs no session.
+/// Takes turns through the `Hold` RPC, which needs no session.
 async fn hold(kind: &str, endpoints: &str, name: &str, turns: usize, stays: bool) -> Result<()> {
     let member = endpoints.split(',').next().unwrap_or_default();
     let channel = Endpoint::from_shared(format!("http://{member}"))?
@@ -224,7 +224,7 @@ async fn hold(kind: &str, endpoints: &str, name: &str, turns: usize, stays: bool
     Ok(())
 }
 
-/// It is held until the answers are dropped.
+/// Waits for the grant. The hold lasts until the response stream is dropped.
 async fn wait_until_held(
     baton: &mut BatonClient<Channel>,
     wanted: pb::HoldRequest,
@@ -246,7 +246,7 @@ fn who() -> String {
     std::process::id().to_string()
 }
 
-/// `share` is what else `trial` has to know.
+/// Reports a hold to `trial`. `share` carries the hold's additional details.
 async fn be_inside(token: impl Display, share: &str, stays: bool) {
     println!("enter {token} {}{share}", now());
     if stays {

@@ -14,10 +14,10 @@ use tonic::transport::Channel;
 
 use crate::{contenders, now, wait_until_held, who};
 
-/// So many permits in this time, and as many at once.
+/// Permits per period, which is also the burst size.
 const RATE: (u32, Duration) = (10, Duration::from_millis(100));
 
-/// Both are always the same.
+/// Two numbers that are always equal.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Settings {
@@ -25,8 +25,7 @@ struct Settings {
     other: i64,
 }
 
-/// Whether the instances of this turn are there, or of later ones, and no earlier ones any more. After the last turn, some may have
-/// left.
+/// Returns whether all instances are from this turn or a later one. After the last turn, some may have deregistered.
 fn are_found<'a>(
     addresses: impl Iterator<Item = &'a str>,
     turn: usize,
@@ -154,7 +153,7 @@ pub async fn a_configuration_by_calls(
     session.close().await.context("close the session")
 }
 
-/// Adds one to both numbers.
+/// Increments both numbers.
 async fn change(session: &Session, name: &str) -> Result<(), Error> {
     let transactions = session.transactions().tries(u32::MAX);
     let add = async |txn: baton_recipes::Transaction| {
