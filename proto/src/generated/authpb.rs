@@ -15,7 +15,7 @@ pub struct User {
     #[prost(message, optional, tag = "4")]
     pub options: ::core::option::Option<UserAddOptions>,
 }
-/// `range_end` as in RangeRequest.
+/// A permission on a key or a key range. `range_end` has the same meaning as in `RangeRequest`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Permission {
     #[prost(enumeration = "permission::Type", tag = "1")]

@@ -30,7 +30,7 @@ pub mod frame {
         FetchSnapshot(super::FetchSnapshot),
     }
 }
-/// First frame of a stream. A receiver refuses a stream that is not meant for it.
+/// First frame of a stream. The receiver rejects a stream that is addressed to another cluster or member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
     #[prost(uint64, tag = "1")]
@@ -41,20 +41,22 @@ pub struct Hello {
     pub to: u64,
     #[prost(enumeration = "Purpose", tag = "4")]
     pub purpose: i32,
-    /// Lowest and highest protocol version the caller speaks.
+    /// Lowest protocol version that the caller supports.
     #[prost(uint32, tag = "5")]
     pub version_min: u32,
+    /// Highest protocol version that the caller supports.
     #[prost(uint32, tag = "6")]
     pub version_max: u32,
-    /// Since version 2: the member that is to pass this stream on to `to`, which the caller cannot reach. 0: none.
+    /// Member that relays the stream because the caller cannot reach `to` directly, or 0 for none. Since version 2.
     #[prost(uint64, tag = "7")]
     pub through: u64,
-    /// It was passed on by `through`.
+    /// Set by `through` on the second hop of a relayed stream.
     #[prost(bool, tag = "8")]
     pub passed_on: bool,
-    /// Since version 2: which start of the caller's process this is, and how many streams it had opened before.
+    /// Identifies this incarnation of the caller's process. Since version 2.
     #[prost(uint64, tag = "9")]
     pub start: u64,
+    /// Number of streams that this incarnation opened before this one. Since version 2.
     #[prost(uint64, tag = "10")]
     pub serial: u64,
 }
@@ -68,17 +70,18 @@ pub struct AppendRequest {
     pub entries: ::prost::alloc::vec::Vec<super::super::log::v1::Entry>,
     #[prost(message, optional, tag = "4")]
     pub committed: ::core::option::Option<super::super::log::v1::LogId>,
-    /// Without entries, and only to a member that said `leaves_out`: is answered only if it is refused.
+    /// Asks the receiver to respond only if it rejects the request. Set only on a request without entries, and only if the receiver
+    /// has advertised `leaves_out`.
     #[prost(bool, tag = "5")]
     pub unanswered: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendResponse {
-    /// With `matched`, the last entry on this member's disk, whether the sender has it or not. Valid if no other append is
-    /// under way. Since version 2.
+    /// With `matched`, the receiver's last durable entry, which may not be in the sender's log. Valid only if no other append is in
+    /// flight. Since version 2.
     #[prost(message, optional, tag = "4")]
     pub holds: ::core::option::Option<super::super::log::v1::LogId>,
-    /// This member leaves out the answers to what is `unanswered`.
+    /// Advertises that this member omits the responses to `unanswered` requests.
     #[prost(bool, tag = "5")]
     pub leaves_out: bool,
     #[prost(oneof = "append_response::Result", tags = "1, 2, 3")]
@@ -88,13 +91,13 @@ pub struct AppendResponse {
 pub mod append_response {
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Result {
-        /// Everything up to here is on this member's disk; absent id: nothing is.
+        /// The log matches and is durable up to this entry. An absent ID means that no entry is.
         #[prost(message, tag = "1")]
         Matched(super::Matched),
-        /// The entry before the first one is not the sender's.
+        /// The receiver's log does not contain the request's `prev` entry.
         #[prost(message, tag = "2")]
         Conflict(super::super::super::log::v1::LogId),
-        /// A higher vote was seen: the sender leads no more.
+        /// The receiver has seen a higher vote, so the sender is no longer the leader.
         #[prost(message, tag = "3")]
         HigherVote(super::super::super::log::v1::Vote),
     }
@@ -104,7 +107,7 @@ pub struct Matched {
     #[prost(message, optional, tag = "1")]
     pub last: ::core::option::Option<super::super::log::v1::LogId>,
 }
-/// A question; `id` pairs it with its Reply on the same stream.
+/// A request. `id` matches it with its `Reply` on the same stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Call {
     #[prost(uint64, tag = "1")]
@@ -177,7 +180,7 @@ pub mod reply {
         LeaseRenew(super::LeaseRenewResponse),
         #[prost(message, tag = "7")]
         LeaseRemaining(super::LeaseRemainingResponse),
-        /// The question could not be answered; the outcome is known: nothing happened.
+        /// The request was rejected and definitely had no effect.
         #[prost(message, tag = "8")]
         Refused(super::Refused),
         #[prost(message, tag = "9")]
@@ -253,7 +256,7 @@ pub struct VoteRequest {
     pub vote: ::core::option::Option<super::super::log::v1::Vote>,
     #[prost(message, optional, tag = "2")]
     pub last_log_id: ::core::option::Option<super::super::log::v1::LogId>,
-    /// The leader asked for this election: its lease does not stand against it.
+    /// The leader requested this election, so voters ignore its leader lease.
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
 }
@@ -277,13 +280,14 @@ pub struct TransferRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferResponse {
-    /// Set where the receiver refused.
+    /// Reason for the rejection, or empty on success.
     #[prost(string, tag = "1")]
     pub refused: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndexRequest {
-    /// The term the caller was in after its client had asked: it counts as one that follows the leader. Since version 2.
+    /// The caller's term, read after its client's request arrived. Lets the leader count the caller towards the quorum that confirms
+    /// its leadership. Since version 2.
     #[prost(uint64, tag = "1")]
     pub term: u64,
 }
@@ -294,8 +298,8 @@ pub struct ReadIndexResponse {
     #[prost(uint64, tag = "2")]
     pub term: u64,
 }
-/// An encoded command for the log. The leader takes it only while it leads `term`: once an entry of a
-/// later term is applied without the command having been seen, it can never take effect.
+/// Forwards an encoded command to the leader, which accepts it only while it leads `term`. If an entry of a later term is applied
+/// before the command, the command can never take effect.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProposeRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -303,11 +307,12 @@ pub struct ProposeRequest {
     #[prost(uint64, tag = "2")]
     pub term: u64,
 }
-/// The leader has the command. Whether it commits is seen in the log.
+/// The leader has received the command. The caller learns from the log whether it commits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProposeResponse {}
-/// Asks the leader of `term` to take no more proposals from earlier streams of the caller, one of which broke. Whatever it took
-/// before is in its log up to the entry it answers with; what is not there when that is applied was never proposed.
+/// Resolves in-flight proposals after a stream has broken. The leader of `term` stops accepting proposals from the caller's
+/// earlier streams and returns a log index that covers all that it accepted. A proposal that has not appeared once that index is
+/// applied was never appended.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SettleRequest {
     #[prost(uint64, tag = "1")]
@@ -318,7 +323,7 @@ pub struct SettleResponse {
     #[prost(uint64, tag = "1")]
     pub index: u64,
 }
-/// Asks who the members are. Whoever joins knows neither the cluster nor the receiver: its Hello names none.
+/// Requests the member list. A joining member knows neither the cluster ID nor the receiver's ID, so its `Hello` omits both.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MembersRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -327,7 +332,7 @@ pub struct MembersResponse {
     pub cluster_id: u64,
     #[prost(message, repeated, tag = "2")]
     pub members: ::prost::alloc::vec::Vec<super::super::super::etcdserverpb::Member>,
-    /// No majority confirmed it, so they may be others by now.
+    /// The list was not confirmed by a quorum and may be stale.
     #[prost(bool, tag = "3")]
     pub may_be_old: bool,
 }
@@ -340,22 +345,22 @@ pub struct MemberChange {
 pub mod member_change {
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Kind {
-        /// Its id, its peer URLs and whether it is a learner.
+        /// ID, peer URLs and learner flag of the new member.
         #[prost(message, tag = "1")]
         Add(super::super::super::super::etcdserverpb::Member),
-        /// An id.
+        /// ID of the member to remove.
         #[prost(uint64, tag = "2")]
         Remove(u64),
-        /// An id, and the new peer URLs.
+        /// ID and new peer URLs of the member.
         #[prost(message, tag = "3")]
         Update(super::super::super::super::etcdserverpb::Member),
-        /// The id of a learner.
+        /// ID of the learner to promote.
         #[prost(uint64, tag = "4")]
         Promote(u64),
     }
 }
-/// Asks the leader of `term` to change who the members are. As with proposals, it can't take effect any more once an entry of a
-/// later term is applied without it.
+/// Asks the leader of `term` for a membership change. Like a proposal, the change can never take effect if an entry of a later
+/// term is applied first.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembersRequest {
     #[prost(uint64, tag = "1")]
@@ -365,20 +370,20 @@ pub struct ChangeMembersRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembersResponse {
-    /// Why nothing was changed.
+    /// Reason for the rejection, or NONE on success.
     #[prost(enumeration = "MemberRefusal", tag = "1")]
     pub refusal: i32,
-    /// The entry that changed it.
+    /// Log index of the membership entry.
     #[prost(uint64, tag = "2")]
     pub index: u64,
 }
-/// Asks for the hash of all keys at a revision, once the receiver has it.
+/// Requests the hash of the key space at a revision, once the receiver has reached that revision.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataHashRequest {
     #[prost(int64, tag = "1")]
     pub revision: i64,
 }
-/// Hashes can be compared where the compact revision is the same.
+/// Hashes are comparable only if their compact revisions are equal.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DataHashResponse {
     #[prost(int64, tag = "1")]
@@ -409,11 +414,11 @@ pub struct StateHashResponse {
 pub struct LeaseRenewRequest {
     #[prost(int64, tag = "1")]
     pub id: i64,
-    /// As in ReadIndexRequest.
+    /// Same as in `ReadIndexRequest`.
     #[prost(uint64, tag = "2")]
     pub term: u64,
 }
-/// `ttl` in seconds, 0 where the lease is gone.
+/// `ttl` is in seconds, or 0 if the lease no longer exists.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRenewResponse {
     #[prost(int64, tag = "1")]
@@ -424,7 +429,7 @@ pub struct LeaseRemainingRequest {
     #[prost(int64, tag = "1")]
     pub id: i64,
 }
-/// Seconds; `found` false where the lease is gone.
+/// `remaining` is in seconds. `found` is false if the lease no longer exists.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRemainingResponse {
     #[prost(bool, tag = "1")]
@@ -456,7 +461,7 @@ pub struct SnapshotRow {
     #[prost(bytes = "bytes", tag = "3")]
     pub value: ::prost::bytes::Bytes,
 }
-/// CRC-32C over table, key and value of every row, lengths included.
+/// Ends a snapshot. `crc32c` covers the table, key and value of every row, including their lengths.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SnapshotEnd {
     #[prost(uint32, tag = "1")]
@@ -471,11 +476,11 @@ pub struct SnapshotResult {
     #[prost(string, tag = "2")]
     pub error: ::prost::alloc::string::String,
 }
-/// Asks for a snapshot by a member whose own state is gone. Answered with start, chunks, end.
+/// Requests a snapshot for a member that has lost its state. The response is a `SnapshotStart`, the chunks and a `SnapshotEnd`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchSnapshot {}
-/// Asks whether a member has served in this cluster before, as far as the answering one knows. A member
-/// that has and comes without data has forgotten votes and entries, and must not start.
+/// Asks whether the receiver knows that a member has participated in this cluster before. Such a member must not start without its
+/// data, because it has lost its votes and log entries.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TookPartRequest {
     #[prost(uint64, tag = "1")]
@@ -489,19 +494,19 @@ pub struct TookPartResponse {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum Purpose {
-    /// Elections, read indexes, forwarded proposals: short questions, many in flight.
+    /// Short, concurrent calls, such as votes, read index requests and forwarded proposals.
     Calls = 0,
-    /// Log replication, in order, many in flight.
+    /// Log replication, ordered and pipelined.
     Append = 1,
-    /// One snapshot, then its result.
+    /// One snapshot, followed by its result.
     Snapshot = 2,
-    /// Heartbeats and elections: never behind anything large.
+    /// Heartbeats and elections, on their own stream to avoid head-of-line blocking.
     Heartbeats = 3,
-    /// For the receiver to use, since version 2: when it needs a stream to the caller, it says Hello on this one, and the caller
-    /// takes it as if it had been opened from there.
+    /// A reverse stream for the receiver to use. When the receiver needs a stream to the caller, it sends `Hello` on this one, and
+    /// the caller treats it as an incoming stream. Since version 2.
     Offer = 4,
-    /// Leases of clients, renewed by the leader: never behind anything large either. A receiver that doesn't know it takes it for
-    /// CALLS.
+    /// Lease renewals forwarded to the leader, on their own stream to avoid head-of-line blocking. A receiver that does not know
+    /// this value treats it as CALLS.
     Renewals = 5,
 }
 impl Purpose {

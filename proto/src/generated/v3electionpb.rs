@@ -141,6 +141,8 @@ pub mod election_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
+        /// Blocks until the caller is the leader. Candidates are elected in FIFO order.
+        ///
         /// POST /v3/election/campaign
         pub async fn campaign(
             &mut self,
@@ -166,6 +168,8 @@ pub mod election_client {
                 .insert(GrpcMethod::new("v3electionpb.Election", "Campaign"));
             self.inner.unary(req, path, codec).await
         }
+        /// Changes the leader's value without a new election.
+        ///
         /// POST /v3/election/proclaim
         pub async fn proclaim(
             &mut self,
@@ -191,6 +195,8 @@ pub mod election_client {
                 .insert(GrpcMethod::new("v3electionpb.Election", "Proclaim"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the current leader's key and value.
+        ///
         /// POST /v3/election/leader
         pub async fn leader(
             &mut self,
@@ -213,6 +219,8 @@ pub mod election_client {
                 .insert(GrpcMethod::new("v3electionpb.Election", "Leader"));
             self.inner.unary(req, path, codec).await
         }
+        /// Streams the leader's key and value as they change.
+        ///
         /// POST /v3/election/observe
         pub async fn observe(
             &mut self,
@@ -238,6 +246,8 @@ pub mod election_client {
                 .insert(GrpcMethod::new("v3electionpb.Election", "Observe"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Releases the leadership, so that the next candidate is elected.
+        ///
         /// POST /v3/election/resign
         pub async fn resign(
             &mut self,
@@ -275,6 +285,8 @@ pub mod election_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ElectionServer.
     #[async_trait]
     pub trait Election: std::marker::Send + std::marker::Sync + 'static {
+        /// Blocks until the caller is the leader. Candidates are elected in FIFO order.
+        ///
         /// POST /v3/election/campaign
         async fn campaign(
             &self,
@@ -283,6 +295,8 @@ pub mod election_server {
             tonic::Response<super::CampaignResponse>,
             tonic::Status,
         >;
+        /// Changes the leader's value without a new election.
+        ///
         /// POST /v3/election/proclaim
         async fn proclaim(
             &self,
@@ -291,6 +305,8 @@ pub mod election_server {
             tonic::Response<super::ProclaimResponse>,
             tonic::Status,
         >;
+        /// Returns the current leader's key and value.
+        ///
         /// POST /v3/election/leader
         async fn leader(
             &self,
@@ -302,11 +318,15 @@ pub mod election_server {
             >
             + std::marker::Send
             + 'static;
+        /// Streams the leader's key and value as they change.
+        ///
         /// POST /v3/election/observe
         async fn observe(
             &self,
             request: tonic::Request<super::LeaderRequest>,
         ) -> std::result::Result<tonic::Response<Self::ObserveStream>, tonic::Status>;
+        /// Releases the leadership, so that the next candidate is elected.
+        ///
         /// POST /v3/election/resign
         async fn resign(
             &self,
