@@ -90,14 +90,14 @@ impl Session {
                 Ok(Err(error)) => {
                     tracing::debug!(lease = self.lease, ?error, "cannot renew a lease; retrying");
                 }
-                Err(_) => return "the lease could not be renewed in time",
+                Err(_) => return "its lease could not be renewed in time",
             }
         }
     }
 }
 
 /// The reason reported for a hold whose lease no longer exists.
-pub(crate) const ENDED: &str = "the lease expired or was revoked";
+pub(crate) const ENDED: &str = "its lease has expired, or somebody revoked it";
 
 fn deadline(sent_at: Duration, ttl: Duration) -> Duration {
     sent_at + ttl.saturating_sub(margin(ttl))

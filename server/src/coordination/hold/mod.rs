@@ -327,7 +327,7 @@ impl Hold {
         tokio::select! {
             biased;
             () = wait_queues.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.loss_reason()),
-            () = sleep_or_pending(self.time_limit) => Ok("the time limit expired"),
+            () = sleep_or_pending(self.time_limit) => Ok("its time limit is over"),
             error = self.forward_release_requests(responses, fencing_token) => Err(error),
         }
     }
@@ -364,16 +364,17 @@ impl Hold {
         }
     }
 
+    /// Returns the reason for the `Lost` event. Clients have only this text to tell the causes apart, so it must not change.
     fn loss_reason(&self) -> &'static str {
         let state = self.coordinator.core().state().read();
         match (state.lease(self.session.lease), &self.target) {
             (None, _) => ENDED,
-            (Some(_), Target::Job { .. }) => "the job was acknowledged, or the claim was revoked",
-            (Some(_), Target::Presence(_)) => "the registration was replaced or removed by another client",
+            (Some(_), Target::Job { .. }) => "the job was acknowledged, or somebody took it away",
+            (Some(_), Target::Presence(_)) => "somebody else has taken its place, or removed it",
             (Some(_), Target::Leadership { .. }) => {
-                "leadership was transferred, or released by another client"
+                "it was handed over, or somebody else released it"
             }
-            (Some(_), _) => "the hold was released by another client",
+            (Some(_), _) => "somebody else released it",
         }
     }
 
