@@ -84,5 +84,5 @@ groups:
         expr: increase(baton_lock_cleanup_failures_total{job="baton"}[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} cannot remove the lock keys of clients that went away"
+          summary: "{{ $labels.instance }} cannot remove the lock keys of disconnected clients"
           description: "Others wait for these locks until the clients' leases end. Is there a leader?"

@@ -15,7 +15,7 @@ async fn fatal_error(member: &mut Member, flags: &[String]) -> String {
     member.start_with(flags).expect("the server starts");
     member.ended(LIMIT).await.expect("the process exits");
     let log = member.log_tail();
-    let is_fatal = |line: &&str| line.contains("cannot start") || line.contains("cannot go on");
+    let is_fatal = |line: &&str| line.contains("cannot start") || line.contains("unrecoverable error");
     let line = log
         .lines()
         .rfind(is_fatal)
@@ -293,7 +293,7 @@ async fn the_last_member_recovers_from_a_lost_identity_with_force_new_cluster() 
     let meta = cluster.members[1].data_directory().join("member/meta.json");
     fs::write(&meta, "{").expect("written");
     let message = fatal_error(&mut cluster.members[1], &[]).await;
-    let advice = "remove the file: the only member goes on if it is started once with --force-new-cluster and without \
+    let advice = "remove the file. Then, in a single-member cluster, start the member once with --force-new-cluster and without \
                   --initial-cluster";
     assert!(message.contains(advice), "{message}");
     fs::remove_file(&meta).expect("removed");

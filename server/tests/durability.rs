@@ -222,7 +222,7 @@ async fn a_single_member_with_a_lost_state_and_a_purged_log_advises_a_restore() 
     cluster.members[0].terminate().await?;
     remove_state(&cluster.members[0])?;
     let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["the applied state is gone", "restore a backup"]);
+    assert_contains_all(&reason, &["the state store is missing", "restore a backup"]);
     Ok(())
 }
 
@@ -305,7 +305,7 @@ async fn a_missing_wal_prevents_startup() -> Result {
     let log = cluster.members[0].data_directory().join("member/log");
     fs::remove_dir_all(log)?;
     let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["the log is gone", "restore any copy"]);
+    assert_contains_all(&reason, &["the WAL is missing", "restore any copy"]);
     Ok(())
 }
 
@@ -348,7 +348,7 @@ async fn a_data_directory_of_a_newer_format_is_rejected() -> Result {
     content["format"] = 1000.into();
     fs::write(&meta, content.to_string())?;
     let reason = startup_error(cluster.members[0].command()).await?;
-    assert_contains_all(&reason, &["format 1000", "start the version that wrote it"]);
+    assert_contains_all(&reason, &["format 1000", "run the version that wrote it"]);
     Ok(())
 }
 

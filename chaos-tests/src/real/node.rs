@@ -49,7 +49,7 @@ const INCONSISTENT: [&str; 2] = ["found data inconsistency", "rejected snapshot"
 /// Log messages that prove work of the state store, and the facts they count as.
 const WORK: [(&str, &str); 2] = [
     ("sent database snapshot", "snapshots sent"),
-    ("gave disk space back", "rewrites"),
+    ("reclaimed disk space", "rewrites"),
 ];
 
 /// A member and its resources on this host.

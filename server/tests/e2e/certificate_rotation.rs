@@ -52,7 +52,7 @@ fn client_of(urls: &[String], ca: &Path, identity: &Identity) -> Client {
 async fn until_in_use(cluster: &Cluster, changes: usize) {
     for member in &cluster.members {
         // Each member has a client listener and a peer listener.
-        while count(&member.log_file(), "TLS files have changed and are in use") < 2 * changes {
+        while count(&member.log_file(), "reloaded changed TLS files") < 2 * changes {
             poll_again().await;
         }
     }

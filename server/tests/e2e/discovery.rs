@@ -78,9 +78,9 @@ async fn a_member_without_exactly_one_srv_record_fails_to_start() {
     let dns = dns.await.expect("a DNS server");
     for (name, why) in [
         ("", "_etcd-server._tcp.baton.test: no such name"),
-        ("other", "It names http://localhost:1"),
-        ("secure", "the wrong scheme"),
-        ("twice", "several records for this member"),
+        ("other", "Records found: http://localhost:1"),
+        ("secure", "the URL schemes must match"),
+        ("twice", "several SRV records match this member"),
     ] {
         let name = format!("--discovery-srv-name={name}");
         let flags = by_dns(&dns, &["--initial-cluster=", &name]);
@@ -106,7 +106,7 @@ async fn members_bootstrap_through_a_discovery_cluster() {
     let late = Cluster::new(&baton(), 1).expect("a directory");
     let late_flags = [&["--initial-cluster=".to_owned()], &flags[..]].concat();
     let text = startup_error(late.members[0].command_with(&late_flags)).await;
-    assert!(text.contains("has its 3 members"), "{text}");
+    assert!(text.contains("is full, with 3 members"), "{text}");
     assert!(!late.members[0].data_directory().exists());
 
     // A member that lost its data must not bootstrap again.

@@ -136,7 +136,7 @@ async fn errors_have_the_fields_that_old_and_new_clients_read() {
     }
     let page = post(member, "/v3/kv/put", "", &" ".repeat(5 << 20)).await;
     assert_eq!(page.status, 413);
-    assert!(page.body.contains("longer than the limit of"), "{page:?}");
+    assert!(page.body.contains("exceeds the limit of"), "{page:?}");
 }
 
 #[tokio::test]

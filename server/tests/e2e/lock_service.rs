@@ -376,8 +376,8 @@ async fn the_call_that_closes_a_deadlock_is_rejected_with_the_cycle() {
     // etcd clients do not retry this code.
     assert_eq!(code, Code::Unknown);
     let cycle = format!(
-        "session {second} waits for \"p\", and session {first} is before it; \
-         session {first} waits for \"q\", and session {second} is before it"
+        "session {second} waits for \"p\" behind session {first}; \
+         session {first} waits for \"q\" behind session {second}"
     );
     assert!(text.ends_with(&cycle), "{text}");
     until_queue_is(other, "p", &[first]).await;

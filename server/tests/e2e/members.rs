@@ -169,7 +169,7 @@ async fn a_founding_member_that_lost_its_data_does_not_bootstrap_again() {
             std::fs::remove_file(member.log_file()).expect("remove the log");
             member.start().expect("start");
             assert!(!member.ended(TIMEOUT).await.expect("exit").success());
-            let is_late = log(member).contains("it has lost its data and begun anew");
+            let is_late = log(member).contains("has lost its data and bootstrapped again");
             if is_late {
                 std::fs::remove_dir_all(member.data_directory()).expect("remove the data");
             }
@@ -206,7 +206,7 @@ async fn a_majority_without_data_does_not_bootstrap_while_a_member_has_data() {
         member.start_with(&others).expect("start");
     }
     for member in &cluster.members[1..] {
-        while !member.log_tail().contains("without a majority") {
+        while !member.log_tail().contains("have no quorum") {
             poll_again().await;
         }
     }
@@ -221,7 +221,7 @@ async fn a_member_that_bootstrapped_again_stops_when_an_old_peer_returns() {
     cluster.members[0].start().expect("start");
     until_serving(&cluster.members[0].client()).await;
     cluster.members[1].start().expect("start");
-    assert_exits_with(&mut cluster, 0, "it has lost its data and begun anew").await;
+    assert_exits_with(&mut cluster, 0, "has lost its data and bootstrapped again").await;
 }
 
 #[tokio::test]
@@ -274,7 +274,7 @@ async fn a_replacement_does_not_adopt_its_predecessors_id_from_a_stale_member_li
     cluster.members[3].start().expect("start");
     let joins = ["--initial-cluster-state=existing".to_owned()];
     cluster.members[4].start_with(&joins).expect("start");
-    while !cluster.members[4].log_tail().contains("without a majority") {
+    while !cluster.members[4].log_tail().contains("have no quorum") {
         poll_again().await;
     }
     for member in &mut cluster.members[..3] {
@@ -296,7 +296,7 @@ async fn a_member_that_was_removed_while_down_exits_on_restart() {
         let status = cluster.members[2].ended(TIMEOUT).await;
         assert!(status.expect("stop").success());
         let log = cluster.members[2].log_tail();
-        assert!(log.contains("this member was removed from the cluster for good"));
+        assert!(log.contains("this member was removed from the cluster permanently"));
     }
     assert_eq!(names(&client).await, ["m0", "m1"]);
 }

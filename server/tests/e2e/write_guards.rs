@@ -34,7 +34,7 @@ async fn a_write_with_a_stale_token_is_rejected_and_names_the_holder() {
     added.expect("a guard");
     let (code, text) = put(client, None).await;
     assert_eq!(code, Code::FailedPrecondition);
-    assert!(text.contains("nobody holds it"), "{text}");
+    assert!(text.contains("the lock is not held"), "{text}");
 
     let first = grant(client, 600).await;
     let held = lock(client, "locks/job", first).response().await;
@@ -46,7 +46,7 @@ async fn a_write_with_a_stale_token_is_rejected_and_names_the_holder() {
     let now = token(&held.expect("the lock"));
     let (code, text) = put(client, Some(stale)).await;
     assert_eq!(code, Code::FailedPrecondition);
-    let holder = format!("\"locks/job/{second:x}\" holds it, with the token {now}.");
+    let holder = format!("the lock is held by \"locks/job/{second:x}\" with token {now}.");
     assert!(text.contains(&holder), "{text}");
 
     let member = &fixture.cluster.members[0];

@@ -166,7 +166,7 @@ impl Cluster {
         let fatal_errors = fatal_errors.lock();
         fatal_errors
             .iter()
-            .any(|error| error.contains("the log has lost"))
+            .any(|error| error.contains("the Raft log has lost"))
     }
 
     pub fn cores(&self) -> Vec<(u64, Core)> {
