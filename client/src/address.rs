@@ -74,7 +74,9 @@ impl Address {
             .parse()
             .map_err(|_| invalid("expected a host and a port"))?;
         if authority.as_str().contains('@') {
-            return Err(invalid("pass the user and password in the options, not in the URL"));
+            return Err(invalid(
+                "pass the user and password in the options, not in the URL",
+            ));
         }
         let host = authority.host();
         let host = host

@@ -49,9 +49,7 @@ fn check_first_byte(first: Option<u8>) -> Result<(), &'static str> {
     match first {
         // The high byte of the SETTINGS frame's length, which is always 0 because the frame is short.
         Some(0) => Ok(()),
-        Some(_) => {
-            Err("the server does not speak HTTP/2, which the etcd API requires")
-        }
+        Some(_) => Err("the server does not speak HTTP/2, which the etcd API requires"),
         None => Err("the server closed the connection without responding"),
     }
 }

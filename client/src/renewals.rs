@@ -113,7 +113,10 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
         match end {
             StreamEnd::TimedOut => {
                 let limit = core.options.attempt_timeout;
-                endpoint.timed_out(format!("{}: lease renewal timed out after {limit:?}", endpoint.address));
+                endpoint.timed_out(format!(
+                    "{}: lease renewal timed out after {limit:?}",
+                    endpoint.address
+                ));
             }
             StreamEnd::Failed(status) => match retry::classify(&status) {
                 // Responses arrive in request order, so the rejection belongs to the oldest pending renewal.

@@ -118,7 +118,10 @@ impl Ready {
         let renewed = tls.and_then(prepare).or_else(|error| match &*used {
             None => Err(error),
             Some((previous, _)) => {
-                tracing::warn!(error, "cannot reload the TLS certificates; keeping the previous ones");
+                tracing::warn!(
+                    error,
+                    "cannot reload the TLS certificates; keeping the previous ones"
+                );
                 prepare(previous.clone())
             }
         });
@@ -186,8 +189,9 @@ fn connector(tls: &Tls) -> Result<Connector, String> {
         None => builder.with_no_client_auth(),
         Some(identity) => {
             let chain = certificates(&identity.certificates, "the client certificate")?;
-            let key = PrivateKeyDer::from_pem_slice(&identity.key)
-                .map_err(|error| format!("the client key is not a valid PEM private key: {error}"))?;
+            let key = PrivateKeyDer::from_pem_slice(&identity.key).map_err(|error| {
+                format!("the client key is not a valid PEM private key: {error}")
+            })?;
             let shown = baton_trust::shown(chain, key, &provider)
                 .map_err(|error| format!("invalid client certificate or key: {error}"))?;
             builder.with_client_cert_resolver(shown)

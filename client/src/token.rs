@@ -50,9 +50,8 @@ impl Token {
     /// # Errors
     /// [`Error::Invalid`] if `token` is not a valid header value.
     pub(crate) fn given(token: &str) -> Result<Self, Error> {
-        let token = HeaderValue::from_str(token).map_err(|_| {
-            Error::Invalid("the auth token contains invalid characters".to_owned())
-        })?;
+        let token = HeaderValue::from_str(token)
+            .map_err(|_| Error::Invalid("the auth token contains invalid characters".to_owned()))?;
         Ok(Self {
             given: Some(token),
             ..Self::new(None)
@@ -96,13 +95,20 @@ impl Token {
         let answer = tokio::time::timeout(limit, client.authenticate(request)).await;
         let status = match answer {
             Ok(Ok(answer)) => {
-                let token = HeaderValue::try_from(answer.into_inner().token)
-                    .map_err(|error| TokenError::Unavailable(format!("the server returned an invalid auth token: {error}")))?;
+                let token = HeaderValue::try_from(answer.into_inner().token).map_err(|error| {
+                    TokenError::Unavailable(format!(
+                        "the server returned an invalid auth token: {error}"
+                    ))
+                })?;
                 *state = State::Known(token.clone());
                 return Ok(Some(token));
             }
             Ok(Err(status)) => status,
-            Err(_) => return Err(TokenError::Unavailable("authentication timed out".to_owned())),
+            Err(_) => {
+                return Err(TokenError::Unavailable(
+                    "authentication timed out".to_owned(),
+                ));
+            }
         };
         let is_off = status.message() == "etcdserver: authentication is not enabled"
             || status.code() == Code::Unimplemented;

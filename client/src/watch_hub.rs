@@ -433,7 +433,10 @@ pub(crate) async fn serve(core: Arc<Core>, mut commands: mpsc::UnboundedReceiver
         match end {
             StreamEnd::TimedOut => {
                 let limit = core.options.attempt_timeout;
-                endpoint.timed_out(format!("{}: watch creation timed out after {limit:?}", endpoint.address));
+                endpoint.timed_out(format!(
+                    "{}: watch creation timed out after {limit:?}",
+                    endpoint.address
+                ));
             }
             StreamEnd::EndpointTimedOut => {}
             StreamEnd::Failed(status) => match retry::classify(&status) {

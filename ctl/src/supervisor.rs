@@ -480,7 +480,9 @@ fn supervise(command: &[OsString], options: SupervisorOptions) -> u8 {
     let supervised =
         runtime.and_then(|runtime| runtime.block_on(supervise_command(command, options)));
     let code = supervised.unwrap_or_else(|error| {
-        queue_stderr(format_args!("batonctl: cannot supervise the command: {error}"));
+        queue_stderr(format_args!(
+            "batonctl: cannot supervise the command: {error}"
+        ));
         NOT_EXECUTABLE
     });
     flush_stderr();

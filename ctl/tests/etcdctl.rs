@@ -558,10 +558,7 @@ async fn endpoints_are_found_in_dns() {
     let found = get("-d baton.test get k").await;
     assert_eq!(found.out, "k\nv\n", "{found}");
     let encrypted = get("-d baton.test --insecure-discovery=false get k").await;
-    assert!(
-        encrypted.err.contains("no TLS endpoint"),
-        "{encrypted}"
-    );
+    assert!(encrypted.err.contains("no TLS endpoint"), "{encrypted}");
     let unknown = get("-d other.test get k").await;
     assert!(
         unknown

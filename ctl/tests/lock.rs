@@ -417,7 +417,10 @@ async fn leftover_processes_are_stopped_before_the_lock_is_released() {
         assert_eq!(next.line().await, "ALONE");
         next.wait().await;
         let (_, stderr) = holder.wait().await;
-        assert!(stderr.contains("stopping its remaining processes"), "{stderr}");
+        assert!(
+            stderr.contains("stopping its remaining processes"),
+            "{stderr}"
+        );
     }
     let mut leaving = server.lock(&["--leave"], "true; sleep 600 > /dev/null 2>&1 & echo $!");
     let leftover = leaving.read_pid().await;

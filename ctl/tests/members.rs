@@ -29,7 +29,9 @@ async fn a_member_that_lost_its_disk_is_replaced_by_one_command() {
     lose_disk(&mut cluster.members[2]);
     cluster.leader().await.expect("a leader");
     let replacing = replace(&address, "m2");
-    replacing.wait_for_stderr("waiting for the new member").await;
+    replacing
+        .wait_for_stderr("waiting for the new member")
+        .await;
     drop(replacing);
     let replacing = replace(&address, "m2");
     replacing
@@ -60,7 +62,9 @@ async fn a_learner_is_replaced_by_a_learner_and_a_misconfigured_start_is_reporte
     lose_disk(&mut cluster.members[1]);
 
     let replacing = replace(&address, "m1");
-    replacing.wait_for_stderr("waiting for the new member").await;
+    replacing
+        .wait_for_stderr("waiting for the new member")
+        .await;
     let alone = [
         format!("--initial-cluster=m1={url}"),
         "--initial-cluster-state=new".to_owned(),
@@ -87,13 +91,18 @@ async fn a_member_is_not_removed_if_its_replacement_would_be_rejected() {
     let address = cluster.members[0].address();
     lose_disk(&mut cluster.members[3]);
     let replacing = replace(&address, "m3");
-    replacing.wait_for_stderr("waiting for the new member").await;
+    replacing
+        .wait_for_stderr("waiting for the new member")
+        .await;
     drop(replacing);
 
     lose_disk(&mut cluster.members[2]);
     let ctl = async |line: &str| batonctl(&address, line).await;
     let refused = ctl("member replace m2").await;
-    assert!(refused.err.contains("Start them, or remove them"), "{refused}");
+    assert!(
+        refused.err.contains("Start them, or remove them"),
+        "{refused}"
+    );
     assert!(ctl("member list").await.out.contains(", m2, "));
 
     cluster.members[3].start().expect("the server starts");
@@ -101,7 +110,9 @@ async fn a_member_is_not_removed_if_its_replacement_would_be_rejected() {
         poll_again().await;
     }
     let replacing = replace(&address, "m2");
-    replacing.wait_for_stderr("waiting for the new member").await;
+    replacing
+        .wait_for_stderr("waiting for the new member")
+        .await;
     cluster.members[2].start().expect("the server starts");
     let (status, stderr) = replacing.wait().await;
     assert!(status.success(), "{stderr}");

@@ -304,7 +304,9 @@ async fn a_holder_reports_release_requests_and_obeys_them_only_with_yield() {
         let asked = server.ctl(&format!("lock release l --ask={why}")).await;
         assert_eq!(asked.out, "Asked the holder of l to release it\n");
         keeper
-            .wait_for_stderr(&format!("another client requested the release of the lock \"l\": {why}"))
+            .wait_for_stderr(&format!(
+                "another client requested the release of the lock \"l\": {why}"
+            ))
             .await;
     }
     keeper.signal(Signal::TERM);
@@ -313,7 +315,10 @@ async fn a_holder_reports_release_requests_and_obeys_them_only_with_yield() {
     server.ctl("lock release l --ask").await;
     let (status, stderr) = yielder.wait().await;
     assert_eq!(status.code(), Some(76), "{stderr}");
-    assert!(stderr.contains("released the lock \"l\" at another client's request"), "{stderr}");
+    assert!(
+        stderr.contains("released the lock \"l\" at another client's request"),
+        "{stderr}"
+    );
 }
 
 #[tokio::test]

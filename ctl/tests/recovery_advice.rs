@@ -15,7 +15,8 @@ async fn fatal_error(member: &mut Member, flags: &[String]) -> String {
     member.start_with(flags).expect("the server starts");
     member.ended(LIMIT).await.expect("the process exits");
     let log = member.log_tail();
-    let is_fatal = |line: &&str| line.contains("cannot start") || line.contains("unrecoverable error");
+    let is_fatal =
+        |line: &&str| line.contains("cannot start") || line.contains("unrecoverable error");
     let line = log
         .lines()
         .rfind(is_fatal)
@@ -142,7 +143,9 @@ async fn a_member_that_lost_acknowledged_data_is_replaced() {
         let command = suggested_command(&message, "member replace", &[("NAME", "m2")]);
         let words: Vec<&str> = command.split(' ').chain([LONG_TIMEOUT]).collect();
         let replacing = Background::start(&cluster.members[0].address(), &words);
-        replacing.wait_for_stderr("waiting for the new member").await;
+        replacing
+            .wait_for_stderr("waiting for the new member")
+            .await;
         let _ = fs::remove_dir_all(&data);
         cluster.members[2].start().expect("the server starts");
         let (status, stderr) = replacing.wait().await;

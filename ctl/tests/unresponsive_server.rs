@@ -139,7 +139,11 @@ async fn every_command_reports_a_missing_or_untrusted_client_certificate() {
         ("get k", ca.clone(), "none was provided"),
         ("put k v", ca.clone(), "none was provided"),
         ("watch k", ca.clone(), "none was provided"),
-        ("get k", flags_for(&untrusted), "a trusted client certificate"),
+        (
+            "get k",
+            flags_for(&untrusted),
+            "a trusted client certificate",
+        ),
     ];
     let runs = cases
         .iter()
@@ -150,7 +154,10 @@ async fn every_command_reports_a_missing_or_untrusted_client_certificate() {
         assert_eq!(output.code, Some(1), "{command}: {output}");
         assert!(output.err.contains(expected), "{command}: {output}");
         assert!(output.err.contains("--cert=FILE"), "{command}: {output}");
-        assert!(!output.err.contains("may or may not"), "{command}: {output}");
+        assert!(
+            !output.err.contains("may or may not"),
+            "{command}: {output}"
+        );
     }
     let line = format!("{} put k v", flags_for(&client));
     let output = Tool::batonctl().run(&member.address(), &line, "").await;

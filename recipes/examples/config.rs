@@ -37,6 +37,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     set("0", "good night").await?;
     set("16", "good evening").await?;
-    println!("the invalid update was ignored: {:?}", config.changed().await);
+    println!(
+        "the invalid update was ignored: {:?}",
+        config.changed().await
+    );
     Ok(())
 }

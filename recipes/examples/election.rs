@@ -25,7 +25,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                 Ok(LeaderEvent::Elected(leader)) => {
                     elected += 1;
                     let value = String::from_utf8_lossy(&leader.candidate.value).into_owned();
-                    println!("  observer: {value} is the leader, term {}", leader.candidate.token);
+                    println!(
+                        "  observer: {value} is the leader, term {}",
+                        leader.candidate.token
+                    );
                 }
                 Ok(LeaderEvent::Updated(leader)) => {
                     let value = String::from_utf8_lossy(&leader.candidate.value).into_owned();

@@ -26,7 +26,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let none = bob.mutex("examples/mutex").try_lock().await?;
     println!(
         "bob tries: {}",
-        if none.is_some() { "held" } else { "not available" }
+        if none.is_some() {
+            "held"
+        } else {
+            "not available"
+        }
     );
     let impatient = bob
         .mutex("examples/mutex")
@@ -53,7 +57,10 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("ann wrote under the lock, and released it");
 
     let guard = waiting.await??;
-    println!("bob holds the lock with the greater token {}", guard.token());
+    println!(
+        "bob holds the lock with the greater token {}",
+        guard.token()
+    );
     guard.release().await?;
 
     // `run` acquires the lock, runs the body and releases the lock. It cancels the body if the lock is lost.

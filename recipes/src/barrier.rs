@@ -30,9 +30,7 @@ impl Barrier {
     pub fn new(client: &Client, name: impl Into<String>) -> Result<Self, Error> {
         let name = name.into();
         if name.is_empty() {
-            return Err(Error::Invalid(
-                "barrier name must not be empty".to_owned(),
-            ));
+            return Err(Error::Invalid("barrier name must not be empty".to_owned()));
         }
         check_unreserved(&name).map_err(Error::Invalid)?;
         Ok(Self {

@@ -184,7 +184,9 @@ impl Cache {
                 Ok(newest) => shared
                     .state
                     .send_modify(|state| state.advance_if_current(&newest)),
-                Err(error) if is_transient(&error) => tracing::debug!("cannot check that the cache is current: {error}"),
+                Err(error) if is_transient(&error) => {
+                    tracing::debug!("cannot check that the cache is current: {error}")
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -74,7 +74,9 @@ pub enum Error {
     #[error("{0}")]
     Config(String),
     /// Every attempt of a transaction conflicted with a concurrent write. Nothing was written.
-    #[error("the transaction conflicted with concurrent writes {tries} times in a row and was not applied")]
+    #[error(
+        "the transaction conflicted with concurrent writes {tries} times in a row and was not applied"
+    )]
     Contended {
         /// Number of attempts made.
         tries: u32,

@@ -41,7 +41,9 @@ impl RateLimiter {
         let name = name.as_ref();
         let reason = match per.checked_div(permits) {
             _ if name.is_empty() => "name must not be empty",
-            None | Some(Duration::ZERO) => "permits and period must be greater than zero, with at most one permit per nanosecond",
+            None | Some(Duration::ZERO) => {
+                "permits and period must be greater than zero, with at most one permit per nanosecond"
+            }
             Some(interval) => {
                 return Ok(Self {
                     client: client.clone(),

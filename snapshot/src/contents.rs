@@ -56,7 +56,8 @@ impl Change {
         let (Some(revision), Ok(place)) = (revision, u32::try_from(number(9))) else {
             return Err(damaged("is not a valid revision"));
         };
-        let pair = KeyValue::decode(value.clone()).map_err(|_| damaged("does not hold a valid key-value pair"))?;
+        let pair = KeyValue::decode(value.clone())
+            .map_err(|_| damaged("does not hold a valid key-value pair"))?;
         let is_of_revision = pair.mod_revision == revision && pair.version > 0;
         if !is_deletion && !pair.key.is_empty() && !is_of_revision {
             return Err(damaged("holds the key-value pair of another revision"));

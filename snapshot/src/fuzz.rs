@@ -103,6 +103,9 @@ mod tests {
         pages(&input, &path);
         let database = Database::open(&path).expect("it opens");
         let error = database.buckets().expect_err("it is refused").to_string();
-        assert!(error.contains("referenced by more than one page"), "{error}");
+        assert!(
+            error.contains("referenced by more than one page"),
+            "{error}"
+        );
     }
 }

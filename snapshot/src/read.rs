@@ -293,7 +293,9 @@ impl<'a> Pages<'a> {
         let overflow = u64::from(u32_at(&self.ahead, 12));
         let pages = overflow + 1;
         if overflow >= end - id || pages * size as u64 > PAGE_BYTES_MAX {
-            return Err(damaged("extends past the end of the database or exceeds the maximum page size"));
+            return Err(damaged(
+                "extends past the end of the database or exceeds the maximum page size",
+            ));
         }
         if self.ahead.len() < pages as usize * size {
             self.fetch(pages)?;

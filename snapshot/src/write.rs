@@ -203,7 +203,9 @@ impl<'a> Writer<'a> {
     /// Fails if no bucket is open, if `key` is empty or does not sort after the previous key, or if writing fails.
     pub fn row(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         if key <= &self.last[..] || !self.is_open {
-            return Err(invalid("rows must be written in ascending key order, into an open bucket"));
+            return Err(invalid(
+                "rows must be written in ascending key order, into an open bucket",
+            ));
         }
         self.last.clear();
         self.last.extend_from_slice(key);

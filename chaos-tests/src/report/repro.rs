@@ -21,7 +21,9 @@ pub fn script(run: &Run) -> String {
              # Real processes are not deterministic: the plan is the same, the interleaving is not. Try several times.\n",
             version.replace(char::is_control, " ")
         ),
-        RunMode::Simulated => "# Simulation is deterministic: the same plan reproduces the same run.\n".into(),
+        RunMode::Simulated => {
+            "# Simulation is deterministic: the same plan reproduces the same run.\n".into()
+        }
     };
     let chaos = std::env::current_exe().ok();
     let chaos = chaos.filter(|program| program.ends_with("chaos"));

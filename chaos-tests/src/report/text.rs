@@ -27,9 +27,7 @@ pub fn meaning(verdict: &Verdict) -> &'static str {
     match verdict.outcome {
         Verdict::Valid => "No violation was found, and coverage was sufficient.",
         Verdict::Invalid => "A guarantee was violated.",
-        Verdict::Inconclusive => {
-            "No violation was found, but coverage was insufficient."
-        }
+        Verdict::Inconclusive => "No violation was found, but coverage was insufficient.",
         Verdict::HarnessError => {
             "The harness failed or is inconsistent. Its results for the server are unreliable until the cause is found."
         }

@@ -242,7 +242,10 @@ impl Run {
         let reporter = Reporter {
             quiet: self.options.quiet,
         };
-        reporter.report(format_args!("running {name:?} with token {}", grant.token()));
+        reporter.report(format_args!(
+            "running {name:?} with token {}",
+            grant.token()
+        ));
         let (stdout, printed) = match self.share {
             true => capture_stdout().map(|(stdout, printed)| (Some(stdout), Some(printed)))?,
             false => (None, None),
@@ -268,7 +271,8 @@ impl Run {
             Exit::Completed(code) => return Err(Failure::silent(code)),
             Exit::Stopped(reason) => {
                 let why = describe_loss(reason);
-                let text = format!("lost the run-once lock {name:?}: {why}; the command was stopped");
+                let text =
+                    format!("lost the run-once lock {name:?}: {why}; the command was stopped");
                 return Err(Failure::new(LOST, text));
             }
         }

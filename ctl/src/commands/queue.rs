@@ -344,7 +344,10 @@ impl Pop {
                 };
                 acked.map_err(|error| {
                     let failure = Failure::from(error);
-                    let text = format!("job {id} completed, but the acknowledgement failed: {}", failure.text);
+                    let text = format!(
+                        "job {id} completed, but the acknowledgement failed: {}",
+                        failure.text
+                    );
                     Failure::new(failure.code, text)
                 })?;
                 reporter.report(format_args!("job {id} completed"));
@@ -386,7 +389,9 @@ async fn release(context: &Context, job: Job, reporter: Reporter) {
     let id = job.id().to_string();
     let released = tokio::time::timeout(context.flags.command_timeout, job.release()).await;
     if matches!(released, Ok(Ok(()))) {
-        reporter.report(format_args!("job {id} was returned to its position in the queue"));
+        reporter.report(format_args!(
+            "job {id} was returned to its position in the queue"
+        ));
     }
 }
 

@@ -96,7 +96,9 @@ async fn add(
             return added;
         }
         if !std::mem::replace(&mut is_reported, true) {
-            print_stderr("waiting until the other members have been connected long enough for a membership change");
+            print_stderr(
+                "waiting until the other members have been connected long enough for a membership change",
+            );
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -209,7 +209,9 @@ impl Run {
         let end = supervise::run(session, run.lost(), task, reporter, signals).await;
         let _ = tokio::time::timeout(context.flags.command_timeout, run.finish()).await;
         match end? {
-            Exit::Completed(0) => reporter.report(format_args!("the run scheduled for {time} finished")),
+            Exit::Completed(0) => {
+                reporter.report(format_args!("the run scheduled for {time} finished"))
+            }
             Exit::Completed(code) => {
                 reporter.report(format_args!(
                     "the run scheduled for {time} failed with exit code {code}"

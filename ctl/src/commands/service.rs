@@ -111,7 +111,10 @@ impl Service {
             Self::Pick { name } => {
                 let instances = Named::new(&context.client, &name)?.instances().await?;
                 let instance = instances.pick().ok_or_else(|| {
-                    Failure::new(NOT_OBTAINED, format!("service {name:?} has no ready instance"))
+                    Failure::new(
+                        NOT_OBTAINED,
+                        format!("service {name:?} has no ready instance"),
+                    )
                 })?;
                 output::print(format!("{}\n", instance.address))
             }

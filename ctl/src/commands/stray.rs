@@ -21,10 +21,7 @@ pub fn name_of(pair: &KeyValue) -> Option<&str> {
 
 /// Describes why a foreign key blocks the queue of `name`, and how to fix that.
 pub async fn about(context: &Context, name: &str, stray: &Waiter) -> String {
-    let blocks = format!(
-        "key {:?} blocks the wait queue",
-        stray.key
-    );
+    let blocks = format!("key {:?} blocks the wait queue", stray.key);
     let found = context.client.get(Get::key(&stray.key)).await;
     let found = found.ok().and_then(|mut found| found.kvs.pop());
     match found.as_ref().and_then(name_of) {

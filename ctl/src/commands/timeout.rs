@@ -11,8 +11,11 @@ pub fn seconds(text: &str) -> std::result::Result<Duration, String> {
     let seconds = text.parse().ok().filter(|_| is_number);
     match seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()) {
         Some(seconds) => Ok(seconds),
-        None => go::parse_duration(text)
-            .map_err(|error| format!("{error}: expected a number of seconds or a duration such as 500ms, 1m30s or 2h")),
+        None => go::parse_duration(text).map_err(|error| {
+            format!(
+                "{error}: expected a number of seconds or a duration such as 500ms, 1m30s or 2h"
+            )
+        }),
     }
 }
 

@@ -178,7 +178,10 @@ impl Waiter {
                 }
                 Err(error) => match error.outcome() {
                     Outcome::Unknown => {
-                        tracing::debug!(key = self.key(), "no response to the enqueue request: {error}");
+                        tracing::debug!(
+                            key = self.key(),
+                            "no response to the enqueue request: {error}"
+                        );
                         self.has_unknown_create = true;
                     }
                     Outcome::NotDone => {
@@ -261,7 +264,9 @@ impl Waiter {
     fn entered(&mut self, response: pb::TxnResponse) -> Result<Progress, Error> {
         let seen = revision(response.header.as_ref());
         let token = Token::from_revision(seen).ok_or_else(|| {
-            baton_client::Error::Malformed("the response to a write transaction has no revision".to_owned())
+            baton_client::Error::Malformed(
+                "the response to a write transaction has no revision".to_owned(),
+            )
         })?;
         let step = self.decide(&mut reads(response))?;
         Ok(Progress {

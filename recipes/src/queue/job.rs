@@ -266,7 +266,9 @@ impl Drop for Job {
         let (queue, held, fence) = (self.queue.clone(), self.held.clone(), self.fence.clone());
         self.queue.inner.session().spawn(async move {
             if let Err(error) = queue.inner.release(&held).await {
-                tracing::debug!("cannot release {fence}; the job is requeued when its session ends: {error}");
+                tracing::debug!(
+                    "cannot release {fence}; the job is requeued when its session ends: {error}"
+                );
             }
         });
     }

@@ -76,8 +76,7 @@ impl NewJob {
             ))),
             Err(_) => check_segment("group name", group),
             Ok(()) if self.0.metadata.key.as_deref() == Some("") => Err(Error::Invalid(
-                "job key must not be empty: omit it to allow duplicate jobs"
-                    .to_owned(),
+                "job key must not be empty: omit it to allow duplicate jobs".to_owned(),
             )),
             Ok(()) => Ok(()),
         }
@@ -218,10 +217,7 @@ impl Inner {
         if txn.request.success.is_empty() {
             return Ok(vec![None; jobs.len()]);
         }
-        let response = self
-            .session()
-            .retry_txn("look up job key", &txn)
-            .await?;
+        let response = self.session().retry_txn("look up job key", &txn).await?;
         let mut indexes = 0..;
         let owners = keys.map(|key| {
             key?;

@@ -117,7 +117,8 @@ impl Instance {
         });
         record.as_ref().map(Record::encode).ok_or_else(|| {
             Error::Invalid(
-                "instance address must not be empty: use an address such as 10.0.0.7:8080".to_owned(),
+                "instance address must not be empty: use an address such as 10.0.0.7:8080"
+                    .to_owned(),
             )
         })
     }

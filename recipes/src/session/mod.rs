@@ -35,9 +35,11 @@ impl FromStr for SessionId {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        i64::from_str_radix(text, 16)
-            .map(Self)
-            .map_err(|_| Error::Invalid(format!("invalid session ID {text:?}: expected a hexadecimal number")))
+        i64::from_str_radix(text, 16).map(Self).map_err(|_| {
+            Error::Invalid(format!(
+                "invalid session ID {text:?}: expected a hexadecimal number"
+            ))
+        })
     }
 }
 
@@ -81,8 +83,7 @@ impl SessionBuilder {
     pub async fn open(self) -> Result<Session, Error> {
         if self.ttl.is_zero() {
             return Err(Error::Invalid(
-                "session TTL must not be zero: use one second or more"
-                    .to_owned(),
+                "session TTL must not be zero: use one second or more".to_owned(),
             ));
         }
         if self.ttl > TTL_MAX {

@@ -81,8 +81,5 @@ on_both! {
 async fn an_empty_barrier_name_is_rejected() {
     let client = Client::new(["127.0.0.1:1"]).unwrap();
     let error = Barrier::new(&client, "").unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "barrier name must not be empty"
-    );
+    assert_eq!(error.to_string(), "barrier name must not be empty");
 }

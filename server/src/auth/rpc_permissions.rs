@@ -120,10 +120,16 @@ const _: () = {
     let mut at = 0;
     while at < RPCS.len() {
         let (row, rpc) = (REQUIREMENTS[at].0.as_bytes(), RPCS[at].as_bytes());
-        assert!(row.len() == rpc.len(), "REQUIREMENTS must match the order of RPCS");
+        assert!(
+            row.len() == rpc.len(),
+            "REQUIREMENTS must match the order of RPCS"
+        );
         let mut byte = 0;
         while byte < rpc.len() {
-            assert!(row[byte] == rpc[byte], "REQUIREMENTS must match the order of RPCS");
+            assert!(
+                row[byte] == rpc[byte],
+                "REQUIREMENTS must match the order of RPCS"
+            );
             byte += 1;
         }
         at += 1;

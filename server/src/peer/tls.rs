@@ -121,8 +121,9 @@ impl Service<Uri> for Connector {
             if url.scheme() != Some(&Scheme::HTTPS) {
                 return Ok(TokioIo::new(Either::Left(stream)));
             }
-            let tls =
-                tls.ok_or_else(|| io::Error::other("the peer URL requires TLS, but peer TLS is not configured"))?;
+            let tls = tls.ok_or_else(|| {
+                io::Error::other("the peer URL requires TLS, but peer TLS is not configured")
+            })?;
             let host = url.host().unwrap_or_default();
             let host = host.trim_start_matches('[').trim_end_matches(']');
             let stream = tls.connect(stream, host).await?;

@@ -165,8 +165,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let last = last.as_ref().map(log_id_to_wal);
         let committed = self.log.state().committed;
         if last < committed {
-            let text =
-                format!("cannot truncate the Raft log after {last:?}: entries up to {committed:?} are committed");
+            let text = format!(
+                "cannot truncate the Raft log after {last:?}: entries up to {committed:?} are committed"
+            );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
         Self::durable(|done| self.log.truncate_after(last, done)).await

@@ -383,7 +383,9 @@ impl Raft {
                 Err(TransferFailure::NoResponse(lost.to_string()))
             }
             Ok(Err(error)) => Err(refused(&error.to_string())),
-            Err(_) => Err(TransferFailure::NoResponse("the target is not responding".to_owned())),
+            Err(_) => Err(TransferFailure::NoResponse(
+                "the target is not responding".to_owned(),
+            )),
         }
     }
 

@@ -287,7 +287,9 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
             if let Some(Err(StreamAppendError::Conflict(at))) = result
                 && Some(at) <= *self.acknowledged
             {
-                return Some(Err(broken("the peer has lost entries that it had acknowledged")));
+                return Some(Err(broken(
+                    "the peer has lost entries that it had acknowledged",
+                )));
             }
             return Some(result.ok_or_else(|| broken("the append stream broke")));
         }
@@ -420,7 +422,9 @@ impl NetTransferLeader<TypeConfig> for Connection {
         _req: TransferLeaderRequest<TypeConfig>,
         _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(unreachable("leadership transfer through openraft is not supported"))
+        Err(unreachable(
+            "leadership transfer through openraft is not supported",
+        ))
     }
 }
 
@@ -461,7 +465,9 @@ impl NetSnapshot<TypeConfig> for Connection {
                     return Err(io::Error::other(result.error));
                 }
             }
-            Err(io::Error::other("the snapshot stream closed before the peer sent a result"))
+            Err(io::Error::other(
+                "the snapshot stream closed before the peer sent a result",
+            ))
         };
         tokio::select! {
             biased;

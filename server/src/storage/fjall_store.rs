@@ -203,7 +203,9 @@ impl OpenDatabase {
     }
 
     fn database(&self) -> &Database {
-        self.database.as_ref().expect("the database is present until drop")
+        self.database
+            .as_ref()
+            .expect("the database is present until drop")
     }
 
     fn table(&self, table: Table) -> &Keyspace {
@@ -797,7 +799,9 @@ fn set_aside(dir: &Path, state: &Path) -> io::Result<()> {
 /// too.
 fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<OpenDatabase> {
     if dir.join(SYNC_FAILED).try_exists()? {
-        return Err(io::Error::other("an earlier fsync of the state store failed"));
+        return Err(io::Error::other(
+            "an earlier fsync of the state store failed",
+        ));
     }
     let path = next_state(dir)?;
     let journal = newest_journal(damaged)?;
@@ -830,7 +834,9 @@ fn open_without_torn_batches(dir: &Path, damaged: &Path) -> io::Result<OpenDatab
     let in_journal = newest(AbstractTree::get_highest_memtable_seqno);
     if in_journal < newest(AbstractTree::get_highest_persisted_seqno) {
         open.replaced.store(true, Ordering::Relaxed);
-        return Err(io::Error::other("the on-disk tables hold newer batches than the journal"));
+        return Err(io::Error::other(
+            "the on-disk tables hold newer batches than the journal",
+        ));
     }
     fs_util::sync(&path)?;
     let name = path.file_name().unwrap_or_default().to_string_lossy();

@@ -359,7 +359,9 @@ impl Work {
                     let since = self.since_copy.take().filter(|_| !self.is_settled);
                     let ended = match (copy, since) {
                         (Ok(_), Some((_, size))) if size > QUEUE_BYTES_MAX => {
-                            Err(io::Error::other("too many writes accumulated while the state store was being copied"))
+                            Err(io::Error::other(
+                                "too many writes accumulated while the state store was being copied",
+                            ))
                         }
                         (Ok(mut copy), Some((rows, _))) => match copy.write(rows) {
                             Ok(()) => {

@@ -62,7 +62,9 @@ impl MemStore {
             return Err(io::Error::other("injected error of the state store"));
         }
         match self.process {
-            Some(process) if process != state.epoch => Err(io::Error::other("the simulated process has exited")),
+            Some(process) if process != state.epoch => {
+                Err(io::Error::other("the simulated process has exited"))
+            }
             _ => Ok(state),
         }
     }

@@ -243,7 +243,10 @@ impl SimDisk {
     pub fn damage(&self, name: &str, change: impl FnOnce(&mut Vec<u8>)) {
         let mut state = self.state.lock();
         let inode = state.names[name];
-        let file = state.files.get_mut(&inode).expect("a directory entry refers to an existing file");
+        let file = state
+            .files
+            .get_mut(&inode)
+            .expect("a directory entry refers to an existing file");
         change(&mut file.durable);
         file.now.clone_from(&file.durable);
     }

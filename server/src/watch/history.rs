@@ -69,8 +69,9 @@ impl History {
         let key = row_key(rev);
         // A tombstone's key is one byte longer than a put's.
         [&key[..17], &key[..]].into_iter().find_map(|key| {
-            let row = (self.read_row)(key)
-                .unwrap_or_else(|error| panic!("cannot read {rev:?} from the state store: {error}"))?;
+            let row = (self.read_row)(key).unwrap_or_else(|error| {
+                panic!("cannot read {rev:?} from the state store: {error}")
+            })?;
             let pair = KeyValue::decode(row).unwrap_or_else(|error| {
                 panic!("the row of {rev:?} in the state store is damaged: {error}")
             });
@@ -81,8 +82,9 @@ impl History {
 
 impl Archive for History {
     fn read(&self, rev: Rev) -> KeyValue {
-        self.find(rev)
-            .unwrap_or_else(|| panic!("the index refers to {rev:?}, but the state store has no such row"))
+        self.find(rev).unwrap_or_else(|| {
+            panic!("the index refers to {rev:?}, but the state store has no such row")
+        })
     }
 }
 

@@ -122,7 +122,9 @@ pub enum ApplyError {
     GuardNotFound,
     #[error("the request ID was already used for a different request")]
     RetryDiffers,
-    #[error("the request was already applied, but its response was too large to keep for deduplication")]
+    #[error(
+        "the request was already applied, but its response was too large to keep for deduplication"
+    )]
     AnswerTooLong,
 }
 

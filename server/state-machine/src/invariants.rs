@@ -30,7 +30,10 @@ impl State {
             for (change, _) in entry.changes() {
                 size.add(&change);
                 if !places.insert(change.rev()) {
-                    return Err(format!("key {key:?}: {:?} is used by another change", change.rev()));
+                    return Err(format!(
+                        "key {key:?}: {:?} is used by another change",
+                        change.rev()
+                    ));
                 }
             }
             if let Some((Change { lease, .. }, _)) = entry.live()
@@ -47,7 +50,9 @@ impl State {
         }
         if size != self.index.size() {
             let counted = self.index.size();
-            return Err(format!("the rows' size is {size:?}, but the index tracks {counted:?}"));
+            return Err(format!(
+                "the rows' size is {size:?}, but the index tracks {counted:?}"
+            ));
         }
         for (id, lease) in self.leases.from(i64::MIN) {
             let keys = attached.remove(&id).unwrap_or_default();
@@ -82,7 +87,10 @@ fn check_key(entry: &KeyEntry, revision: i64) -> Result<(), String> {
             continue;
         };
         if last.rev() >= rev {
-            return Err(format!("{rev:?} is out of order: it follows {:?}", last.rev()));
+            return Err(format!(
+                "{rev:?} is out of order: it follows {:?}",
+                last.rev()
+            ));
         }
         let (create_revision, version) = match (last.is_tombstone(), change.is_tombstone()) {
             (true, true) => return Err(format!("{rev:?} deletes a key that is already deleted")),

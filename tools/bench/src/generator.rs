@@ -203,7 +203,11 @@ impl Sample {
 
     /// Fails if no operation completed.
     pub fn metrics(&self) -> Result<Metrics> {
-        ensure!(self.completed > 0, "no operation completed in {:?}", self.time);
+        ensure!(
+            self.completed > 0,
+            "no operation completed in {:?}",
+            self.time
+        );
         Ok(vec![
             (Metric::PerSecond, self.per_second()),
             (Metric::CpuMicros, self.cpu_per_op()),

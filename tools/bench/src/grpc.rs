@@ -221,7 +221,10 @@ impl Stream {
     fn poll(&self, waker: &Waker, only_whole: bool) -> Poll<Result<Bytes>> {
         let mut state = self.connection.shared.state.lock();
         let state = &mut *state;
-        let call = state.calls.get_mut(&self.id).expect("the stream has not been dropped");
+        let call = state
+            .calls
+            .get_mut(&self.id)
+            .expect("the stream has not been dropped");
         if (call.ended || !only_whole)
             && let Some(message) = call.messages.pop_front()
         {

@@ -45,7 +45,10 @@ use results::Results;
 use target::Targets;
 
 #[derive(Parser)]
-#[command(name = "baton-bench", about = "Load generator and comparative benchmarks")]
+#[command(
+    name = "baton-bench",
+    about = "Load generator and comparative benchmarks"
+)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,

@@ -85,7 +85,10 @@ impl Results {
                 old.machine,
             );
         }
-        println!("{} has results for other servers and will be overwritten", file.display());
+        println!(
+            "{} has results for other servers and will be overwritten",
+            file.display()
+        );
         Ok(new)
     }
 

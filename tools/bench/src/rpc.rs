@@ -37,7 +37,11 @@ pub async fn grant(connection: &Connection, ttl: Duration) -> Result<i64> {
     let ttl = i64::try_from(ttl.as_secs())?;
     let request = pb::LeaseGrantRequest { ttl, id: 0 };
     let response: pb::LeaseGrantResponse = connection.call(GRANT, &request).await?;
-    ensure!(response.ttl >= ttl, "the lease was granted with a TTL of {} s", response.ttl);
+    ensure!(
+        response.ttl >= ttl,
+        "the lease was granted with a TTL of {} s",
+        response.ttl
+    );
     Ok(response.id)
 }
 

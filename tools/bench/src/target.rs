@@ -44,9 +44,8 @@ impl Targets {
         let a = batond(self.a.as_deref())?;
         let b = match &self.b {
             Some(path) => Program::new(path),
-            None => {
-                Program::installed_etcd().context("etcd is not installed; give the second server with --b")?
-            }
+            None => Program::installed_etcd()
+                .context("etcd is not installed; give the second server with --b")?,
         };
         Ok([a, b].map(|program| program.flag(NO_QUOTA)))
     }

@@ -56,7 +56,10 @@ impl Holding<'_> {
     ) -> Result<Held> {
         let mut state = self.session.state();
         let mut in_jeopardy = false;
-        let subject = format!("the wait queue position for {} {:?}", self.words.what, self.name);
+        let subject = format!(
+            "the wait queue position for {} {:?}",
+            self.words.what, self.name
+        );
         let mut acquiring = std::pin::pin!(acquiring);
         let mut is_enqueued = false;
         let mut reported = String::new();

@@ -149,7 +149,9 @@ impl Holding<'_> {
                     true => String::new(),
                     false => format!(": {request}"),
                 };
-                reporter.report(format_args!("another client requested the release of {what}{suffix}"));
+                reporter.report(format_args!(
+                    "another client requested the release of {what}{suffix}"
+                ));
                 if yields {
                     return Request::Release;
                 }

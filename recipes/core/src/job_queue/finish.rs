@@ -211,7 +211,10 @@ impl Finish {
         }
         if let Some(group) = self.group() {
             // Without the successor, the rest of the group would stay blocked for ever.
-            let successor = self.successor.as_ref().expect("the successor of a grouped job must be read first");
+            let successor = self
+                .successor
+                .as_ref()
+                .expect("the successor of a grouped job must be read first");
             ops.push(delete(&keys.member(group, id)));
             if let Some((id, member)) = &successor.next {
                 ops.push(put(&keys.key(Dir::Item, id), member.value.clone(), 0));

@@ -117,7 +117,9 @@ pub fn or_get(mut txn: TxnRequest, key: &Bytes) -> TxnRequest {
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     let last = end.last_mut().expect("the prefix must not be empty");
-    *last = last.checked_add(1).expect("the prefix must not end with 0xff");
+    *last = last
+        .checked_add(1)
+        .expect("the prefix must not end with 0xff");
     end.into()
 }
 

@@ -271,10 +271,17 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
 fn methods() -> BTreeMap<String, MethodDescriptor> {
     let pool = DescriptorPool::decode(baton_proto::DESCRIPTORS).expect("descriptors");
     let methods = baton_proto::HTTP_PATHS.iter().map(|(path, rpc)| {
-        let (service, name) = rpc[1..].split_once('/').expect("an RPC path has the form /service/method");
-        let service = pool.get_service_by_name(service).expect("every service has a descriptor");
+        let (service, name) = rpc[1..]
+            .split_once('/')
+            .expect("an RPC path has the form /service/method");
+        let service = pool
+            .get_service_by_name(service)
+            .expect("every service has a descriptor");
         let method = service.methods().find(|method| method.name() == name);
-        ((*path).to_owned(), method.expect("every method has a descriptor"))
+        (
+            (*path).to_owned(),
+            method.expect("every method has a descriptor"),
+        )
     });
     methods.collect()
 }

@@ -81,7 +81,10 @@ impl Auth {
                 name = name.chars().take(LOGGED_NAME_MAX).collect();
             }
             if !auth.passwords.verify(password.clone(), hash).await? {
-                tracing::info!(user = name, "authentication failed: wrong password or unknown user");
+                tracing::info!(
+                    user = name,
+                    "authentication failed: wrong password or unknown user"
+                );
                 return Err(RpcError::AuthFailed);
             }
             if let Tokens::Jwt(jwt) = &auth.tokens {

@@ -230,7 +230,12 @@ impl Http {
         let from = match query(request, "from").next().map(str::parse) {
             None => 0,
             Some(Ok(from)) => from,
-            Some(Err(_)) => return error(StatusCode::BAD_REQUEST, "invalid `from` parameter: must be a Raft log index"),
+            Some(Err(_)) => {
+                return error(
+                    StatusCode::BAD_REQUEST,
+                    "invalid `from` parameter: must be a Raft log index",
+                );
+            }
         };
         let probe = &self.probe;
         let hashes: Vec<_> = (probe.state_hashes)(from)

@@ -102,7 +102,12 @@ fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
         .find(|address| address.is_ipv4())
         .or_else(|| addresses.first())
         .copied()
-        .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{host} does not resolve to any address")))
+        .ok_or_else(|| {
+            io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("{host} does not resolve to any address"),
+            )
+        })
 }
 
 fn bind_tcp(address: SocketAddr, is_port_shared: bool) -> io::Result<TcpListener> {

@@ -77,7 +77,9 @@ async fn handshake(
         if shared.is_plain {
             return Ok(Opened::plain(stream));
         }
-        return Err(io::Error::other("the connection does not begin with a TLS handshake"));
+        return Err(io::Error::other(
+            "the connection does not begin with a TLS handshake",
+        ));
     }
     let tls = shared.handlers.tls.as_ref();
     let tls = tls.ok_or_else(|| io::Error::other("no TLS certificate is configured"))?;

@@ -10,7 +10,10 @@ pub struct Row {
     /// Seconds to wait before the first request.
     pub pause: u64,
     /// Expected status, index and body, if specified.
-    #[allow(dead_code, reason = "the other tests get the expected response from etcd")]
+    #[allow(
+        dead_code,
+        reason = "the other tests get the expected response from etcd"
+    )]
     pub answer: Option<[&'static str; 3]>,
 }
 
@@ -29,8 +32,12 @@ impl Sent {
             Some((text, body)) => (text, body),
             None => (text, "›"),
         };
-        let (body, kind) = body.split_once('›').expect("a body must have a closing delimiter");
-        let (method, target) = text.split_once(' ').expect("a request must have a method and a path");
+        let (body, kind) = body
+            .split_once('›')
+            .expect("a body must have a closing delimiter");
+        let (method, target) = text
+            .split_once(' ')
+            .expect("a request must have a method and a path");
         let target = match target.starts_with('/') {
             true => target.to_owned(),
             false => format!("/v2/keys/{target}"),

@@ -112,9 +112,8 @@ impl Key {
             }
             return Ok(Self::Secret(hmac::Key::new(algorithm, &secret)));
         }
-        let method = method(name).ok_or_else(|| {
-            format!("sign-method={name} is not supported: use {METHODS}")
-        })?;
+        let method = method(name)
+            .ok_or_else(|| format!("sign-method={name} is not supported: use {METHODS}"))?;
         let not_taken = |path: &str, why: &str| {
             let takes = describe(method.key_type);
             format!("invalid key in {path}: sign-method={name} requires {takes}: {why}")

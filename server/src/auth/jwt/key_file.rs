@@ -64,7 +64,9 @@ impl KeyFile {
             tag.ends_with("PUBLIC KEY") || tag == "CERTIFICATE"
         })?;
         found.ok_or_else(|| {
-            format!("{path} has no public key in PEM format: export one with 'openssl pkey -pubout'")
+            format!(
+                "{path} has no public key in PEM format: export one with 'openssl pkey -pubout'"
+            )
         })
     }
 

@@ -55,9 +55,15 @@ pub fn start() -> Result<(), String> {
     if let Ok(name) = std::env::var(MUTANT) {
         let mutant = mutant(&name).map_err(|error| format!("{MUTANT}: {error}"))?;
         plant(Some(mutant));
-        tracing::warn!(mutant = name, about = mutant.about(), "mutant enabled: a deliberate bug is active");
+        tracing::warn!(
+            mutant = name,
+            about = mutant.about(),
+            "mutant enabled: a deliberate bug is active"
+        );
     }
-    tracing::warn!("this is a fault-injection build: it includes failpoints and mutants (deliberate bugs)");
+    tracing::warn!(
+        "this is a fault-injection build: it includes failpoints and mutants (deliberate bugs)"
+    );
     Ok(())
 }
 

@@ -137,10 +137,7 @@ pub(super) fn read_batch(file: &[u8], at: usize, serial: u32, batch: u64, chain:
             return damage(at, format!("the first sector of batch {batch} is damaged"));
         }
         Sector::Current { batch: found } if found != batch => {
-            return damage(
-                at,
-                format!("expected batch {batch}, found batch {found}"),
-            );
+            return damage(at, format!("expected batch {batch}, found batch {found}"));
         }
         Sector::Current { .. } => {}
     }

@@ -450,7 +450,10 @@ impl Log {
             let (locations, limit) = {
                 let inner = self.shared.inner.lock();
                 if next < next_after(inner.state.purged) {
-                    return Err(io::Error::new(io::ErrorKind::NotFound, "the entry has been purged"));
+                    return Err(io::Error::new(
+                        io::ErrorKind::NotFound,
+                        "the entry has been purged",
+                    ));
                 }
                 let to = to.min(next_after(inner.state.last));
                 if next >= to || (bytes >= max_bytes && !found.is_empty()) {
@@ -491,7 +494,8 @@ impl Log {
             if found.last().is_none_or(|entry| entry.id.index < next) {
                 // Either the segment was purged and recycled during the read, or it is corrupt.
                 if next >= next_after(self.state().purged) {
-                    let text = format!("entry {next} is missing from its recorded position in the WAL");
+                    let text =
+                        format!("entry {next} is missing from its recorded position in the WAL");
                     return Err(io::Error::new(io::ErrorKind::InvalidData, text));
                 }
             }

@@ -70,10 +70,7 @@ impl DurableLog {
                 Record::Entry(LogEntry { id, .. }) => {
                     let next = next_after(self.state.last);
                     if id.index != next {
-                        return Err(format!(
-                            "found entry {}, expected entry {next}",
-                            id.index
-                        ));
+                        return Err(format!("found entry {}, expected entry {next}", id.index));
                     }
                     self.state.last = Some(*id);
                     first = Some(first.unwrap_or(id.index));
@@ -218,7 +215,10 @@ pub(super) fn recover<D: Disk>(
     for (i, (serial, name)) in names.iter().enumerate() {
         let (header, file) = segment::load(disk, name, *serial)?;
         if header.name() != *name {
-            let what = format!("the segment file was renamed: its header has the name {}", header.name());
+            let what = format!(
+                "the segment file was renamed: its header has the name {}",
+                header.name()
+            );
             return Err(OpenError::damaged(name, 0, &what));
         }
         if i == 0 {

@@ -234,7 +234,9 @@ impl Tree {
         for (path, node) in self.nodes.iter().filter(|(path, _)| !path.is_empty()) {
             let above = parent(path).and_then(|above| self.nodes.get(above));
             if node.key != path || !above.is_some_and(|above| above.dir) {
-                return Err(format!("{node:?} is stored at {path:?}, which is not its key or has no parent directory"));
+                return Err(format!(
+                    "{node:?} is stored at {path:?}, which is not its key or has no parent directory"
+                ));
             }
             if node.dir == node.value.is_some() || node.modified_index > self.index() {
                 return Err(format!("{node:?} has an invalid value or modified index"));

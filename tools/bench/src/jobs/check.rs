@@ -37,7 +37,9 @@ pub async fn all(client: &Client, plan: &Plan) -> Result<()> {
                 && plan.is_in_order(job)
                 && began <= done
             {
-                bail!("job {job} was claimed at revision {began}, but its predecessor {last} completed at {done}");
+                bail!(
+                    "job {job} was claimed at revision {began}, but its predecessor {last} completed at {done}"
+                );
             }
             before = Some((job, result.create_revision));
         }

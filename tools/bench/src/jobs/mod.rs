@@ -98,7 +98,9 @@ pub async fn run(options: &Options) -> Result<()> {
     drop(workers);
     check::all(&client, &plan).await?;
     check::nothing_is_left(&client, QUEUE).await?;
-    println!("every job was acknowledged exactly once, groups ran in order, and the queue is empty");
+    println!(
+        "every job was acknowledged exactly once, groups ran in order, and the queue is empty"
+    );
     session.close().await?;
     Ok(())
 }

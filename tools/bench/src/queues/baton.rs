@@ -106,7 +106,8 @@ impl Client for Library {
         let Some(job) = self.queue.try_pop().await? else {
             return Ok(None);
         };
-        let content = String::from_utf8(job.payload().to_vec()).context("a job's payload is not valid UTF-8")?;
+        let content = String::from_utf8(job.payload().to_vec())
+            .context("a job's payload is not valid UTF-8")?;
         Ok(Some((content, job)))
     }
 

@@ -143,7 +143,11 @@ impl Contender {
         match self {
             Self::Lease(contender) => contender.release().await,
             Self::Session(_, guard) => {
-                guard.take().context("the lock is not held")?.release().await?;
+                guard
+                    .take()
+                    .context("the lock is not held")?
+                    .release()
+                    .await?;
                 Ok(None)
             }
         }
@@ -194,7 +198,10 @@ impl LeaseContender {
             Method::Rpc => {
                 let request = lock::LockRequest { name, lease };
                 let response: lock::LockResponse = self.connection.call(LOCK, &request).await?;
-                ensure!(response.key == self.key, "the response has the key of another lock");
+                ensure!(
+                    response.key == self.key,
+                    "the response has the key of another lock"
+                );
                 rpc::revision(response.header).map(Some)
             }
             Method::Election => {
@@ -203,7 +210,10 @@ impl LeaseContender {
                 let response: election::CampaignResponse =
                     self.connection.call(CAMPAIGN, &request).await?;
                 let leader = self.leader.insert(response.leader.context("no leader")?);
-                ensure!(leader.key == self.key, "the response has the key of another candidate");
+                ensure!(
+                    leader.key == self.key,
+                    "the response has the key of another candidate"
+                );
                 Ok(Some(leader.rev))
             }
             Method::EtcdAlgorithm | Method::Recipe => self.enqueue_and_wait().await.map(|()| None),
@@ -241,7 +251,9 @@ impl LeaseContender {
         let created = |range: pb::RangeResponse| range.kvs.first().map(|kv| kv.create_revision);
         let own = match responses.next().flatten() {
             Some(Response::ResponsePut(put)) => rpc::revision(put.header)?,
-            Some(Response::ResponseRange(range)) => created(range).context("the contender's key is missing")?,
+            Some(Response::ResponseRange(range)) => {
+                created(range).context("the contender's key is missing")?
+            }
             _ => bail!("unexpected response type"),
         };
         let Some(Response::ResponseRange(holder)) = responses.next().flatten() else {

@@ -147,7 +147,10 @@ impl Contention {
         self.lock.paused.send_replace(false);
         self.generator.stop().await?;
         let holds = std::mem::take(&mut self.lock.history.lock().holds);
-        ensure!(are_disjoint(holds), "mutual exclusion violated: two holds overlapped");
+        ensure!(
+            are_disjoint(holds),
+            "mutual exclusion violated: two holds overlapped"
+        );
         Ok(())
     }
 }
@@ -180,7 +183,10 @@ impl Lock {
 impl History {
     /// Checks a new holder, and returns when its handoff started.
     fn enter(&mut self, revision: Option<i64>) -> Result<Option<Instant>> {
-        ensure!(!self.is_held, "mutual exclusion violated: the lock has two holders");
+        ensure!(
+            !self.is_held,
+            "mutual exclusion violated: the lock has two holders"
+        );
         self.is_held = true;
         if let Some(revision) = revision {
             let last = std::mem::replace(&mut self.revision, revision);

@@ -342,7 +342,10 @@ impl Client {
             return Ok(());
         };
         let revision = rpc::revision(response.header)?;
-        ensure!(revision != self.revision, "a put did not advance the revision");
+        ensure!(
+            revision != self.revision,
+            "a put did not advance the revision"
+        );
         newest[number as usize].fetch_max(revision, Ordering::Relaxed);
         self.advance(response.header)
     }
@@ -422,10 +425,7 @@ impl Client {
             ..pb::DeleteRangeRequest::default()
         };
         let response: pb::DeleteRangeResponse = self.connection().call(DELETE, &delete).await?;
-        ensure!(
-            response.deleted == 1,
-            "the key to delete did not exist"
-        );
+        ensure!(response.deleted == 1, "the key to delete did not exist");
         self.advance(response.header)?;
         Ok(true)
     }
